@@ -20,7 +20,9 @@ pub struct Symbols {
     ev_default_loop_ptr: *const *mut c_void,
     ev_prepare_start: unsafe extern "C" fn(*mut c_void, *mut c_void),
     box_is_ro: unsafe extern "C" fn() -> bool,
+    space_by_id: Option<unsafe extern "C" fn(u32) -> usize>,
     of_stored_functions: Option<[usize; 3]>,
+    of_streams: Option<[usize; 3]>,
 }
 
 // SAFETY: the addresses never change, and their targets are accessed only on the tx thread.
@@ -49,6 +51,11 @@ pub fn resolve_all() -> Result<()> {
     let of_stored_functions = || {
         Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?, address(c"port_msgpack_dump_lua").ok()?])
     };
+    let of_streams = || {
+        // Only versions with streams export this, and the others need not read the symbol table.
+        let set_isolation = exported_address(c"box_txn_set_isolation")?;
+        Some([address(c"txn_detach").ok()?, address(c"txn_attach").ok()?, set_isolation])
+    };
     // SAFETY: the names are of functions and variables of these types, in every version that has them.
     let symbols = unsafe {
         Symbols {
@@ -60,7 +67,9 @@ pub fn resolve_all() -> Result<()> {
             ev_default_loop_ptr: address(c"ev_default_loop_ptr")? as *const _,
             ev_prepare_start: as_function_pointer(address(c"ev_prepare_start")?),
             box_is_ro: as_function_pointer(address(c"box_is_ro")?),
+            space_by_id: exported_address(c"space_by_id").map(|address| as_function_pointer(address)),
             of_stored_functions: of_stored_functions(),
+            of_streams: of_streams(),
         }
     };
     let _ = SYMBOLS.set(symbols);
@@ -84,6 +93,18 @@ pub fn exported_address(name: &CStr) -> Option<usize> {
     // SAFETY: only looks up a name.
     let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!address.is_null()).then_some(address as usize)
+}
+
+/// Whether an address is in Tarantool's executable.
+pub fn is_in_executable(address: usize) -> bool {
+    let base_of = |address: usize| {
+        // SAFETY: the structure consists of pointers, and the function only compares the address with loaded objects.
+        unsafe {
+            let mut found: libc::Dl_info = std::mem::zeroed();
+            (libc::dladdr(address as *const c_void, &raw mut found) != 0).then_some(found.dli_fbase)
+        }
+    };
+    base_of(address).is_some_and(|base| exported_address(Table::ANCHOR).and_then(base_of) == Some(base))
 }
 
 /// The executable's symbol table, read on first use.
@@ -158,6 +179,17 @@ pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
 /// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
 pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
+}
+
+/// The address of a `struct space`, which is valid until the fiber yields or alters the space.
+pub fn space_by_id(id: u32) -> Option<usize> {
+    // SAFETY: looks the id up in the cache of spaces.
+    symbols().space_by_id.map(|find| unsafe { find(id) }).filter(|address| *address != 0)
+}
+
+/// The addresses of `txn_detach`, `txn_attach` and `box_txn_set_isolation`, which transactions in streams need.
+pub fn stream_api_addresses() -> Option<[usize; 3]> {
+    symbols().of_streams
 }
 
 /// Whether this instance refuses writes.

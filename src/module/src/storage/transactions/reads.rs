@@ -1,7 +1,8 @@
 //! The rows that one read sees: those in box, or a snapshot's, and over them the transaction's own.
 
+use super::history::Attachment;
 use super::snapshots::PinnedSnapshot;
-use super::{Transactions, existing, locks};
+use super::{existing, locks};
 use crate::host::{Deadline, logical_clock};
 use crate::storage::BoxCursor;
 use crud::Layout;
@@ -17,9 +18,13 @@ use transactions::participant::{Horizon, ReadScope};
 use transactions::protocol::Context;
 
 pub struct Visibility {
-    pub(super) horizon: Horizon,
+    pub horizon: Horizon,
+    /// Whether the read has passed rows of a commit that began after `horizon`. What it returns may then include later
+    /// writes without that commit.
+    has_passed_commit: Cell<bool>,
     transaction: Option<TransactionId>,
     snapshot: Option<Rc<PinnedSnapshot>>,
+    attachment: Option<Attachment>,
     records_reads: bool,
     /// The commit behind the last `RowLocked`.
     pub(super) awaited: Cell<Option<TransactionId>>,
@@ -30,7 +35,15 @@ impl Visibility {
     #[inline]
     pub fn latest() -> Self {
         let horizon = Horizon::Latest(logical_clock::now());
-        Self { horizon, transaction: None, snapshot: None, records_reads: false, awaited: Cell::new(None) }
+        Self {
+            horizon,
+            transaction: None,
+            snapshot: None,
+            attachment: None,
+            records_reads: false,
+            has_passed_commit: Cell::new(false),
+            awaited: Cell::new(None),
+        }
     }
 
     /// The rows that a request of a transaction sees. May yield.
@@ -39,14 +52,18 @@ impl Visibility {
     pub fn of(context: &Context, deadline: Deadline) -> Result<Self> {
         let all = super::get()?;
         context.snapshot.iter().try_for_each(|snapshot| super::await_applied(snapshot.at, deadline))?;
+        let snapshot = context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?;
+        let attachment = snapshot.as_ref().map(|snapshot| snapshot.rows.attach());
         if context.is_member {
             all.participants.borrow_mut().active(context.id)?;
         }
         Ok(Self {
             horizon: context.snapshot.map_or(Horizon::Latest(logical_clock::now()), |it| Horizon::Snapshot(it.at)),
             transaction: Some(context.id),
-            snapshot: context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?,
+            snapshot,
+            attachment,
             records_reads: context.is_serializable,
+            has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         })
     }
@@ -64,15 +81,26 @@ impl Visibility {
     }
 
     pub fn read_view(&self) -> Option<&Rc<RefCell<ReadView>>> {
-        self.snapshot.as_ref().map(|snapshot| &snapshot.view)
+        self.snapshot.as_ref().map(|snapshot| &snapshot.rows.view)
+    }
+
+    /// Keeps `read_view` up to date for a reader that outlives the request.
+    pub fn attachment(&self) -> Option<Attachment> {
+        self.attachment.clone()
     }
 
     /// Errors: `RowLocked` when the read must wait for a commit.
     #[inline]
     pub fn check_commits(&self, layout: &Layout, scope: ReadScope<'_>) -> Result<()> {
-        let awaited =
-            |all: &Transactions| all.participants.borrow().awaited_commit(layout.table.id, scope, self.horizon);
-        self.awaited.set(existing().and_then(awaited));
+        let Some(all) = existing() else { return Ok(()) };
+        let find = |horizon| all.participants.borrow().awaited_commit(layout.table.id, scope, horizon);
+        self.awaited.set(find(self.horizon));
+        if let (None, Horizon::Latest(_)) = (self.awaited.get(), self.horizon)
+            && let Some(later) = find(Horizon::Latest(Timestamp::MAX))
+        {
+            // A scan that waited for each new commit might never run.
+            if let ReadScope::Key(_) = scope { self.awaited.set(Some(later)) } else { self.has_passed_commit.set(true) }
+        }
         self.awaited.get().map_or(Ok(()), |_| Err(locks::row_locked_error(&layout.table.name)))
     }
 
@@ -140,6 +168,9 @@ impl Visibility {
     pub fn validity(&self, layout: &Layout) -> Validity {
         if self.snapshot.is_some() {
             return Validity::ALWAYS;
+        }
+        if self.has_passed_commit.get() {
+            return Validity::NEVER;
         }
         let (table, applied) = (layout.table.id, crate::node::raft::applied::applied_index());
         let latest =

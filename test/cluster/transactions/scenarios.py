@@ -85,6 +85,13 @@ CHANGED_ROWS = {
         a: COMMIT; b: COMMIT""",
     "a parent of a new child": """a: INSERT INTO child VALUES (#4, #1); b: DELETE FROM parent WHERE id = #1
         a: COMMIT; b: COMMIT""",
+    "a parent that is newer than the snapshot": """a: SELECT * FROM parent; x: INSERT INTO parent VALUES (#3, 0)
+        a: INSERT INTO child VALUES (#4, #3); a: COMMIT""",
+    "a parent that was updated after the snapshot": """a: SELECT * FROM parent; x: UPDATE parent SET v = 1
+        a: INSERT INTO child VALUES (#4, #1); a: COMMIT""",
+    "FOR KEY SHARE keeps the version of the snapshot": """a: SELECT id FROM jobs WHERE id = #1 FOR UPDATE
+        b: SELECT * FROM t WHERE id >= (SELECT id FROM jobs WHERE id = #1 FOR SHARE) FOR KEY SHARE
+        x: UPDATE t SET v = 0; a: COMMIT; b: COMMIT""",
     "a child that is newer than the snapshot": """a: SELECT * FROM child; x: INSERT INTO child VALUES (#4, #1)
         a: DELETE FROM parent WHERE id = #1; a: COMMIT""",
 }
@@ -118,6 +125,9 @@ LOCKS = {
         c: DELETE FROM t WHERE id = #2; a: COMMIT; b: COMMIT; c: COMMIT""",
     "an upgrade passes a waiter": """a: SELECT * FROM t FOR SHARE; b: UPDATE t SET v = v * 2 WHERE id = #1
         a: UPDATE t SET v = v + 1 WHERE id = #1; a: COMMIT; b: COMMIT""",
+    "a sharer passes a waiter": """a: SELECT id FROM t FOR KEY SHARE; b: DELETE FROM t WHERE id = #1
+        c: SELECT id FROM t FOR KEY SHARE NOWAIT; c: UPDATE t SET v = 1 WHERE id = #1
+        a: COMMIT; c: COMMIT; b: COMMIT""",
     "a key lock outlives an update": """a: SELECT * FROM t FOR KEY SHARE; x: UPDATE t SET v = 0
         b: DELETE FROM t WHERE id = #2; a: COMMIT; b: COMMIT""",
     "FOR UPDATE OF locks one table": """a: SELECT t.id FROM t JOIN jobs ON jobs.id = t.id FOR UPDATE OF t

@@ -60,6 +60,21 @@ SCRIPTS = {
         DELETE FROM p WHERE id = 2; ! DELETE FROM p""",
     "other integer types": f"""{PARENT} CREATE TABLE c (id INT PRIMARY KEY, ref BIGINT REFERENCES p);
         INSERT INTO c VALUES (1, 2); ! INSERT INTO c VALUES (2, 4294967298); ! DELETE FROM p WHERE id = 2""",
+    "exact numbers of one scale": """CREATE TABLE p (id DECIMAL(20,0) PRIMARY KEY, u DECIMAL(12,2) UNIQUE);
+        CREATE TABLE c (id INT PRIMARY KEY, ref INT REFERENCES p ON UPDATE CASCADE, u DECIMAL(4,2) REFERENCES p (u));
+        INSERT INTO p VALUES (1, 1.5), (4294967298, 1000); INSERT INTO c VALUES (1, 1, 1.5);
+        ! INSERT INTO c VALUES (2, 2, NULL); ! INSERT INTO c VALUES (2, NULL, 1.51); DELETE FROM p WHERE id > 1;
+        UPDATE p SET id = 7; ! UPDATE p SET u = 2; ! DELETE FROM p""",
+    "to a unique key with NULLs": """CREATE TABLE p (a INT, b INT, UNIQUE (a, b));
+        CREATE TABLE c (a INT, b INT, FOREIGN KEY (a, b) REFERENCES p (a, b));
+        INSERT INTO p VALUES (1, 1), (1, NULL), (1, NULL); INSERT INTO c VALUES (1, 1), (1, NULL);
+        ! INSERT INTO p VALUES (1, 1); DELETE FROM p WHERE b IS NULL; ! DELETE FROM p""",
+    "ON DELETE sets some columns": """CREATE TABLE p (shop INT, id INT, PRIMARY KEY (shop, id)) DISTRIBUTED BY (shop);
+        CREATE TABLE c (shop INT, id INT, a INT, b INT DEFAULT 1, PRIMARY KEY (shop, id),
+            FOREIGN KEY (shop, a) REFERENCES p ON DELETE SET NULL (a) ON UPDATE CASCADE,
+            FOREIGN KEY (b, shop) REFERENCES p (id, shop) ON DELETE SET DEFAULT (b, b)) DISTRIBUTED BY (shop);
+        INSERT INTO p VALUES (5, 1), (5, 2), (5, 3); INSERT INTO c VALUES (5, 1, 2, 3), (5, 2, 3, 2);
+        DELETE FROM p WHERE id = 2; DELETE FROM p WHERE id = 3; ! DELETE FROM p""",
     "to itself": """CREATE TABLE p (id INT PRIMARY KEY, up INT REFERENCES p);
         INSERT INTO p VALUES (3, 2), (2, 1), (1, 1); ! INSERT INTO p VALUES (4, 5); ! DELETE FROM p WHERE id = 2;
         UPDATE p SET id = id + 10, up = up + 10; DELETE FROM p""",

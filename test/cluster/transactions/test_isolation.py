@@ -82,6 +82,22 @@ def test_a_row_whose_primary_key_was_changed_counts_as_deleted(db, keys, connect
     assert db.sql("SELECT * FROM t ORDER BY id") == [[keys[1], 20], [keys[3], 10]]
 
 
+def test_both_sides_of_a_self_join_see_the_newest_version_of_a_locked_row(db, keys, connect):
+    first, second = connect().begin(), connect().begin()
+    first.sql("UPDATE t SET v = 11 WHERE id = ?", keys[0])
+    query = second.start(second.sql, "SELECT a.v, b.v FROM t a JOIN t b ON a.id = b.id ORDER BY a.id FOR UPDATE OF a")
+    wait_blocked(db)
+    first.sql("COMMIT")
+    assert query() == [[11, 11], [20, 20]]
+
+
+def test_inserting_a_key_that_was_deleted_after_the_snapshot_is_a_conflict(db, keys, connect):
+    session = connect().begin(REPEATABLE_READ)
+    assert session.sql("SELECT count(*) FROM t") == [[2]]
+    db.sql("DELETE FROM t")
+    expect_error("CONFLICT", session.sql, "INSERT INTO t VALUES (?, 0)", keys[0])
+
+
 def test_the_youngest_is_the_victim_even_if_the_oldest_closes_the_cycle(db, keys, connect):
     db.sql("INSERT INTO t VALUES (?, 30)", keys[2])
     oldest, middle, youngest = sessions = [connect(db).begin() for _ in range(3)]

@@ -302,6 +302,8 @@ pub struct ForeignKeyDraft {
     /// Empty for the parent's primary key.
     pub parent_columns: Vec<Name>,
     pub on_delete: ReferentialAction,
+    /// The columns that ON DELETE SET NULL or SET DEFAULT sets; empty for all.
+    pub delete_set_columns: Vec<Name>,
     pub on_update: ReferentialAction,
     pub is_match_full: bool,
     pub deferral: Deferral,

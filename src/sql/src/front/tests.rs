@@ -199,7 +199,7 @@ fn invalid_definitions_get_specific_errors() {
         (table("b TIMESTAMP(3))"), Code::Unsupported, "TIMESTAMP(3)"),
         (table("b INT DEFAULT 'x')"), Code::WrongType, "column \"b\""),
         (table("b SMALLINT DEFAULT 70000)"), Code::ValueOutOfRange, "70000"),
-        (table("b INT REFERENCES u ON DELETE SET NULL (b))"), Code::Unsupported, "a column list"),
+        (table("b INT REFERENCES u ON UPDATE SET NULL (b))"), Code::Unsupported, "a column list"),
         (table("b INT REFERENCES u (a) MATCH PARTIAL)"), Code::Unsupported, "MATCH PARTIAL"),
         (table("b INT) DISTRIBUTED BY (b)"), Code::InvalidStatement, "not part of the primary key"),
         (table("b INT) DISTRIBUTED BY (aa)"), Code::NoSuchColumn, "no column \"aa\""),

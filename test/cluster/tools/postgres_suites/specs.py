@@ -38,6 +38,11 @@ OF_ONE_SPEC = {
     "eval-plan-qual": [
         Adaptation("no objects that only omitted permutations use", r"^(CREATE|DROP) FUNCTION .*|.* INHERITS .*"),
         Adaptation("no objects that only omitted permutations use", r"^INSERT INTO c\d .*"),
+        Adaptation(
+            "a table that is locked in a join has a primary key",
+            r"^CREATE TABLE jointest AS",
+            "CREATE TABLE jointest (id INT PRIMARY KEY, data INT); INSERT INTO jointest",
+        ),
     ],
     "multiple-row-versions": [Adaptation("10,000 rows instead of a million", r"\b(10|5)00000\b", r"\g<1>000")],
     "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],

@@ -181,8 +181,12 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
         let message = format!("table \"{}\" has no valid unique key on the referenced columns", parent.name);
         return invalid(message, "reference its primary key, or add a UNIQUE constraint with an earlier statement");
     }
-    let sets_default = [key.on_delete, key.on_update].contains(&ReferentialAction::SetDefault);
-    for (own, its) in key.columns.iter().zip(&key.parent_columns) {
+    let sets_default = |part: usize| {
+        let is_set_on_delete = key.delete_set_parts.is_empty() || key.delete_set_parts.contains(&part);
+        key.on_update == ReferentialAction::SetDefault
+            || key.on_delete == ReferentialAction::SetDefault && is_set_on_delete
+    };
+    for (part, (own, its)) in key.columns.iter().zip(&key.parent_columns).enumerate() {
         let (own, its) = (&child.columns[*own], &parent.columns[*its]);
         if !are_comparable(own.ty, its.ty) {
             let message = format!(
@@ -191,7 +195,7 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
             );
             return Err(Error::new(Code::WrongType, message).with_hint("give both columns the same type"));
         }
-        if sets_default && own.generated.is_some() {
+        if sets_default(part) && own.generated.is_some() {
             let message = format!("SET DEFAULT is not supported for column \"{}\" with a computed default", own.name);
             return Err(Error::new(Code::Unsupported, message).with_hint("use a constant default, or SET NULL"));
         }

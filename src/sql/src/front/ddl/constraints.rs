@@ -6,10 +6,11 @@
 use crate::cluster::Schema;
 use crate::front::names::NameResolver;
 use crate::front::statement::ForeignKeyDraft;
+use crate::syntax::Name;
 use crate::syntax::position::error_at;
 use model::table::NAME_BYTES_MAX;
 use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, TableId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The room that a generated name leaves for a number and for the suffix of an index.
@@ -94,7 +95,7 @@ pub(super) fn add_foreign_key(
         changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
     }
     let key = ForeignKey {
-        delete_set_parts: Vec::new(),
+        delete_set_parts: delete_set_parts(draft, names)?,
         name: name.clone(),
         columns,
         parent: 0,
@@ -108,6 +109,17 @@ pub(super) fn add_foreign_key(
     changes.push(altered(&table.name, Alteration::AddForeignKey { key, parent: parent.name.clone() }));
     changes.extend(validates.then(|| altered(&table.name, Alteration::RequestValidation { name })));
     Ok(changes)
+}
+
+/// Errors: `InvalidStatement` if ON DELETE sets a column that is not one of the referencing columns.
+fn delete_set_parts(draft: &ForeignKeyDraft, names: NameResolver<'_>) -> Result<Vec<usize>> {
+    let part = |name: &Name| {
+        draft.columns.iter().position(|column| column.text == name.text).ok_or_else(|| {
+            let message = format!("column \"{}\" of ON DELETE is not part of the foreign key", name.text);
+            error_at(Code::InvalidStatement, message, names.text, name.at).with_hint("name only referencing columns")
+        })
+    };
+    Ok(Vec::from_iter(draft.delete_set_columns.iter().map(part).collect::<Result<BTreeSet<_>>>()?))
 }
 
 /// The name of the index that is created for a foreign key. It differs from the default name of an index on the same

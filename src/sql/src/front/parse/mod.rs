@@ -27,6 +27,7 @@ use crate::front::parse::tokens::interval_precision;
 use crate::front::parse::tokens::locking::normalize_locking_clauses;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
+use crate::front::parse::tokens::set_columns::move_set_columns;
 use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
@@ -147,6 +148,7 @@ pub(super) fn parse_tokens(
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
     normalize_locking_clauses(&mut tokens);
+    move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     take_exclude(text, &mut tokens)?;
     check_periods(text, &tokens)?;

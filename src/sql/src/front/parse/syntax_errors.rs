@@ -43,14 +43,11 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
             refuse(&format!("the JSON operator ?{sign}"), JSON_KEYS)
         }
         (Token::Word(event), Token::Word(set))
-            if matches!((event.keyword, set.keyword), (K::DELETE | K::UPDATE, K::SET))
+            if (event.keyword, set.keyword) == (K::UPDATE, K::SET)
                 && matches!(keyword(tokens.get(2)), K::NULL | K::DEFAULT)
                 && tokens.get(3)?.token == Token::LParen =>
         {
-            refuse(
-                "a column list after SET NULL or SET DEFAULT",
-                "leave it out: the action sets all columns of the key",
-            )
+            refuse("a column list in ON UPDATE", "leave it out: the action sets all columns of the key")
         }
         (Token::RParen, Token::Word(word))
             if matches!(word.keyword, K::SEARCH | K::CYCLE)

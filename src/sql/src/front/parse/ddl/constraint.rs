@@ -4,6 +4,7 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::tokens::set_columns::SET_COLUMNS_MARK;
 use crate::front::statement::ForeignKeyDraft;
 use crate::syntax::{Name, fold_case};
 use model::table::check_name;
@@ -82,12 +83,16 @@ pub(in crate::front) fn foreign_key(
     } = constraint;
     source.reject_if(index_name.is_some(), "an index name in FOREIGN KEY")?;
     source.reject_if(*match_kind == Some(ConstraintReferenceMatchKind::Partial), "MATCH PARTIAL")?;
+    let mut lists = referred_columns.splitn(2, |column| column.value == SET_COLUMNS_MARK);
+    let mut next_list = || lists.next().into_iter().flatten().map(fold_case).collect();
+    let (parent_columns, delete_set_columns) = (next_list(), next_list());
     Ok(ForeignKeyDraft {
         name: name.as_ref().map(fold_case),
         columns: columns.iter().map(fold_case).collect(),
         parent: source.unqualified_name(foreign_table)?,
-        parent_columns: referred_columns.iter().map(fold_case).collect(),
+        parent_columns,
         on_delete: action(*on_delete),
+        delete_set_columns,
         on_update: action(*on_update),
         is_match_full: *match_kind == Some(ConstraintReferenceMatchKind::Full),
         deferral: deferral(source, characteristics.as_ref())?,

@@ -7,3 +7,4 @@ pub(crate) mod interval_precision;
 pub(super) mod locking;
 pub(crate) mod named_arguments;
 pub(crate) mod parentheses;
+pub(super) mod set_columns;

@@ -2,6 +2,7 @@
 duplicates. The writers use SQL, crud, procedures and tasks."""
 
 import collections
+import uuid
 
 from harness.programs import deploy, task_spec
 from harness.transactions import LEVELS, outcome
@@ -83,11 +84,13 @@ class Change(collections.namedtuple("Change", "verb table id ref")):
     def as_task(self, handler="computed"):
         table = "parents" if self.table == "kinds" else self.table
         spec = task_spec(f"writer.{handler}", self.key(), self.verb, *self.crud_arguments(), table=table)
-        return "task.submit", [spec]
+        # With an idempotency key, a finished task is kept until the end of the run, to be counted.
+        return "task.submit", [{**spec, "idempotency_key": str(uuid.uuid4())}]
 
 
 class Writer(TransactionClient):
-    EXPECTED_ERRORS = CAUSED_BY_FAULTS | {"DUPLICATE_KEY", "FOREIGN_KEY_VIOLATION"}
+    # A procedure that is running when its process is paused exceeds its time limit.
+    EXPECTED_ERRORS = CAUSED_BY_FAULTS | {"DUPLICATE_KEY", "FOREIGN_KEY_VIOLATION", "LIMIT_EXCEEDED"}
 
     def work(self):
         change = Change.random(self.rng)
@@ -112,11 +115,11 @@ class Writer(TransactionClient):
 class Reader(TransactionClient):
     def work(self):
         self.chaos.is_over.wait(10 * self.chaos.pause_s)
-        self.attempt("snapshots of constraints", self.check())
+        owner = self.rng.choice(["statement", "transaction"])
+        self.attempt(f"snapshots of constraints in a {owner}", self.check(owner))
 
-    def check(self):
-        """Reads all tables in one statement, or one after the other in a transaction's snapshot."""
-        if self.rng.random() < 0.5:
+    def check(self, owner):
+        if owner == "statement":
             rows = yield (ALL_ROWS,)
         else:
             rows = []
@@ -125,7 +128,7 @@ class Reader(TransactionClient):
                 rows += yield (text,)
             yield ("COMMIT",)
         for fault in faults_in(rows):
-            self.violate(f"{self.instance.name}: {fault}, read by {self.sent[0][0][:20]}...: {rows}")
+            self.violate(f"{self.instance.name}: {fault}, in the snapshot of a {owner}: {rows}")
 
 
 def faults_in(rows):

@@ -86,7 +86,8 @@ class TpccChaos(Faults):
         for instance in self.cluster if "clocks" in self.kinds else []:
             self.set_clock(instance, max(CLOCK_OFFSETS_S))
         wait_idle(db, 2 * SETTLE_S)
-        self.outcomes["tasks"].update(dict(db.sql("SELECT state, count(*) FROM _pico_task GROUP BY state")))
+        for handler, state, count in db.sql("SELECT task, state, count(*) FROM _pico_task GROUP BY 1, 2"):
+            self.outcomes["tasks"][DONE if state == "done" else f"{state} in {handler}"] += count
         wait_no_locks(db)
         for instance in self.cluster:
             self.cluster.wait_on(instance, lambda one: one.eval(RECORDS) == [0], "the records of commits to go")

@@ -32,6 +32,9 @@ class Counted:
 
     def __init__(self, servers, build):
         self.database = servers.picodata(2, build=build, prefix=CALLGRIND, bucket_count=BUCKETS)
+        # Under callgrind an instance answers slowly, which must not look like a failure.
+        for setting, value in [("offline_after_ms", 60_000), ("lease_ms", 10_000)]:
+            self.database.masters[0].call("set_setting", setting, value)
         self.database.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
         (self.session,), self.numbers = servers.sessions(self.database, 1), itertools.count()
         self.send("put", KEYS // CLIENTS)
@@ -39,7 +42,7 @@ class Counted:
         for operation in OPERATIONS:
             self.send(operation, 5)
         instructions, seconds = self._during(lambda: time.sleep(IDLE_S))
-        self.idle_per_s = instructions / seconds
+        self.idle_per_s, self.periodic_shares = instructions / seconds, []
 
     def _command(self, text):
         for pid in self.database.pids:
@@ -66,6 +69,7 @@ class Counted:
     def per_request(self, operation):
         """Leaves out the instances' periodic work, whose share would depend on the speed of the machine."""
         instructions, seconds = self._during(lambda: self.send(operation, BATCHES))
+        self.periodic_shares.append(self.idle_per_s * seconds / instructions)
         return (instructions - self.idle_per_s * seconds) / (BATCHES * CLIENTS)
 
 
@@ -78,4 +82,7 @@ def instructions(servers, settings):
         compared = (f"{old[0]:.0f}", f"{new / old[0]:.3f}") if old else ("", "")
         rows.append((operation, f"{new:.0f}", *compared, "1.03"))
     report = table(["", "this build", "the old build", "ratio", "target"], rows)
-    return f"### Instructions of a request with no transaction open: 2 replicasets, batches of {CLIENTS}\n\n{report}"
+    title = f"### Instructions of a request with no transaction open: 2 replicasets, batches of {CLIENTS}"
+    share = statistics.median(builds[0].periodic_shares)
+    note = f"Periodic work, {share:.0%} of the counts, is subtracted. Above 10% the machine is too busy to resolve 3%."
+    return f"{title}\n\n{report}\n\n{note}"

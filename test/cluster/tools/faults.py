@@ -270,10 +270,11 @@ class Faults:
     def move_buckets(self):
         """Waits only for the first buckets to arrive, so that the next fault can hit the rest of the move."""
         gateway = self.cluster[0]
-        smaller, larger = sorted(gateway.status()["replicasets"], key=lambda one: one["buckets"])
-        for weight in [(smaller["name"], 2), (larger["name"], 1)]:
+        first, second = gateway.status()["replicasets"]
+        weights = [(2, 1), (1, 2)][self.injected["move_buckets"] % 2]
+        for weight in zip((first["name"], second["name"]), weights, strict=True):
             wait_until(lambda w=weight: gateway.call("set_weight", *w) or True, "the weight to be set", SETTLE_S)
-        wait_until(lambda: gateway.replicaset(smaller["name"])["buckets"] > smaller["buckets"], "a move", SETTLE_S)
+        wait_until(lambda: gateway.replicaset(first["name"])["buckets"] != first["buckets"], "a move", SETTLE_S)
 
 
 @contextlib.contextmanager

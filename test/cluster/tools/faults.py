@@ -271,10 +271,12 @@ class Faults:
         """Waits only for the first buckets to arrive, so that the next fault can hit the rest of the move."""
         gateway = self.cluster[0]
         first, second = gateway.status()["replicasets"]
+        owners = "SELECT first_bucket, replicaset FROM _pico_bucket ORDER BY 1"
+        before = wait_until(lambda: gateway.sql(owners), "the owners of the buckets", SETTLE_S)
         weights = [(2, 1), (1, 2)][self.injected["move_buckets"] % 2]
         for weight in zip((first["name"], second["name"]), weights, strict=True):
             wait_until(lambda w=weight: gateway.call("set_weight", *w) or True, "the weight to be set", SETTLE_S)
-        wait_until(lambda: gateway.replicaset(first["name"])["buckets"] != first["buckets"], "a move", SETTLE_S)
+        wait_until(lambda: gateway.sql(owners) != before, "a move", SETTLE_S)
 
 
 @contextlib.contextmanager

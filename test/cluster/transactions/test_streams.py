@@ -196,22 +196,25 @@ def test_invalid_and_repeated_control_requests(db, keys, stream):
     assert values_of(db) == [11, 21]
 
 
-def test_the_timeout_of_begin_ends_a_wait_and_releases_the_locks(db, keys, stream, connect):
+def begin_and_add(stream, timeout_s):
+    """Returns the outcome of an UPDATE that is sent together with its BEGIN."""
+    _, added = stream.send((BEGIN, {streams.TIMEOUT: timeout_s}), call_request("sql", ADD))
+    return outcome(stream.connection.reply, added)
+
+
+def test_the_timeout_of_begin_ends_a_wait_for_a_lock(db, keys, stream, connect):
     holder = connect().begin()
     holder.sql(f"{ADD} WHERE id = ?", keys[1])
-    stream.begin(timeout=1.0)
-    outcome(stream.sql, f"{ADD} WHERE id = ?", keys[0])
-    expect_error("TIMEOUT", stream.sql, f"{ADD} WHERE id = ?", keys[1])
+    assert begin_and_add(stream, 0.5) == "TIMEOUT"
     holder.sql("ROLLBACK")
-    wait_no_locks(db)
     assert outcome(stream.sql, ADD) == outcome(stream.commit) == "TRANSACTION_ABORTED"
     assert values_of(db) == [10, 20]
 
 
-def test_commit_fails_after_the_timeout_of_begin(db, keys, stream):
-    stream.begin(timeout=1.0).sql(ADD)
+def test_the_timeout_of_begin_releases_the_locks(db, keys, stream):
+    has_timed_out = begin_and_add(stream, 0.5) == "TIMEOUT"
     wait_no_locks(db)
-    expect_error("TIMEOUT", stream.commit)
+    assert outcome(stream.commit) == ("TRANSACTION_ABORTED" if has_timed_out else "TIMEOUT")
     assert values_of(stream) == [10, 20]
 
 

@@ -29,7 +29,8 @@ pub(super) struct Stream {
     connection: u64,
     /// The end of the timeout of BEGIN.
     ends_at: Deadline,
-    transaction: OnceCell<Rc<Interactive>>,
+    /// If it could not begin, all later calls and COMMIT fail in the same way.
+    transaction: OnceCell<Result<Rc<Interactive>>>,
 }
 
 thread_local! {
@@ -70,7 +71,7 @@ impl Stream {
                 }
             })
         });
-        if self.transaction.get().is_some_and(|it| it.is_ended.get()) {
+        if self.begun().is_some_and(|it| it.is_ended.get()) {
             STREAMS.with_borrow_mut(|all| all.remove(&self.box_transaction));
             stream_txn::roll_back();
         }
@@ -89,12 +90,16 @@ impl Stream {
 
     /// Returns the interactive transaction, which the first call begins.
     fn interactive(&self, session: &Session) -> Result<&Rc<Interactive>> {
-        if let Some(interactive) = self.transaction.get() {
-            return Ok(interactive);
+        if self.transaction.get().is_none() {
+            let deadline = Deadline::after_ms(TIMEOUT_DEFAULT_MS);
+            _ = self.transaction.set(open_interactive(session, TransactionModes::default(), self.ends_at, deadline));
         }
-        let deadline = Deadline::after_ms(TIMEOUT_DEFAULT_MS);
-        let interactive = open_interactive(session, TransactionModes::default(), self.ends_at, deadline)?;
-        Ok(self.transaction.get_or_init(|| interactive))
+        let begun = self.transaction.get().ok_or_else(|| Error::internal("a stream has lost its transaction"))?;
+        begun.as_ref().map_err(Error::clone)
+    }
+
+    fn begun(&self) -> Option<&Rc<Interactive>> {
+        self.transaction.get()?.as_ref().ok()
     }
 }
 
@@ -114,7 +119,7 @@ pub unsafe extern "C-unwind" fn begin_stream(l: *mut lua_State) -> c_int {
             if let Some(handle) = bytes_arg(l, 2) {
                 let handle = String::from_utf8_lossy(handle).parse()?;
                 let found = OPEN.with_borrow(|open| open.get(&handle).cloned());
-                _ = transaction.set(found.ok_or_else(|| no_such_transaction(handle))?);
+                _ = transaction.set(found.ok_or_else(|| no_such_transaction(handle)));
             }
             let ends_at = timeout_s.map_or(Deadline::NEVER, after);
             let stream = Stream { box_transaction: id, connection: session::id(), ends_at, transaction };
@@ -135,7 +140,7 @@ pub unsafe extern "C-unwind" fn end_stream(l: *mut lua_State) -> c_int {
     let id = unsafe { uint_arg(l, 1) };
     let had_transaction = guard::catch_panic(|| {
         let stream = id.and_then(|id| STREAMS.with_borrow_mut(|all| all.remove(&id)));
-        let ended = stream.and_then(|stream| stream.transaction.get().map(|it| it.transaction.id));
+        let ended = stream.and_then(|stream| stream.begun().map(|it| it.transaction.id));
         let cause = Error::new(Code::Cancelled, "the transaction of the stream has ended");
         Ok(ended.inspect(|id| abandon_all(&cause, |it| it.transaction.id == *id)).is_some())
     })

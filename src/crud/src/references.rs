@@ -1,13 +1,13 @@
 //! Decides which changes of a table with constraints between rows a master can check alone.
 //!
-//! Many changes affect no constraint. And a foreign key whose columns carry the sharding key over to its parent's
-//! primary key has the parent in the child's own bucket, so one lookup checks it. Anything else is left to the
+//! Many changes affect no constraint. And if a foreign key references a primary key whose bucket is on the same master,
+//! one lookup checks it. That always holds if its columns carry the sharding key over. Anything else is left to the
 //! coordinator of a transaction.
 
 use crate::compare::field_of;
 use crate::layout::Layout;
 use crate::ordered_key::KeyFormat;
-use model::{Deferral, ForeignKey, Table, TableId, msgpack};
+use model::{BucketId, Deferral, ForeignKey, Table, TableId, msgpack};
 
 /// A parent that must exist for a change to be valid.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,27 +17,36 @@ pub struct RequiredParent<'t> {
     pub key: Vec<u8>,
 }
 
+/// Whether a child has its parent's primary key in stored form, and may be checked at once without yielding.
+fn is_found_by_lookup(child: &Table, key: &ForeignKey, parent: &Table) -> bool {
+    let is_key_part = |(own, its): (&usize, &usize)| {
+        parent.primary_key.contains(its) && child.columns[*own].ty == parent.columns[*its].ty
+    };
+    key.deferral == Deferral::NotDeferrable
+        && child.id != parent.id
+        && [child, parent].iter().all(|it| it.engine == model::Engine::Memtx && !it.is_global() && !it.is_relocating())
+        && key.columns.len() == parent.primary_key.len()
+        && key.columns.iter().zip(&key.parent_columns).all(is_key_part)
+}
+
 /// Whether each row of a child table is in the bucket of its parent, and has the parent's primary key in stored form.
 pub fn is_within_bucket(child: &Table, key: &ForeignKey, parent: &Table) -> bool {
     let (Some(child_key), Some(parent_key)) = (child.sharding_key(), parent.sharding_key()) else { return false };
     let pairs = || key.columns.iter().zip(&key.parent_columns);
-    key.deferral == Deferral::NotDeferrable
-        && child.id != parent.id
-        && [child, parent].iter().all(|table| table.engine == model::Engine::Memtx && !table.is_relocating())
+    is_found_by_lookup(child, key, parent)
         && child.tiers() == parent.tiers()
         && child.tiers().len() == 1
-        && key.columns.len() == parent.primary_key.len()
-        && pairs()
-            .all(|(own, its)| parent.primary_key.contains(its) && child.columns[*own].ty == parent.columns[*its].ty)
         && child_key.len() == parent_key.len()
         && child_key.iter().zip(parent_key).all(|pair| pairs().any(|other| other == pair))
 }
 
-/// Returns the parents that a change of a sharded table needs; None if the master cannot check it alone.
+/// Returns the parents that a change of a sharded table needs; None if the master cannot check it alone. `bucket_here`
+/// returns the bucket of a table's row with the given values of its sharding key, if that is on this master.
 pub fn required_parents<'t>(
     layout: &'t Layout,
     (old, new): (Option<&[u8]>, Option<&[u8]>),
     table_of: impl Fn(TableId) -> Option<&'t Table>,
+    bucket_here: impl Fn(TableId, &[&[u8]]) -> Option<BucketId>,
 ) -> Option<Vec<RequiredParent<'t>>> {
     let (table, constraints) = (&layout.table, &layout.table.constraints);
     let has_changed = |columns: &[usize]| {
@@ -59,13 +68,21 @@ pub fn required_parents<'t>(
             }
             continue;
         }
-        let parent = table_of(foreign_key.parent).filter(|parent| is_within_bucket(table, foreign_key, parent))?;
+        let parent = table_of(foreign_key.parent).filter(|parent| is_found_by_lookup(table, foreign_key, parent))?;
+        let value_of = |column: &usize| {
+            let at = foreign_key.parent_columns.iter().position(|other| other == column)?;
+            layout.column(new, foreign_key.columns[at]).filter(|value| *value != [0xc0])
+        };
         let mut key = Vec::new();
         msgpack::write_array_len(&mut key, 1 + parent.primary_key.len());
-        key.extend_from_slice(field_of(new, 0)?);
+        if is_within_bucket(table, foreign_key, parent) {
+            key.extend_from_slice(field_of(new, 0)?);
+        } else {
+            let sharding: Vec<&[u8]> = parent.sharding_key()?.iter().map(value_of).collect::<Option<_>>()?;
+            msgpack::write_uint(&mut key, bucket_here(parent.id, &sharding)?.into());
+        }
         for column in &parent.primary_key {
-            let at = foreign_key.parent_columns.iter().position(|other| other == column)?;
-            key.extend_from_slice(layout.column(new, foreign_key.columns[at]).filter(|value| *value != [0xc0])?);
+            key.extend_from_slice(value_of(column)?);
         }
         parents.push(RequiredParent { foreign_key, key });
     }

@@ -35,6 +35,11 @@ pub trait CommittedRows {
     fn is_admitted(&self, bucket: BucketId) -> bool;
     /// Errors: `BucketLocked` for a bucket that is closed to the transaction; `WrongBucket`, `NoMaster`.
     fn check_lockable(&self, bucket: BucketId) -> Result<()>;
+    /// The bucket of a table's rows with these values of the sharding key, if the transaction can lock them here. With
+    /// None, the coordinator checks the foreign key that asks.
+    fn bucket_here(&self, _: TableId, _: &[&[u8]]) -> Option<BucketId> {
+        None
+    }
     /// The old versions of the table's rows in the transaction's snapshot; None at READ COMMITTED.
     fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>>;
     fn wait_confirmed(&self) -> Result<()>;
@@ -227,7 +232,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         Ok(())
     }
 
-    /// Checks a change against the constraints between rows, if the rows of its own bucket are enough for that. Returns
+    /// Checks a change against the constraints between rows, if the rows of this master are enough for that. Returns
     /// false if the coordinator must do it.
     fn check_references(&self, layout: &Layout, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<bool> {
         let constraints = &layout.table.constraints;
@@ -237,7 +242,8 @@ impl<C: CommittedRows> Attempt<'_, C> {
         let layouts: Vec<_> =
             constraints.foreign_keys.iter().filter_map(|key| self.committed.table(key.parent).ok()).collect();
         let table_of = |id| layouts.iter().map(|(parent, _)| &*parent.table).find(|parent| parent.id == id);
-        let Some(parents) = required_parents(layout, (old, new), table_of) else { return Ok(false) };
+        let bucket_here = |table, values: &[&[u8]]| self.committed.bucket_here(table, values);
+        let Some(parents) = required_parents(layout, (old, new), table_of, bucket_here) else { return Ok(false) };
         for parent in parents {
             // A missing parent is the coordinator's too: an action of this statement may still create it.
             let row = self.row(parent.foreign_key.parent, RowRef::Key(&parent.key))?;

@@ -43,7 +43,7 @@ pub fn run(
     let in_transaction = || {
         let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
         statement.open(deadline)?;
-        let mut site = TransactionSite { statement, deadline, unchecked: None };
+        let mut site = TransactionSite { statement, deadline, unchecked: None, operations: 0 };
         script_of(&procedure)?
             .run(input, &mut site)
             .and_then(|result| statement.check_constraints(deadline).map(|()| result))
@@ -58,12 +58,15 @@ pub fn run(
     })
 }
 
+const OPERATIONS_PER_YIELD: usize = 256;
+
 /// Runs each step of a script on the owner of its row, in an open transaction.
 struct TransactionSite<'s> {
     statement: &'s Statement,
     deadline: Deadline,
     /// The table of the inserts whose constraints are not checked yet. The rows of one INSERT may refer to each other.
     unchecked: Option<TableId>,
+    operations: usize,
 }
 
 impl ScriptStorage for TransactionSite<'_> {
@@ -74,7 +77,16 @@ impl ScriptStorage for TransactionSite<'_> {
         }
         self.unchecked = inserts_into;
         response.extend(self.statement.run_step(&layout.table, bucket, (operation, true), self.deadline)?);
+        // An operation on this instance's own rows does not yield by itself.
+        self.operations += 1;
+        if self.operations.is_multiple_of(OPERATIONS_PER_YIELD) {
+            crate::host::fiber::sleep_zero();
+        }
         Ok(())
+    }
+
+    fn yields(&self) -> bool {
+        true
     }
 }
 

@@ -154,8 +154,8 @@ impl<'a> MigrationRunner<'a> {
     ) -> Result<String> {
         let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
         // Before the cluster has transactions, the statement that failed may be applied in part.
- let applied = &steps[..at + usize::from(!crate::host::logical_clock::is_shared())];
- if has(applied, StatementKind::Rows) && has(&steps[at..], StatementKind::Rows) {
+        let applied = &steps[..at + usize::from(!crate::host::logical_clock::is_shared())];
+        if has(applied, StatementKind::Rows) && has(&steps[at..], StatementKind::Rows) {
             text += "; rows that this file has changed may stay so: look at them before it runs again";
         }
         if !self.script.is_down

@@ -221,7 +221,7 @@ fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
         RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
         SetDefault { .. } | DropDefault { .. } | SetNotNull { .. } | DropNotNull { .. } => None,
         AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } | SetComment { .. } => None,
-        AddForeignKey { .. } | ValidateConstraint { .. } => None,
+        AddForeignKey { .. } | ValidateConstraint { .. } | AlterConstraint { .. } => None,
     }
 }
 

@@ -1,5 +1,5 @@
 //! The rules for foreign keys and global unique indexes: what they may be defined on, which changes they prevent, and
-//! the upkeep of `Constraints::referenced_by`.
+//! how `Constraints::referenced_by` is maintained.
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -25,8 +25,11 @@ impl DataWriter for ClusterAdapter {
         let (table, once) = (Arc::clone(table), self.once.clone());
         self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
-            if once.is_some() && has_generated_values && !crate::host::logical_clock::is_shared() { check_repeatable(&table, &changes)?; }
- match once { Some(once) if !table.is_global() || statement.is_open() || !table.constraints.is_empty() => {
+            if once.is_some() && has_generated_values && !crate::host::logical_clock::is_shared() {
+                check_repeatable(&table, &changes)?;
+            }
+            match once {
+                Some(once) if !table.is_global() || statement.is_open() || !table.constraints.is_empty() => {
                     router.write_once(statement, (&table, changes), once.receipt, deadline)
                 }
                 once => propose::with_cas_guard(once.map(|once| once.guard), || {

@@ -91,6 +91,11 @@ impl CommittedRows for BoxRows<'_> {
         if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }
     }
 
+    fn bucket_here(&self, table: TableId, sharding_key: &[&[u8]]) -> Option<BucketId> {
+        let writer = crud::RowWriter::new(self.tables.layout(table)?, self.tables.bucket_count(table));
+        writer.bucket_of_stored_values(sharding_key).ok().filter(|bucket| self.check_lockable(*bucket).is_ok())
+    }
+
     fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>> {
         let is_of_transaction = self.context.snapshot.is_some_and(|it| it.number == TRANSACTION_SNAPSHOT);
         // The rows of new tasks are the only ones that a transaction writes to an internal table.

@@ -26,11 +26,18 @@ pub(in crate::front) fn describe_write_atomicity(table: &Table, replicasets: &BT
     }
 }
 
-/// Describes the constraints that a write checks outside its row's bucket. Only a statement that `changes_rows` can
-/// affect the rows that reference the table.
+/// The rows or columns that a statement writes.
+#[derive(Clone, Copy)]
+pub(in crate::front) enum Written<'c> {
+    NewRows,
+    DeletedRows,
+    Columns(&'c [usize]),
+}
+
+/// Describes the constraints that a write checks outside its row's bucket.
 pub(in crate::front) fn describe_remote_constraints(
     table: &Table,
-    changes_rows: bool,
+    written: Written<'_>,
     schema: &dyn Schema,
 ) -> Vec<String> {
     if table.constraints.is_empty() {
@@ -44,20 +51,28 @@ pub(in crate::front) fn describe_remote_constraints(
             key.name, other.name
         )
     };
+    let is_assigned =
+        |columns: &[usize]| matches!(written, Written::Columns(set) if set.iter().any(|at| columns.contains(at)));
+    let gains = |columns: &[usize]| matches!(written, Written::NewRows) || is_assigned(columns);
+    let loses = |columns: &[usize]| matches!(written, Written::DeletedRows) || is_assigned(columns);
     let mut lines = Vec::new();
-    for key in &table.constraints.foreign_keys {
+    for key in table.constraints.foreign_keys.iter().filter(|key| gains(&key.columns)) {
         let parent = by_id(key.parent).filter(|parent| !parent.is_global() && !is_colocated(table, key, parent));
         lines.extend(parent.map(|parent| describe(key, parent)));
     }
-    for child in table.constraints.referenced_by.iter().filter(|_| changes_rows).filter_map(|id| by_id(*id)) {
+    for child in table.constraints.referenced_by.iter().filter_map(|id| by_id(*id)) {
         let is_remote = |key: &&ForeignKey| {
-            key.parent == table.id && child.id != table.id && !child.is_global() && !is_colocated(child, key, table)
+            key.parent == table.id
+                && loses(&key.parent_columns)
+                && child.id != table.id
+                && !child.is_global()
+                && !is_colocated(child, key, table)
         };
         lines.extend(child.constraints.foreign_keys.iter().filter(is_remote).map(|key| describe(key, child)));
     }
     let is_global =
         |index: &&model::Index| table.constraints.global_unique.iter().any(|unique| unique.index == index.id);
-    let global = table.indexes.iter().filter(is_global);
+    let global = table.indexes.iter().filter(is_global).filter(|index| gains(&index.columns));
     lines.extend(global.map(|index| {
         format!("  unique index \"{}\" is global: new values are checked on all replicasets", index.name)
     }));

@@ -380,7 +380,7 @@ impl Execution<'_> {
                     InsertRows::Query { .. } => explain::all_owners(table, &*schema),
                 };
                 lines.push(explain::describe_write_atomicity(table, &owners));
-                lines.extend(explain::describe_remote_constraints(table, false, &*schema));
+                lines.extend(explain::describe_remote_constraints(table, explain::Written::NewRows, &*schema));
                 match inserted.rows {
                     InsertRows::Constant(rows) => {
                         lines.push(format!("  {} constant rows", rows.len()));
@@ -403,7 +403,11 @@ impl Execution<'_> {
                     &*schema,
                 );
                 lines.push(explain::describe_write_atomicity(&selected.table, &owners));
-                lines.extend(explain::describe_remote_constraints(&selected.table, true, &*schema));
+                let written = match &selected.columns.set[..] {
+                    [] => explain::Written::DeletedRows,
+                    set => explain::Written::Columns(set),
+                };
+                lines.extend(explain::describe_remote_constraints(&selected.table, written, &*schema));
                 if selected.moves {
                     lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());
                 }

@@ -111,6 +111,11 @@ pub(super) enum RowDestination {
 pub trait ScriptStorage {
     /// Runs a `crud::wire` operation in the script's transaction, and appends the elements of its response.
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()>;
+
+    /// Whether other work runs during its operations, so that their time does not keep the instance busy.
+    fn yields(&self) -> bool {
+        false
+    }
 }
 
 impl Script {
@@ -170,6 +175,7 @@ impl Script {
             changed: 0,
             rows: Vec::new(),
             count: 0,
+            busy_until: Instant::now() + BUSY_MAX,
         };
         run.values = vec![Value::Null; self.variables.len()];
         run.values[..self.parameters].clone_from_slice(&input.arguments);
@@ -204,6 +210,7 @@ struct ScriptRun<'a> {
     /// The result rows and their number.
     rows: Vec<u8>,
     count: usize,
+    busy_until: Instant,
 }
 
 /// A row that a procedure's statement has looked up by primary key.
@@ -268,11 +275,10 @@ impl ScriptRun<'_> {
 
     fn steps(&mut self) -> Result<()> {
         let script = self.script;
-        let end = Instant::now() + BUSY_MAX;
         let mut at = 0;
         while let Some(step) = script.steps.get(at) {
             at += 1;
-            if Instant::now() > end {
+            if Instant::now() > self.busy_until {
                 let message = format!("the procedure kept its instance busy for {} ms", BUSY_MAX.as_millis());
                 return Err(Error::new(Code::LimitExceeded, message));
             }
@@ -339,7 +345,9 @@ impl ScriptRun<'_> {
     /// Runs an operation; returns the first element of its response.
     fn operate(&mut self, target: &TargetTable, bucket: BucketId, operation: &[u8]) -> Result<Option<Vec<u8>>> {
         let mut response = Vec::new();
+        let began = self.site.yields().then(Instant::now);
         self.site.operate(&target.layout, bucket, operation, &mut response)?;
+        self.busy_until += began.map(|began| began.elapsed()).unwrap_or_default();
         let mut reader = Reader::new(&response);
         Ok(if reader.array_len()? == 0 { None } else { Some(reader.raw()?.to_vec()) })
     }

@@ -403,10 +403,8 @@ impl Execution<'_> {
                     &*schema,
                 );
                 lines.push(explain::describe_write_atomicity(&selected.table, &owners));
-                let written = match &selected.columns.set[..] {
-                    [] => explain::Written::DeletedRows,
-                    set => explain::Written::Columns(set),
-                };
+                let written =
+                    selected.columns.set.as_deref().map_or(explain::Written::DeletedRows, explain::Written::Columns);
                 lines.extend(explain::describe_remote_constraints(&selected.table, written, &*schema));
                 if selected.moves {
                     lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());

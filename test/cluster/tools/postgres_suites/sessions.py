@@ -25,6 +25,9 @@ END = f"{COMMIT}|ABORT|ROLLBACK(?! PREPARED|( WORK| TRANSACTION)? TO)"
 WRITE = "INSERT|UPDATE|DELETE"
 # The errors with which picodata refuses what it does not support.
 REFUSALS = {"UNSUPPORTED", "SYNTAX", "NO_SUCH_FUNCTION"}
+# With this number, two replicasets separate the keys that the suites use together: 1 and 2, 1 and 3, 5 and 7, 'X' and
+# 'Y', 'checking' and 'savings'. With the default, most of them would be on the first replicaset.
+BUCKET_COUNT = 32
 
 _NAMES = {code: name for name, code in CODES.items()}
 _KINDS = SQLSTATES | {
@@ -114,7 +117,7 @@ class OnPicodata(Session):
 @contextlib.contextmanager
 def running_cluster(replicasets):
     with tempfile.TemporaryDirectory(prefix="picodata-suite-") as folder:
-        cluster = Cluster(pathlib.Path(folder), replicasets)
+        cluster = Cluster(pathlib.Path(folder), replicasets, bucket_count=BUCKET_COUNT)
         try:
             yield cluster.start().wait_balanced()
         finally:

@@ -20,12 +20,21 @@ local function sql(text, options)
     box.session.su(ADMIN_ID, core.call, 'picodata.sql', msgpack.encode({text, {}, options}))
 end
 
+local function is_connected(session_id)
+    local exists, descriptor = pcall(box.session.fd, session_id)
+    return exists and descriptor >= 0
+end
+
 local function open(options, handle)
     box.begin(options)
     local id = tonumber(core.begin_stream(options.timeout, handle))
     if id == nil then return false end
-    -- Lua code in a request of the stream can end the box transaction too.
-    box.on_rollback(function() core.end_stream(id) end)
+    -- A pipelined BEGIN can run after the trigger of a disconnect. Otherwise the stream stays registered until it ends,
+    -- because Tarantool 3 also runs this trigger when it only aborts the transaction.
+    local session_id = box.session.id()
+    box.on_rollback(function()
+        if not is_connected(session_id) then core.end_stream(id) end
+    end)
     box.on_commit(function()
         if core.end_stream(id) then
             log.error("picodata: a stream's transaction was rolled back, because it was committed through the C API")
@@ -34,7 +43,7 @@ local function open(options, handle)
     return true
 end
 
---- Handles IPROTO_BEGIN. Returns false for a request that Tarantool has to answer, which it does with an error.
+--- Handles IPROTO_BEGIN. Returns false for a request that is left to Tarantool, such as an invalid one.
 function streams.begin(body, check_may_run_sql)
     local keys = box.iproto.key
     local timeout, level = body[keys.TIMEOUT] or 0, body[keys.TXN_ISOLATION] or 0
@@ -42,12 +51,12 @@ function streams.begin(body, check_may_run_sql)
         and type(level) == 'number' and level >= 0 and level <= LINEARIZABLE and level % 1 == 0
     if not is_valid or box.is_in_txn() then return false end
     local options = {timeout = timeout > 0 and timeout or nil, is_sync = keys.IS_SYNC and body[keys.IS_SYNC] or nil}
-    if level < LINEARIZABLE or box.cfg.memtx_use_mvcc_engine then
-        options.txn_isolation = level
-    end
-    if level == LINEARIZABLE and not options.txn_isolation then check_may_run_sql() end
+    -- Without its MVCC Tarantool refuses this level, so the transaction can only be picodata's.
+    local is_serializable = level == LINEARIZABLE
+    if is_serializable and box.cfg.memtx_use_mvcc_engine then return false end
+    if is_serializable then check_may_run_sql() else options.txn_isolation = level end
     open(options)
-    if level == LINEARIZABLE and not options.txn_isolation then
+    if is_serializable then
         local is_set, failure = pcall(sql, 'SET TRANSACTION ISOLATION LEVEL SERIALIZABLE')
         if not is_set then
             box.rollback()
@@ -95,7 +104,7 @@ function streams.install()
     for name, own in pairs({commit = streams.commit, rollback = streams.roll_back}) do
         local original = box[name]
         rawset(box, name, function(...)
-            if select(2, core.current_stream()) then own() end
+            if core.current_stream() then own() end
             return original(...)
         end)
     end

@@ -160,6 +160,7 @@ impl Statement {
         let (name, member) = self.member_at(site)?;
         let member = self.copy_global_rows(&name, member, deadline)?;
         if site.is_none() {
+            crate::router::global::await_acknowledged_writes();
             self.note_global_read();
         }
         self.send_work((&name, &member), work, options, deadline)
@@ -216,6 +217,10 @@ impl Statement {
         match retry::decide(refusal.clone(), true) {
             RetryDecision::Wait { .. } => refusal,
             RetryDecision::Fail(error) if matches!(error.code, Code::Unknown | Code::NeedsTransaction) => {
+                AttemptFailure::Refused(error, 0)
+            }
+            // A short statement waits only briefly, and then DataFusion runs it.
+            RetryDecision::Fail(error) if error.code == Code::Timeout && !self.is_open() => {
                 AttemptFailure::Refused(error, 0)
             }
             RetryDecision::Fail(error) => AttemptFailure::Refused(self.fail(error), 0),

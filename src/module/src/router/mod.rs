@@ -123,6 +123,9 @@ impl RoutingSnapshot {
     /// Errors: `NoSuchTable` with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Rc<TableRoute>> {
         self.by_name.get(name).ok_or_else(|| {
+            if self.version == 0 {
+                return Error::new(Code::NotReady, "this instance is starting, and does not know the tables yet");
+            }
             if catalog::system::is_system_table(name) {
                 let message = format!("\"{name}\" is a system table: it can only be read, and only with SQL");
                 return Error::new(Code::NoSuchTable, message);
@@ -290,16 +293,16 @@ thread_local! {
 /// This instance's router. It knows no table before the first `install`.
 ///
 /// Errors: `Storage` when there is no memory.
+#[inline]
 pub fn get() -> Result<&'static Router> {
-    ROUTER.with(|cell| match cell.get() {
-        Some(router) => Ok(*router),
-        None => {
-            let router: &'static Router =
-                Box::leak(Box::new(Router { snapshot: RefCell::default(), changed: Event::new()? }));
-            storage::transactions::messages::set_coordinator_handler(coordinator::registry::handle);
-            Ok(*cell.get_or_init(|| router))
-        }
-    })
+    ROUTER.with(|cell| cell.get().copied()).map_or_else(create, Ok)
+}
+
+#[cold]
+fn create() -> Result<&'static Router> {
+    let router = Box::leak(Box::new(Router { snapshot: RefCell::default(), changed: Event::new()? }));
+    storage::transactions::messages::set_coordinator_handler(coordinator::registry::handle);
+    Ok(ROUTER.with(|cell| *cell.get_or_init(|| router)))
 }
 
 /// Updates the storage and the router from the catalog. Called after each catalog change, and whenever `is_writable`

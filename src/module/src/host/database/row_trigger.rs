@@ -33,11 +33,21 @@ pub struct RowChange {
 /// Leads from a trigger's event to the tuples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct StatementLayout {
-    /// Where the event is a transaction: the offsets of its nesting depth, and of the array that has for each level the
-    /// link to the running statement. None where the event is the statement.
-    nesting: Option<(usize, usize)>,
+    /// None where the event is the statement itself.
+    transaction: Option<TransactionLayout>,
     /// The offset of the statement's space. The old and the new tuple follow it.
     space: usize,
+}
+
+/// Offsets in `struct txn`. A statement begins with the pointer to the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct TransactionLayout {
+    /// Of the pointer to the first statement.
+    first: usize,
+    /// Of the number of nested statements that are running.
+    depth: usize,
+    /// Of the array that has for each of those the statement before it, or null.
+    previous: usize,
 }
 
 /// A `struct trigger`, large enough for all versions: one or two list nodes, then `run`, `data` and `destroy`.
@@ -57,6 +67,9 @@ thread_local! {
     static TRIGGERS: RefCell<BTreeMap<u32, &'static Trigger>> = const { RefCell::new(BTreeMap::new()) };
     /// The event of the last write of `probe`, and the bytes that it had while the trigger ran.
     static PROBED: RefCell<(usize, Vec<u8>)> = const { RefCell::new((0, Vec::new())) };
+    /// The layout that `probe` is verifying, and what it has read in the last write.
+    static CANDIDATE: Cell<Option<StatementLayout>> = const { Cell::new(None) };
+    static CANDIDATE_FIELDS: Cell<Option<[usize; 3]>> = const { Cell::new(None) };
 }
 
 fn checked<T: Copy + Default>(address: usize) -> Option<T> {
@@ -122,10 +135,11 @@ impl StatementLayout {
     unsafe fn fields(self, memory: &impl MemoryReader, event: usize) -> Option<[usize; 3]> {
         // SAFETY: guaranteed by the caller.
         unsafe {
-            let statement = match self.nesting {
-                Some((depth, links)) => {
+            let statement = match self.transaction {
+                Some(TransactionLayout { first, depth, previous }) => {
                     let level = usize::from(memory.read::<u8>(event + depth)?).checked_sub(1)?;
-                    memory.read(memory.read(event + links + level * WORD)?)?
+                    let previous: usize = memory.read(event + previous + level * WORD)?;
+                    memory.read(if previous == 0 { event + first } else { previous })?
                 }
                 None => event,
             };
@@ -143,6 +157,8 @@ unsafe extern "C" fn run_handler(trigger: *const Trigger, event: usize) -> c_int
 unsafe extern "C" fn run_probe(_: *const Trigger, event: usize) -> c_int {
     let words = (0..TXN_BYTES).step_by(WORD).map_while(|at| checked::<[u8; WORD]>(event + at));
     PROBED.set((event, words.flatten().collect()));
+    // SAFETY: the reader checks addresses.
+    CANDIDATE_FIELDS.set(CANDIDATE.get().and_then(|layout| unsafe { layout.fields(&CheckedMemory, event) }));
     0
 }
 
@@ -169,14 +185,16 @@ fn find_layout(fields: [usize; 3]) -> Option<StatementLayout> {
         (0..STATEMENT_BYTES).step_by(WORD).find(|at| statement.checked_add(*at).and_then(checked) == Some(fields))
     };
     if let Some(space) = space_in(event) {
-        return Some(StatementLayout { nesting: None, space });
+        return Some(StatementLayout { transaction: None, space });
     }
-    during.chunks_exact(WORD).enumerate().skip(1).find_map(|(at, link)| {
-        let (links, link) = (at * WORD, usize::from_ne_bytes(link.try_into().ok()?));
-        let space = space_in(checked(link)?)?;
-        // The depth is just before the links. It was 1 in the trigger, and is 0 between statements.
-        let depth = (links - WORD..links).find(|at| during[*at] == 1 && checked::<u8>(event + at) == Some(0))?;
-        Some(StatementLayout { nesting: Some((depth, links)), space })
+    let words = || during.as_chunks().0.iter().enumerate().map(|(at, word)| (at * WORD, usize::from_ne_bytes(*word)));
+    words().skip(1).find_map(|(previous, second)| {
+        let space = space_in(checked(second)?)?;
+        let (first, _) = words().find(|(_, word)| checked(*word) == Some(second))?;
+        // The depth is just before the array. It was 1 in the trigger, and is 0 between statements.
+        let is_depth = |at: &usize| during[*at] == 1 && checked::<u8>(event + at) == Some(0);
+        let depth = (previous - WORD..previous).find(is_depth)?;
+        Some(StatementLayout { transaction: Some(TransactionLayout { first, depth, previous }), space })
     })
 }
 
@@ -188,14 +206,24 @@ pub fn probe(space: Space, replace: impl Fn() -> Result<Option<Tuple>>) -> Resul
     let unknown = || Error::internal("the structures of this Tarantool are not as expected");
     let (run_at, list) = position_of_run().zip(list_of(space)).ok_or_else(unknown)?;
     let trigger = Trigger::leak(space, |_, _| 0, (run_at, run_probe));
-    let _rolled_back = Transaction::begin()?;
+    let write = || replace().map(|tuple| tuple.map_or(0, |tuple| tuple.as_ptr() as usize));
+    let find_and_verify = || {
+        let (transaction, _, old, new) = (Transaction::begin()?, write()?, write()?, write()?);
+        let layout = find_layout([list - ON_REPLACE, old, new]).ok_or_else(unknown)?;
+        drop(transaction);
+        CANDIDATE.set(Some(layout));
+        let _rolled_back = Transaction::begin()?;
+        for _ in 0..2 {
+            let (new, [owner, _, found]) = (write()?, CANDIDATE_FIELDS.take().ok_or_else(unknown)?);
+            (found == new && owner == list - ON_REPLACE).then_some(()).ok_or_else(unknown)?;
+        }
+        Ok(layout)
+    };
     // SAFETY: `list_of` has verified the list, and the trigger is new.
     unsafe { trigger.link(list) };
-    let written = replace().and_then(|_| Ok([replace()?, replace()?]));
+    let layout: Result<StatementLayout> = find_and_verify();
     trigger.unlink(run_at);
-    let [old, new] = written?.map(|tuple| tuple.map_or(0, |tuple| tuple.as_ptr() as usize));
-    LAYOUT.set(Some((run_at, find_layout([list - ON_REPLACE, old, new]).ok_or_else(unknown)?)));
-    Ok(())
+    layout.map(|layout| LAYOUT.set(Some((run_at, layout))))
 }
 
 /// Whether `probe` has succeeded.

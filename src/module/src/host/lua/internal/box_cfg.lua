@@ -9,7 +9,7 @@ jit.off(true, true)
 
 local box_cfg = {}
 
-local SLICE_UNLIMITED_S = 100 * 365 * 86400
+local UNLIMITED_S = 100 * 365 * 86400
 
 --- Whether the storage is open. Until then `box.cfg` is a function, not a table.
 function box_cfg.is_open()
@@ -28,7 +28,7 @@ local function configure_newer_versions(options)
     -- Tarantool 3 fails box operations after 1 s without a yield. The module bounds its own transactions, which must
     -- not fail on a slow machine, and `lua_busy_max_ms` bounds programs.
     if fiber.set_max_slice ~= nil then
-        fiber.set_max_slice(SLICE_UNLIMITED_S)
+        fiber.set_max_slice(UNLIMITED_S)
     end
     if box.ctl.make_bootstrap_leader ~= nil then
         options.bootstrap_strategy = 'legacy'
@@ -41,6 +41,8 @@ function box_cfg.open(options)
     if box.internal.feedback_daemon ~= nil then
         options.feedback_enabled = false
     end
+    -- Tarantool measures the lag with wall clocks. A replica of a master whose clock is behind would never be in sync.
+    options.replication_sync_lag = UNLIMITED_S
     configure_newer_versions(options)
     box.cfg(options)
     checkpoints.start()

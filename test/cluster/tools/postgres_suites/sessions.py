@@ -28,6 +28,7 @@ REFUSALS = {"UNSUPPORTED", "SYNTAX", "NO_SUCH_FUNCTION"}
 # With this number, two replicasets separate the keys that the suites use together: 1 and 2, 1 and 3, 5 and 7, 'X' and
 # 'Y', 'checking' and 'savings'. With the default, most of them would be on the first replicaset.
 BUCKET_COUNT = 32
+LOG_TAIL_CHARACTERS = 4000
 
 _NAMES = {code: name for name, code in CODES.items()}
 _KINDS = SQLSTATES | {
@@ -120,5 +121,9 @@ def running_cluster(replicasets):
         cluster = Cluster(pathlib.Path(folder), replicasets, bucket_count=BUCKET_COUNT)
         try:
             yield cluster.start().wait_balanced()
+        except Exception:
+            for instance in cluster:
+                print(f"The log of {instance.name} ends with:\n{instance.log()[-LOG_TAIL_CHARACTERS:]}")
+            raise
         finally:
             cluster.kill()

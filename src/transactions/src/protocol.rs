@@ -107,7 +107,8 @@ pub struct Probe {
     pub buckets: Vec<(BucketId, BucketId)>,
     pub rows_max: usize,
     pub lock: Option<LockMode>,
-    /// Whether a row that only the transaction's snapshot still has is a serialization failure, as a parent is.
+    /// Whether the rows must also be in the transaction's snapshot, as parents must. One that only the snapshot still
+    /// has is a serialization failure.
     pub requires_rows: bool,
 }
 
@@ -121,12 +122,15 @@ pub enum Request {
         commits: bool,
     },
     /// Begins to keep old versions for a snapshot, of all tables if none are named. The answer's clock is a lower bound
-    /// of the snapshot's timestamp, and is that timestamp if `is_last`.
+    /// of the snapshot's timestamp.
     Pin {
         context: Context,
         number: u32,
         tables: Option<Vec<TableId>>,
-        is_last: bool,
+        /// Whether the receiver must be a master that serves, because its clock stands for its replicaset.
+        as_master: bool,
+        /// Whether a snapshot of all tables lacks a replicaset, which may be the home of a prepared transaction.
+        is_partial: bool,
     },
     SetTimestamp {
         id: TransactionId,
@@ -174,6 +178,8 @@ pub enum Request {
     },
     /// Asks a coordinator which of these transactions it still runs.
     AreOpen(Vec<TransactionId>),
+    /// Waits until no transaction has locks on the receiver, and lets none begin there for a while.
+    Drain,
     Waits,
     /// Fails a wait, to break a deadlock.
     FailWait {

@@ -1,9 +1,9 @@
 //! Makes all calls of a fiber part of a transaction, without a handle: in `picodata.transaction`, in a request of a
 //! stream, and in a Lua procedure that was called within a transaction.
 
-use super::{Interactive, OPEN, ROLLBACK_MS, streams};
+use super::{Interactive, OPEN, ROLLBACK_MS, abandon_all, streams};
 use crate::host::endpoint::{self, Call};
-use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
+use crate::host::lua::{bytes_arg, return_bytes, watchdog, with_function_arg};
 use crate::host::{fiber, session};
 use crate::router::coordinator::Statement;
 use model::{Code, Error, Result, TransactionId, TransactionModes};
@@ -169,6 +169,16 @@ pub unsafe extern "C-unwind" fn is_in_callers_transaction(l: *mut lua_State) -> 
     1
 }
 
+/// Rolls back the `picodata.transaction` that the running fiber has left open, if any.
+fn roll_back_function() {
+    if let Some(Binding::Function(id, _)) = current() {
+        replace(None);
+        abandon_all(&Error::new(Code::Cancelled, "the transaction's function was interrupted"), |it| {
+            it.transaction.id == id
+        });
+    }
+}
+
 /// `core.bind_transaction(handle)`: makes the running fiber's calls part of a transaction. With nil it undoes that, and
 /// returns the number of the error that has aborted the transaction, as text.
 ///
@@ -184,6 +194,7 @@ pub unsafe extern "C-unwind" fn bind_transaction(l: *mut lua_State) -> c_int {
                 return Ok(cause.map_or_else(Vec::new, |code| (code as u32).to_string().into_bytes()));
             };
             check_not_bound("picodata.transaction")?;
+            watchdog::on_interrupted(roll_back_function);
             replace(Some(Binding::Function(String::from_utf8_lossy(handle).parse()?, session::id())));
             Ok(Vec::new())
         })

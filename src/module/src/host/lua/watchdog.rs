@@ -88,11 +88,17 @@ thread_local! {
     static OPEN: RefCell<BTreeMap<ProgramGroup, ProgramGroup>> = const { RefCell::new(BTreeMap::new()) };
     /// Fibers that must not yield, and have not so far.
     static MUST_NOT_YIELD: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+    static ON_INTERRUPTED: Cell<fn()> = const { Cell::new(|| ()) };
     static THROTTLED_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
 }
 
 fn runs() -> MutexGuard<'static, BTreeMap<usize, RunningProgram>> {
     RUNS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Sets a callback that runs on the fiber of an interrupted program, whose Lua could not clean up. It must not yield.
+pub fn on_interrupted(callback: fn()) {
+    ON_INTERRUPTED.set(callback);
 }
 
 pub fn set_busy_max_ms(busy_max_ms: u64) {
@@ -220,6 +226,7 @@ pub fn run_program<T>(
         return result.map_err(LuaError::with_traceback);
     };
     INTERRUPTED_COUNT.fetch_sub(1, Relaxed);
+    ON_INTERRUPTED.get()();
     result.map_err(|LuaError { traceback, .. }| LuaError { traceback, ..verdict.error().into() }.with_traceback())
 }
 

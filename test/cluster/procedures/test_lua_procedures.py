@@ -252,7 +252,7 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE nothing (a) AS $$ $$", "no table"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE sql ON TABLE accounts (a) AS $$ SELECT 1 $$", "ON TABLE"),
         ("CREATE FUNCTION bad() RETURNS INT LANGUAGE lua AS $$ return 1 $$", "a function in Lua"),
-        ("CREATE PROCEDURE bad() LANGUAGE plpgsql AS $$ BEGIN CALL lua_pay(1,1,1,1); DELETE FROM rates; END $$", "Lua"),
+        ("CREATE PROCEDURE bad() LANGUAGE plpgsql AS $$ BEGIN CALL lua_pay(1); DELETE FROM rates; END $$", "lua_pay"),
     ],
 )
 def test_an_invalid_lua_procedure_definition_is_refused(bank, text, words):

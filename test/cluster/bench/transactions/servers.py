@@ -18,7 +18,6 @@ from collections.abc import Callable
 from bench.short.servers import TIMEOUT_S, tree_cpu_s
 from bench.transactions import sessions
 from harness import ROOT, Cluster, ports, postgres
-from harness.programs import Client
 
 CLIENTS = 32
 WARM_UP_S = 0.3
@@ -30,10 +29,11 @@ class Picodata:
         self.cluster, self.pids = cluster, [instance.process.pid for instance in cluster]
         self.replicasets = [replicaset["name"] for replicaset in cluster[0].status()["replicasets"]]
         self.masters = [cluster.master_of(name) for name in self.replicasets]
-        self.client = Client(self.masters[0])
+        self.connection = self.masters[0].connect(timeout_s=TIMEOUT_S)
 
     def sql(self, text):
-        return self.client.sql(text, timeout=TIMEOUT_S)
+        result = self.connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]
+        return result.get("rows", result.get("row_count"))
 
     def load(self, texts):
         for text in texts:

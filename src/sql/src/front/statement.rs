@@ -285,6 +285,7 @@ pub enum AlterDraft {
     AddUnique { name: Option<Name>, columns: Vec<Name> },
     AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
     ValidateConstraint { name: Name },
+    AlterConstraint { name: Name, deferral: model::Deferral },
     DropConstraint { name: Name, if_exists: bool },
     AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
     SetDurability { durability: Durability },
@@ -302,6 +303,8 @@ pub struct ForeignKeyDraft {
     /// Empty for the parent's primary key.
     pub parent_columns: Vec<Name>,
     pub on_delete: ReferentialAction,
+    /// The columns that ON DELETE SET NULL or SET DEFAULT sets; empty for all.
+    pub delete_set_columns: Vec<Name>,
     pub on_update: ReferentialAction,
     pub is_match_full: bool,
     pub deferral: Deferral,

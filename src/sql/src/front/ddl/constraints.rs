@@ -6,10 +6,11 @@
 use crate::cluster::Schema;
 use crate::front::names::NameResolver;
 use crate::front::statement::ForeignKeyDraft;
+use crate::syntax::Name;
 use crate::syntax::position::error_at;
 use model::table::NAME_BYTES_MAX;
-use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, TableId};
-use std::collections::BTreeMap;
+use model::{Alteration, Code, Deferral, Error, ForeignKey, Index, Result, SchemaChange, Table, TableId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The room that a generated name leaves for a number and for the suffix of an index.
@@ -94,7 +95,7 @@ pub(super) fn add_foreign_key(
         changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
     }
     let key = ForeignKey {
-        delete_set_parts: Vec::new(),
+        delete_set_parts: delete_set_parts(draft, names)?,
         name: name.clone(),
         columns,
         parent: 0,
@@ -108,6 +109,17 @@ pub(super) fn add_foreign_key(
     changes.push(altered(&table.name, Alteration::AddForeignKey { key, parent: parent.name.clone() }));
     changes.extend(validates.then(|| altered(&table.name, Alteration::RequestValidation { name })));
     Ok(changes)
+}
+
+/// Errors: `InvalidStatement` if ON DELETE sets a column that is not one of the referencing columns.
+fn delete_set_parts(draft: &ForeignKeyDraft, names: NameResolver<'_>) -> Result<Vec<usize>> {
+    let part = |name: &Name| {
+        draft.columns.iter().position(|column| column.text == name.text).ok_or_else(|| {
+            let message = format!("column \"{}\" of ON DELETE is not part of the foreign key", name.text);
+            error_at(Code::InvalidStatement, message, names.text, name.at).with_hint("name only referencing columns")
+        })
+    };
+    Ok(Vec::from_iter(draft.delete_set_columns.iter().map(part).collect::<Result<BTreeSet<_>>>()?))
 }
 
 /// The name of the index that is created for a foreign key. It differs from the default name of an index on the same
@@ -140,6 +152,30 @@ pub(in crate::front) fn drop_foreign_key(table: &Table, key: &ForeignKey) -> Vec
         changes.push(SchemaChange::DropIndex { table: table.name.clone(), index });
     }
     changes
+}
+
+/// ALTER CONSTRAINT: replaces a foreign key in one batch, so that it is enforced throughout and stays valid.
+///
+/// Errors: `NoSuchIndex`; `InvalidStatement` for another kind of constraint.
+pub(super) fn set_deferral(
+    table: &Table,
+    name: &Name,
+    deferral: Deferral,
+    names: NameResolver<'_>,
+) -> Result<SchemaChange> {
+    let Some(old) = table.foreign_key(&name.text) else {
+        let is_other = table.has_constraint(&name.text) || table.key_name().as_ref() == Some(&name.text);
+        let code = if is_other { Code::InvalidStatement } else { Code::NoSuchIndex };
+        let message = format!("table \"{}\" has no foreign key \"{}\"", table.name, name.text);
+        return Err(error_at(code, message, names.text, name.at).with_hint("only foreign keys can be altered"));
+    };
+    let parent = table_by_id(names.schema, old.parent).ok_or_else(|| Error::internal("a parent table is missing"))?;
+    let mut alterations = vec![
+        Alteration::DropForeignKey { name: old.name.clone() },
+        Alteration::AddForeignKey { key: ForeignKey { deferral, ..old.clone() }, parent: parent.name.clone() },
+    ];
+    alterations.extend(old.is_valid.then(|| Alteration::MarkValid { name: old.name.clone() }));
+    Ok(batch(alterations.into_iter().map(|alteration| altered(&table.name, alteration)).collect(), names.schema))
 }
 
 /// Returns the changes that add a unique index that box cannot enforce.

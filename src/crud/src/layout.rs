@@ -101,10 +101,9 @@ impl Layout {
         let is_new_unique = |index: &model::Index| index.unique && !old.indexes.contains(index);
         new.columns.len() >= old.columns.len()
             && new.columns.iter().zip(&old.columns).all(is_same)
-            && self.fill_values[old.columns.len()..].iter().all(|fill| !fill.is_empty())
-            && new.columns[old.columns.len()..]
-                .iter()
-                .all(|it| it.nullable || it.added.as_ref().is_some_and(|fill| !fill.is_null()))
+            // An index reads a column that a tuple lacks as NULL, whatever its default is.
+            && self.fill_values[old.columns.len()..].iter().all(|fill| *fill == [0xc0])
+            && new.columns[old.columns.len()..].iter().all(|column| column.nullable)
             && !new.indexes.iter().any(is_new_unique)
             && new.checks.iter().all(|check| old.checks.contains(check))
             && (&new.rewrites, &new.location, &new.constraints) == (&old.rewrites, &old.location, &old.constraints)

@@ -205,6 +205,8 @@ pub struct MergeCursor<C> {
     /// The next entry of `base`, once it has been read.
     ahead: Option<(Key, Vec<u8>)>,
     is_base_exhausted: bool,
+    /// The cursor ends at the first entry whose key does not begin with this.
+    prefix: Vec<u8>,
 }
 
 impl<C: IndexCursor> MergeCursor<C> {
@@ -212,7 +214,23 @@ impl<C: IndexCursor> MergeCursor<C> {
     pub fn new(base: C, overlay: SharedOverlay, index: u32) -> Result<Self> {
         let format = KeyFormat::of_index(&overlay.borrow().layout, index)?;
         let from = Bound::Unbounded;
-        Ok(Self { base, overlay, index, format, descending: false, from, ahead: None, is_base_exhausted: true })
+        Ok(Self {
+            base,
+            overlay,
+            index,
+            format,
+            descending: false,
+            from,
+            ahead: None,
+            is_base_exhausted: true,
+            prefix: Vec::new(),
+        })
+    }
+
+    /// Limits the cursor to the entries whose keys begin with a prefix. Without that, it passes any number of deleted
+    /// rows beyond them before its caller can tell that they have ended.
+    pub fn within(self, prefix: &[u8]) -> Self {
+        Self { prefix: prefix.to_vec(), ..self }
     }
 
     /// Consumes the next entry of either source. The inner None is an entry that has no visible row.
@@ -227,6 +245,7 @@ impl<C: IndexCursor> MergeCursor<C> {
         let is_before = |key: &Key, other: &Key| if self.descending { key > other } else { key < other };
         let is_base_first = |(key, _): &mut (Key, Vec<u8>)| own.as_ref().is_none_or(|(own, _)| is_before(key, own));
         let (key, row) = match (self.ahead.take_if(is_base_first), own) {
+            (Some((key, _)), _) | (None, Some((key, _))) if !key.starts_with(&self.prefix) => return Ok(None),
             (Some((_, tuple)), _) if overlay.replaces(&tuple) => return Ok(Some(None)),
             (Some((key, tuple)), _) => (key, Some(tuple.into())),
             (None, Some(entry)) => entry,

@@ -97,3 +97,6 @@ pub fn missing_parent_error(child: &Table, key: &ForeignKey, parent: &str) -> mo
     let message = format!("insert or update on table \"{child}\" violates foreign key \"{name}\": {fault}");
     model::Error::new(model::Code::ForeignKeyViolation, message)
 }
+
+/// The hint of a `DuplicateKey` whose other row is not in the transaction's snapshot. ON CONFLICT cannot find that row.
+pub const NEWER_DUPLICATE_HINT: &str = "a row with the same unique key was written after the transaction's snapshot";

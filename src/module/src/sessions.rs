@@ -27,6 +27,9 @@ const TRANSACTIONS_MAX: usize = 100_000;
 const SAVEPOINTS_MAX: usize = 10_000;
 /// How long the rollback after an error waits for the masters.
 const ROLLBACK_MS: u64 = 5_000;
+const ROLLBACK_FIBERS_MAX: usize = 32;
+/// Finding the transactions that have expired takes a look at all of them, so it is not done more often than this.
+const EXPIRY_PAUSE_MS: u64 = 100;
 
 /// A transaction that a client has opened.
 pub struct Interactive {
@@ -56,6 +59,7 @@ struct Savepoint {
 
 thread_local! {
     static OPEN: RefCell<BTreeMap<TransactionId, Rc<Interactive>>> = const { RefCell::new(BTreeMap::new()) };
+    static ACCESS_VERSION: Cell<u64> = const { Cell::new(0) };
     static EXPIRY: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
     /// When the fiber that ends idle transactions next looks at them.
     static NEXT_EXPIRY: Cell<Deadline> = const { Cell::new(Deadline::NEVER) };
@@ -98,6 +102,36 @@ pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<C
     found.filter(is_own).map(|it| Some(CallScope::Client(it))).ok_or_else(|| no_such_transaction(id))
 }
 
+/// Aborts the transaction of a call whose arguments cannot be read, so that a pipelined COMMIT fails. Returns the error.
+pub fn fail_call(session: &Session, args: &[u8], error: Error) -> Error {
+    let find_handle = || {
+        let mut reader = model::msgpack::Reader::new(args);
+        (1..reader.array_len().ok()?).try_for_each(|_| reader.skip()).ok()?;
+        let mut pairs = (0..reader.map_len().ok()?).map_while(|_| reader.raw().ok().zip(reader.raw().ok()));
+        let text = |bytes| model::msgpack::Reader::new(bytes).str().ok();
+        text(pairs.find(|(key, _)| text(key) == Some("transaction"))?.1)?.parse().ok()
+    };
+    if let Ok(Some(scope)) = find(session, find_handle()) {
+        _ = scope.fail::<()>(session, error.clone());
+    }
+    error
+}
+
+/// Rolls back the transactions of users that are dropped, who could not end them any more.
+pub fn on_catalog_change(state: &catalog::State) {
+    if ACCESS_VERSION.replace(state.access.version) != state.access.version {
+        let is_dropped = |user| session::is_cluster_user(user) && !state.access.roles.contains_key(&user);
+        let ids: Vec<_> = OPEN.with_borrow(|open| {
+            open.values().filter(|it| is_dropped(it.transaction.user)).map(|it| it.transaction.id).collect()
+        });
+        if !ids.is_empty() {
+            // The Raft fiber must not wait for the masters.
+            let cause = Error::new(Code::Cancelled, "the transaction's user was dropped");
+            crate::host::inbox::post(move || abandon_all(&cause, |it| ids.binary_search(&it.transaction.id).is_ok()));
+        }
+    }
+}
+
 /// Whether a call could belong to a transaction.
 #[inline]
 pub fn may_have_transaction() -> bool {
@@ -124,7 +158,16 @@ impl CallScope {
     pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
         let message = "a procedure that is called within a transaction cannot control that transaction";
         let hint = "use picodata.transaction in its body, which works with and without a caller's transaction";
+        let is_managed =
+            |it: &Interactive| matches!(binding::current(), Some(Binding::Function(id, _)) if id == it.transaction.id);
         match (self, control) {
+            (Self::Client(it), Control::Commit | Control::Rollback) if is_managed(it) => {
+                let error = Error::new(
+                    Code::InvalidStatement,
+                    "the function of picodata.transaction cannot end its transaction",
+                );
+                self.fail(session, error.with_hint("return to commit, or raise an error to roll back"))
+            }
             (Self::Client(interactive), control) => interactive.control(session, control, deadline),
             (_, Control::SetConstraints { names, is_deferred }) => self
                 .run(session, deadline, |caller| caller.set_constraints(names, is_deferred, deadline))
@@ -356,12 +399,17 @@ impl Interactive {
 fn abandon_all(cause: &Error, is_selected: impl Fn(&Interactive) -> bool) {
     let is_ended = |_: &TransactionId, it: &mut Rc<Interactive>| is_selected(it) && !it.transaction.is_committing();
     let ended: Vec<_> = OPEN.with_borrow_mut(|open| open.extract_if(.., is_ended).collect());
-    for (_, interactive) in ended {
-        let cause = cause.clone();
+    let (fibers, ended) = (ended.len().min(ROLLBACK_FIBERS_MAX), Rc::new(RefCell::new(ended)));
+    for _ in 0..fibers {
+        let (cause, ended) = (cause.clone(), Rc::clone(&ended));
         _ = fiber::spawn("pico_rollback", move || {
-            // A stream keeps its transaction, and may have begun to commit it meanwhile.
-            if !interactive.transaction.is_committing() {
-                interactive.transaction.abandon(cause);
+            let next = || ended.borrow_mut().pop();
+            while let Some((_, interactive)) = next() {
+                // A stream keeps its transaction, and may have begun to commit it meanwhile.
+                if !interactive.transaction.is_committing() {
+                    interactive.transaction.abandon(cause.clone());
+                }
+                fiber::sleep_zero();
             }
         });
     }
@@ -379,7 +427,7 @@ fn expiry_signal() -> Result<&'static WorkSignal> {
             let earliest = |open: &BTreeMap<_, Rc<Interactive>>| {
                 open.values().map(|it| it.expiry()).fold(Deadline::NEVER, Deadline::min)
             };
-            NEXT_EXPIRY.set(OPEN.with_borrow(earliest));
+            NEXT_EXPIRY.set(OPEN.with_borrow(earliest).max(Deadline::after_ms(EXPIRY_PAUSE_MS)));
         }
     })?;
     Ok(EXPIRY.with(|cell| *cell.get_or_init(|| signal)))

@@ -11,7 +11,7 @@ use crud::batch::{RowRef, Store};
 use crud::compare::field_of;
 use crud::ordered_key::KeyFormat;
 use crud::overlay::{SharedOverlay, Version};
-use crud::references::required_parents;
+use crud::references::{NEWER_DUPLICATE_HINT, required_parents};
 use crud::row::bucket_of_stored;
 use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
 use std::cell::RefCell;
@@ -141,6 +141,8 @@ impl<C: CommittedRows> Attempt<'_, C> {
         }
         let table = row.layout.table.id;
         if let Some(commit) = self.participants.borrow().awaited_commit(table, ReadScope::Key(&row.key), self.horizon) {
+            // A snapshot that lacks the table fails without waiting.
+            self.old_version(row)?;
             return Err(self.interrupt(Interruption::Commit(commit)));
         }
         if self.is_serializable && !row.layout.table.is_internal() {
@@ -276,12 +278,17 @@ impl<C: CommittedRows> Attempt<'_, C> {
         let fields = index.columns.iter().map(|column| column + row.layout.table.first_column_field());
         fields.for_each(|field| stored_value.extend_from_slice(field_of(tuple, field).unwrap_or(&[0xc0])));
         let (committed, own) = (self.committed.get(table, index.id, &stored_value)?, self.own_rows(table));
-        let mut is_taken = committed.is_some_and(|other| own.as_ref().is_none_or(|own| !own.borrow().replaces(&other)));
-        if let Some(own) = own {
-            let first = own.borrow_mut().first_from(index.id, Bound::Included(&value), false)?;
-            is_taken |= first.is_some_and(|(entry, _)| entry.starts_with(&value));
+        let duplicate = || crud::batch::duplicate_key_error(&row.layout.table.name, Some(&index.name));
+        if let Some(other) = committed.filter(|other| own.as_ref().is_none_or(|own| !own.borrow().replaces(other))) {
+            let is_newer = self.old_version(&self.row(table, RowRef::Tuple(&other))?)?.is_some();
+            return Err(match is_newer {
+                true if self.is_serializable => self.fail(serialization_error(NEWER_DUPLICATE_HINT)),
+                true => duplicate().with_hint(NEWER_DUPLICATE_HINT),
+                false => duplicate(),
+            });
         }
-        if is_taken { Err(crud::batch::duplicate_key_error(&row.layout.table.name, Some(&index.name))) } else { Ok(()) }
+        let first = own.map(|own| own.borrow_mut().first_from(index.id, Bound::Included(&value), false)).transpose()?;
+        if first.flatten().is_some_and(|(entry, _)| entry.starts_with(&value)) { Err(duplicate()) } else { Ok(()) }
     }
 
     /// Undoes the intents after a position. The locks stay.

@@ -58,11 +58,14 @@ impl Lock {
 
     /// The transactions that must release the lock or leave its queue before this request can be granted.
     pub fn blockers(&self, id: TransactionId, mode: LockMode) -> impl Iterator<Item = TransactionId> {
-        // A lock without holders belongs to the first waiter, which has been woken.
-        let is_new = !self.holders.is_empty() && self.queue.iter().all(|(waiter, _)| *waiter != id);
-        let passes = is_new || self.mode_of(id).is_some();
-        let ahead = self.queue.iter().take_while(move |(waiter, _)| !passes && *waiter != id);
-        let claims = self.holders.iter().chain(ahead);
+        let ahead = move || {
+            // A lock without holders belongs to the first waiter, which has been woken.
+            let is_new = !self.holders.is_empty() && self.queue.iter().all(|(waiter, _)| *waiter != id);
+            let passes = is_new || self.mode_of(id).is_some();
+            self.queue.iter().take_while(move |(waiter, _)| !passes && *waiter != id)
+        };
+        // Most callers stop at the first holder, and must not pay for the length of the queue.
+        let claims = self.holders.iter().chain(std::iter::once_with(ahead).flatten());
         claims.filter(move |(other, held)| *other != id && held.conflicts_with(mode)).map(|(other, _)| *other)
     }
 

@@ -229,6 +229,14 @@ impl Participants {
         })
     }
 
+    /// Gives back what the newest entries of a transaction's log, from a position on, have taken of one lock.
+    pub fn release_newest(&mut self, id: TransactionId, name: &[u8], from: usize) {
+        let Some(log) = self.open.get_mut(&id).map(|participant| &mut participant.lock_log) else { return };
+        while let Some((_, previous)) = (log.len() > from).then(|| log.pop_if(|(last, _)| **last == *name)).flatten() {
+            self.locks.restore(name, id, previous);
+        }
+    }
+
     /// Joins the queue of a lock, until `end_wait`.
     ///
     /// Errors: `Conflict` when the transaction has ended.

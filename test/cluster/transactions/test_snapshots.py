@@ -119,7 +119,7 @@ def test_an_instance_that_missed_a_global_write_catches_up_before_it_reads(facto
     reader = Session(late)
     late.pause()
     try:
-        wait_until(lambda: leader.state_of(late) == "offline", "the paused instance to be offline")
+        wait_until(lambda: leader.state_of(late) == "Offline", "the paused instance to be offline")
         leader.sql("UPDATE g SET v = 1")
         read = reader.start(reader.sql, "SELECT v FROM g WHERE id = 1")
     finally:

@@ -88,7 +88,10 @@ pub fn truncate(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(call.session(), &mut args, Rights::TRUNCATE)?;
-    let (deadline, _) = read_own_options(&args.options()?, &route, "picodata.crud.truncate")?;
+    let (deadline, _) = args
+        .options()
+        .and_then(|options| read_own_options(&options, &route, "picodata.crud.truncate"))
+        .map_err(|error| crate::sessions::fail_call(call.session(), &bytes, error))?;
     schema_change::propose_and_wait(
         SchemaChange::Truncate { table: route.layout.table.name.clone() },
         access::role(call.session())?,

@@ -40,9 +40,9 @@ fn serve(
     handler: impl Fn(&mut Call<'_>, Option<&Statement>) -> Result<()>,
 ) -> Result<()> {
     let options = sessions::may_have_transaction().then(|| Args::new(call.name(), call.args())?.options_at(options_at));
-    // The handler reports what is wrong with the options.
-    let (handle, timeout_ms) =
-        options.and_then(Result::ok).map_or((None, TIMEOUT_DEFAULT_MS), |it| (it.transaction, it.timeout_ms()));
+    let options = options.transpose().map(|options| options.map(|it| (it.transaction, it.timeout_ms())));
+    let options = options.map_err(|error| sessions::fail_call(call.session(), &call.copy_args(), error))?;
+    let (handle, timeout_ms) = options.unwrap_or((None, TIMEOUT_DEFAULT_MS));
     let Some(transaction) = sessions::find(call.session(), handle)? else {
         return retry_on_schema_change(call, |call| handler(call, None));
     };

@@ -26,7 +26,7 @@ pub fn serve_routed_function_call(call: &mut Call<'_>) -> Result<()> {
     };
     let quoted = name.replace('"', "\"\"");
     let params = args.optional()?.unwrap_or(&[0x90]).to_vec();
-    let options = args.options()?;
+    let options = args.options().map_err(|error| sessions::fail_call(session, &call.copy_args(), error))?;
     let (timeout, transaction) =
         (Duration::from_millis(options.timeout_ms()), sessions::find(session, options.transaction)?);
     let wrong = || Error::new(Code::Argument, "argument 5 of picodata.call, the arguments, must be an array");

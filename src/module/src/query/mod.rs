@@ -128,7 +128,8 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
     if atomic::is_in_task() {
         return handlers::run_point_statement(&bytes, session.user());
     }
-    let Arguments { text, params, settings } = Arguments::read(&bytes, session.settings())?;
+    let Arguments { text, params, settings } =
+        Arguments::read(&bytes, session.settings()).map_err(|error| sessions::fail_call(session, &bytes, error))?;
     execute(&session.with_settings(settings), text, params)
 }
 
@@ -144,9 +145,12 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
         count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
     });
     let is_begin = matches!(control, Some(Ok(Control::Begin(_))));
-    if session.settings().idle_timeout.is_some() && !is_begin {
-        return Err(Error::new(Code::Argument, "idle_timeout is an option of BEGIN only"));
-    }
+    let is_misused = session.settings().idle_timeout.is_some() && !is_begin;
+    let control = if is_misused {
+        Some(Err(Error::new(Code::Argument, "idle_timeout is an option of BEGIN only")))
+    } else {
+        control
+    };
     match (sessions::find(session, session.settings().transaction)?, control) {
         (None, None) => run_alone(session, deadline, run),
         (None, Some(control)) => sessions::control_outside(session, &control?, deadline),
@@ -154,7 +158,11 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
         (Some(transaction), Some(Err(error))) => transaction.fail(session, error),
         (Some(transaction), None) if control::is_schema_change(text) => {
             transaction.commit_before_schema_change(session, deadline)?;
-            run_alone(session, deadline, run)
+            let explain = |error: Error| Error {
+                message: format!("{}; the transaction was committed before this statement", error.message),
+                ..error
+            };
+            run_alone(session, deadline, run).map_err(explain)
         }
         (Some(transaction), None) => transaction.run(session, deadline, run),
     }

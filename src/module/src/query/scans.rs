@@ -88,6 +88,11 @@ fn find_read_view(
         let awaited: Vec<_> =
             [own].into_iter().chain(others).filter_map(|(id, scope)| Some((tables.get(id)?, scope))).collect();
         awaited.iter().try_for_each(|(layout, scope)| visibility.await_commits(layout, *scope, deadline))?;
+        let is_global = |(layout, _): &(&Arc<crud::Layout>, _)| !layout.is_sharded();
+        if awaited.iter().any(is_global) && !awaited.iter().all(is_global) {
+            // Sharded rows may have been written after a Raft entry that this instance has not applied.
+            crate::node::get()?.raft.wait_written(logical_clock::now().index, deadline);
+        }
         let now = Visibility::latest();
         if is_first() && awaited.iter().all(|(layout, scope)| now.check_commits(layout, *scope).is_ok()) {
             return Ok(None);

@@ -20,7 +20,7 @@ use crud::wire::{self, OpResponse};
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_str, write_uint};
 use model::{BucketId, Code, Error, Result, Routine, TableId};
 use sql::cluster::ScriptInput;
-use sql::front::routine::{Procedure, ScriptStorage};
+use sql::front::routine::{Procedure, Script, ScriptStorage};
 use sql::result::StatementResult;
 use std::sync::Arc;
 
@@ -43,10 +43,9 @@ pub fn run(
     let in_transaction = || {
         let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
         statement.open(deadline)?;
-        let mut site = TransactionSite { statement, deadline, unchecked: None, operations: 0 };
-        script_of(&procedure)?
-            .run(input, &mut site)
-            .and_then(|result| statement.check_constraints(deadline).map(|()| result))
+        let script = script_of(&procedure)?;
+        let mut site = TransactionSite { statement, script, deadline, unchecked: None, operations: 0 };
+        script.run(input, &mut site).and_then(|result| statement.check_constraints(deadline).map(|()| result))
     };
     let result = match (!statement.is_open()).then(|| run_at_rows(routine, definitions, input, deadline)) {
         Some(Err(error)) if needs_transaction(&error) => in_transaction(),
@@ -63,6 +62,7 @@ const OPERATIONS_PER_YIELD: usize = 256;
 /// Runs each step of a script on the owner of its row, in an open transaction.
 struct TransactionSite<'s> {
     statement: &'s Statement,
+    script: &'s Script,
     deadline: Deadline,
     /// The table of the inserts whose constraints are not checked yet. The rows of one INSERT may refer to each other.
     unchecked: Option<TableId>,
@@ -76,7 +76,9 @@ impl ScriptStorage for TransactionSite<'_> {
             self.statement.check_constraints(self.deadline)?;
         }
         self.unchecked = inserts_into;
-        response.extend(self.statement.run_step(&layout.table, bucket, (operation, true), self.deadline)?);
+        // A client's transaction may keep its locks for long, so the privilege to read must not be enough to take them.
+        let locks_reads = !self.statement.transaction.is_interactive || self.script.changes_rows_of(layout.table.id);
+        response.extend(self.statement.run_step(&layout.table, bucket, (operation, locks_reads), self.deadline)?);
         // An operation on this instance's own rows does not yield by itself.
         self.operations += 1;
         if self.operations.is_multiple_of(OPERATIONS_PER_YIELD) {

@@ -79,7 +79,9 @@ impl Router {
     ) -> Result<u64> {
         let table = &route.layout.table;
         let may_commit = !statement.is_open() && route.is_checked_by_masters;
-        if may_commit && changes.len() <= DIRECT_CHANGES_MAX && has_one_owner(route, &changes) {
+        // Vinyl yields between rows, and only the commit of an open transaction gives them all one timestamp.
+        let count_max = if table.engine == model::Engine::Vinyl { 1 } else { DIRECT_CHANGES_MAX };
+        if may_commit && changes.len() <= count_max && has_one_owner(route, &changes) {
             self.check_sizes(table.id, changes.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
             if let Some(count) = self.write_directly(statement, route, &changes, deadline)? {
                 return Ok(count - rekeyed as u64);

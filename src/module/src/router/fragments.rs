@@ -52,8 +52,10 @@ impl Reads {
     }
 
     /// Returns whether all reads so far belong to one snapshot. Those of one site check that among themselves.
-    fn add(&mut self, site: Site, validity: Validity) -> bool {
-        self.has_several_sites |= *self.first_site.get_or_insert(site) != site;
+    fn add(&mut self, site: Site, validity: Validity, has_global_rows: bool) -> bool {
+        // The global rows of a master can be older than its sharded ones, like those of another site.
+        self.has_several_sites |=
+            *self.first_site.get_or_insert(site) != site || has_global_rows && site != Site::Local;
         self.validity = self.validity.intersection(validity);
         validity != Validity::NEVER && (!self.has_several_sites || !self.validity.is_empty())
     }
@@ -117,10 +119,11 @@ impl Transport for StatementHost<'_> {
         let is_remote =
             |site: Site| self.target(site).is_some_and(|target| !matches!(target.master, Some(MasterRoute::Local)));
         let is_write = requests.iter().any(|(_, request)| request.is_write);
+        let has_global_rows = requests.iter().flat_map(|(_, it)| it.parts()).any(|it| it.fragment.reads_global_tables);
         let mut accept = |site: Site, response: Outcome<(Vec<u8>, Validity)>| {
             let (rows, validity) = response?;
             // A write has found and changed the newest rows, and must not be repeated.
-            if is_write || reads.add(site, validity) { Ok(rows) } else { Err(Abort::RowsChanged) }
+            if is_write || reads.add(site, validity, has_global_rows) { Ok(rows) } else { Err(Abort::RowsChanged) }
         };
         let snapshot = self.reads.get().snapshot;
         // A local request does not wait, so a second fiber would gain nothing.

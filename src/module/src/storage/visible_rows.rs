@@ -17,6 +17,8 @@ use transactions::participant::ReadScope;
 
 /// The most rows of an overlay that a search may have to index or to skip. It has no way to yield.
 const OVERLAY_ROWS_MAX: usize = 2_000;
+/// Each seek may have to pass all rows of its overlays, and a request must not pass more than this many in total.
+const SKIPPED_ROWS_MAX: usize = 50_000;
 
 pub(super) struct VisibleRows<'v> {
     storage: &'static Storage,
@@ -28,6 +30,8 @@ pub(super) struct VisibleRows<'v> {
     pub unconfirmed: RefCell<UnconfirmedReads>,
     /// Whether a search was refused because of the size of an overlay.
     pub is_too_large: Cell<bool>,
+    /// The sum of the sizes of the overlays of all seeks so far.
+    overlaid_rows: Cell<usize>,
 }
 
 impl<'v> VisibleRows<'v> {
@@ -40,6 +44,7 @@ impl<'v> VisibleRows<'v> {
             validity: Cell::new(Validity::ALWAYS),
             unconfirmed: RefCell::default(),
             is_too_large: Cell::new(false),
+            overlaid_rows: Cell::new(0),
         }
     }
 
@@ -99,7 +104,9 @@ impl light::Storage for VisibleRows<'_> {
         }
         let (layout, buckets) = (self.layout(table)?, self.buckets.borrow());
         self.visibility.check_commits(layout, ReadScope::Buckets(&buckets))?;
-        if self.visibility.overlays(layout, &buckets)?.iter().any(|rows| rows.borrow().len() > OVERLAY_ROWS_MAX) {
+        let overlaid: usize = self.visibility.overlays(layout, &buckets)?.iter().map(|rows| rows.borrow().len()).sum();
+        self.overlaid_rows.update(|rows| rows + overlaid);
+        if overlaid > OVERLAY_ROWS_MAX || self.overlaid_rows.get() > SKIPPED_ROWS_MAX {
             self.is_too_large.set(true);
             return Err(Error::new(Code::LimitExceeded, "too many rows differ from the newest ones"));
         }

@@ -190,8 +190,9 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     let (storage, (old, new)) = (super::get()?, tuples());
     let (tables, old, new) = (storage.tables(), old.as_ref().map(shared_bytes), new.as_ref().map(shared_bytes));
     let Some(tuple) = new.as_ref().or(old.as_ref()) else { return Ok(Ok(())) };
-    let layout = tables.get(table);
-    if let Some(Err(refusal)) = layout.filter(|_| is_external).map(|it| locks::check_external_write(it, tuple)) {
+    // A read-only instance writes only the rows of its master, which it must not refuse.
+    let (layout, is_checked) = (tables.get(table), is_external && !crate::host::space::is_read_only());
+    if let Some(Err(refusal)) = layout.filter(|_| is_checked).map(|it| locks::check_external_write(it, tuple)) {
         return Ok(Err(refusal));
     }
     let now = CLOCK.get() + 1;

@@ -56,7 +56,8 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
-    let (options, deadline) = options(args, &["transaction"], TIMEOUT_DEFAULT_MS)?;
+    let (options, deadline) = options(args, &["transaction"], TIMEOUT_DEFAULT_MS)
+        .map_err(|error| crate::sessions::fail_call(call.session(), &bytes, error))?;
     let handle = options.name("transaction")?.map(str::parse).transpose()?;
     if let Some(transaction) = crate::sessions::find(call.session(), handle)? {
         if atomic::is_in_task() {

@@ -134,6 +134,11 @@ impl Schema {
                 children.retain(|child| *child != before.id);
                 children.extend(new.iter().any(|key| key.parent == changed.parent).then_some(before.id));
                 children.sort_unstable();
+                if children.is_empty() {
+                    parent.constraints.referenced_since = 0;
+                } else if old.iter().all(|key| key.name != changed.name) {
+                    parent.constraints.referenced_since = version;
+                }
             });
         }
     }

@@ -102,6 +102,10 @@ impl Trigger {
         }
     }
 
+    fn is_linked(&self) -> bool {
+        self.words[0].get() != self.words[0].as_ptr() as usize
+    }
+
     /// Takes the trigger out of its lists, if it is in any. Tarantool does that itself when it drops a space.
     fn unlink(&self, run_at: usize) {
         for node in self.words[..run_at].chunks_exact(2) {
@@ -236,14 +240,22 @@ pub fn add(space: Space, handler: Handler) -> bool {
     let (Some((run_at, _)), Some(address)) = (LAYOUT.get(), symbols::space_by_id(space.0)) else { return false };
     let new = || Trigger::leak(space, handler, (run_at, run_handler));
     let trigger = TRIGGERS.with_borrow_mut(|triggers| *triggers.entry(space.0).or_insert_with(new));
-    trigger.unlink(run_at);
-    // SAFETY: `probe` has verified the offset of the list.
-    unsafe { trigger.link(address + ON_REPLACE) };
+    if !trigger.is_linked() {
+        // SAFETY: `probe` has verified the offset of the list.
+        unsafe { trigger.link(address + ON_REPLACE) };
+    }
     true
 }
 
+/// Removes the trigger from a space, if that is safe. The handler must tolerate further calls.
 pub fn remove(space: Space) {
-    if let (Some((run_at, _)), Some(trigger)) = (LAYOUT.get(), TRIGGERS.with_borrow(|all| all.get(&space.0).copied())) {
+    let (Some((run_at, _)), Some(trigger)) = (LAYOUT.get(), TRIGGERS.with_borrow(|all| all.get(&space.0).copied()))
+    else {
+        return;
+    };
+    // Without a second list node, a fiber that has yielded in the preceding trigger goes on with this one's pointers.
+    let is_first = symbols::space_by_id(space.0).is_some_and(|address| trigger.words[0].get() == address + ON_REPLACE);
+    if run_at > 2 || is_first {
         trigger.unlink(run_at);
     }
 }

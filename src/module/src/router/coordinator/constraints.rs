@@ -16,17 +16,19 @@ use crate::router::{self, RoutingSnapshot};
 use crud::Layout;
 use crud::change::{RowChange, coerce_to_column};
 use crud::ordered_key::KeyFormat;
-use crud::references::missing_parent_error;
+use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
 use model::{Code, Deferral, Error, ForeignKey, LockMode, ReferentialAction, Result, TableId, Value};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use transactions::intents::serialization_error;
 use transactions::protocol::ChangedRow;
 
-/// The number of changed rows that are handled together.
-const ROWS_PER_ROUND: usize = 512;
-/// The most children that one search of a referential action returns from a replicaset.
-const CHILDREN_PER_SEARCH: usize = 512;
+/// The number of changed rows whose related rows are searched together.
+const ROWS_PER_CHUNK: usize = 512;
+const ROWS_PER_YIELD: usize = 4_096;
+/// The most children of deleted parents that are fetched from a replicaset at a time.
+const CHILDREN_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct Checks {
@@ -59,6 +61,9 @@ struct Relation<'r> {
 /// The old and the new values of a row in some columns; None where the row does not exist.
 type Transition = (Option<Vec<Value>>, Option<Vec<Value>>);
 
+/// A key that a parent has lost, its new key unless it is deleted, and the action on its children.
+type LostKey = (Vec<Value>, Option<Vec<Value>>, ReferentialAction);
+
 impl Checks {
     pub fn rollback_to(&self, command: u32) {
         self.changed.borrow_mut().retain(|(of, _)| *of < command);
@@ -74,6 +79,21 @@ impl Checks {
         for (_, row) in self.changed.borrow_mut().iter_mut().filter(|(of, row)| *of >= command && row.new.is_none()) {
             row.new = row.old.as_ref().and_then(|old| new_tuples.remove(&format.of_tuple(old))).map(Into::into);
         }
+    }
+
+    /// Takes the next rows that one command has changed in one table. They are handled together, because keys may
+    /// change places among them, and apart from later changes of the same rows.
+    fn next_round(&self) -> Option<(TableId, Vec<ChangedRow>)> {
+        let (command, table) = self.changed.borrow().front().map(|(command, row)| (*command, row.table))?;
+        let next = || self.changed.borrow_mut().pop_front_if(|(of, row)| (*of, row.table) == (command, table));
+        let mut rows = Vec::new();
+        while let Some((_, row)) = next() {
+            rows.push(row);
+            if rows.len().is_multiple_of(ROWS_PER_YIELD) {
+                crate::host::fiber::sleep_zero();
+            }
+        }
+        Some((table, rows))
     }
 
     fn is_deferred(&self, key: &ForeignKey) -> bool {
@@ -93,12 +113,18 @@ fn values_of(layout: &Layout, tuple: &[u8], columns: &[usize]) -> Result<Vec<Val
     columns.iter().map(read).collect()
 }
 
-/// Returns the transitions of the rows whose values in these columns have changed.
+/// Returns the transitions of the rows whose values in these columns have changed. Yields if there are many.
 fn transitions(layout: &Layout, rows: &[ChangedRow], columns: &[usize]) -> Result<Vec<Transition>> {
     let values =
         |tuple: &Option<serde_bytes::ByteBuf>| tuple.as_ref().map(|it| values_of(layout, it, columns)).transpose();
-    let all = rows.iter().map(|row| Ok((values(&row.old)?, values(&row.new)?)));
-    all.filter(|transition: &Result<Transition>| transition.as_ref().map_or(true, |(old, new)| old != new)).collect()
+    let mut changed = Vec::new();
+    for chunk in rows.chunks(ROWS_PER_YIELD) {
+        for row in chunk {
+            changed.extend(Some((values(&row.old)?, values(&row.new)?)).filter(|(old, new)| old != new));
+        }
+        yield_between(chunk, rows);
+    }
+    Ok(changed)
 }
 
 fn is_complete(values: &[Value]) -> bool {
@@ -147,14 +173,8 @@ impl Statement {
         }
         let (node, mut references) = (crate::node::get()?, Vec::new());
         node.raft.wait_written(crate::host::logical_clock::now().index, deadline);
-        let next_table = || checks.changed.borrow().front().map(|(_, row)| row.table);
-        while let Some(table) = next_table() {
-            let next = || checks.changed.borrow_mut().pop_front_if(|(_, row)| row.table == table).map(|(_, row)| row);
-            let rows: Vec<ChangedRow> = std::iter::from_fn(next).take(ROWS_PER_ROUND).collect();
+        while let Some((table, rows)) = checks.next_round() {
             self.handle_rows(&router::get()?.snapshot(), table, &rows, &mut references, deadline)?;
-            if rows.len() == ROWS_PER_ROUND {
-                crate::host::fiber::sleep_zero();
-            }
         }
         self.check_references(references, deadline)
     }
@@ -171,7 +191,10 @@ impl Statement {
         let (constraints, layout_of) =
             (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
         for index in layout.table.indexes.iter().filter(|index| layout.table.global_unique(index).is_some()) {
-            self.check_unique(layout, index, rows, deadline)?;
+            for chunk in rows.chunks(ROWS_PER_CHUNK) {
+                self.check_unique(layout, index, chunk, deadline)?;
+                yield_between(chunk, rows);
+            }
         }
         let mut refer = |relation: &Relation<'_>, values, is_of_parent| {
             let reference =
@@ -217,14 +240,21 @@ impl Statement {
         self.lock_values((table.id, index.id), changed.flatten().flatten().collect(), LockMode::Update, deadline)?;
         let new = transitions(layout, rows, &index.columns)?.into_iter().filter_map(|(_, new)| new);
         let values: Vec<_> = new.filter(|values| is_complete(values)).collect();
-        let found = self.search(
-            &Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None, requires_rows: false },
-            deadline,
-        )?;
-        match found.iter().any(|rows| rows.len() > 1) {
-            true => Err(crud::batch::duplicate_key_error(&table.name, Some(&index.name))),
-            false => Ok(()),
+        let has_duplicate = |requires_rows| {
+            let search =
+                Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None, requires_rows };
+            self.search(&search, deadline).map(|found| found.iter().any(|rows| rows.len() > 1))
+        };
+        if !has_duplicate(false)? {
+            return Ok(());
         }
+        let error = crud::batch::duplicate_key_error(&table.name, Some(&index.name));
+        let is_newer = self.transaction.has_snapshot() && !has_duplicate(true)?;
+        Err(match is_newer {
+            true if self.transaction.is_serializable() => self.fail(serialization_error(NEWER_DUPLICATE_HINT)),
+            true => error.with_hint(NEWER_DUPLICATE_HINT),
+            false => error,
+        })
     }
 
     /// Runs a foreign key's actions for parents that have lost their keys. Returns the keys that remain to be checked.
@@ -234,54 +264,72 @@ impl Statement {
         rows: &[ChangedRow],
         deadline: Deadline,
     ) -> Result<Vec<Vec<Value>>> {
-        let (key, mut unsettled, mut restricted, mut followed) = (relation.key, Vec::new(), Vec::new(), Vec::new());
-        let lost = transitions(relation.parent, rows, &key.parent_columns)?.into_iter();
-        let lost: Vec<_> = lost.filter_map(|(old, new)| Some((old.filter(|old| is_complete(old))?, new))).collect();
-        self.lock_global_parents(relation, lost.iter().map(|(old, _)| old), LockMode::Update, deadline)?;
-        for (old, new) in lost {
-            match if new.is_some() { key.on_update } else { key.on_delete } {
-                ReferentialAction::NoAction => unsettled.push(old),
-                ReferentialAction::Restrict => restricted.push(old),
-                action => {
-                    // The default may be the key that is gone.
-                    unsettled.extend((action == ReferentialAction::SetDefault).then(|| old.clone()));
-                    followed.push((old, new, action));
+        let (key, mut unsettled, mut updates) = (relation.key, Vec::new(), Vec::new());
+        for chunk in rows.chunks(ROWS_PER_CHUNK) {
+            let (mut restricted, mut followed) = (Vec::new(), Vec::new());
+            let lost = transitions(relation.parent, chunk, &key.parent_columns)?.into_iter();
+            let lost: Vec<_> = lost.filter_map(|(old, new)| Some((old.filter(|old| is_complete(old))?, new))).collect();
+            self.lock_global_parents(relation, lost.iter().map(|(old, _)| old), LockMode::Update, deadline)?;
+            for (old, new) in lost {
+                match if new.is_some() { key.on_update } else { key.on_delete } {
+                    ReferentialAction::NoAction => unsettled.push(old),
+                    ReferentialAction::Restrict => restricted.push(old),
+                    action => {
+                        // The default may be the key that is gone.
+                        unsettled.extend((action == ReferentialAction::SetDefault).then(|| old.clone()));
+                        followed.push((old, new, action));
+                    }
                 }
             }
+            let children = self.search(&relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
+            if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
+                return Err(relation.violation(values, true));
+            }
+            // Keys that are updated may change places, so their children must all be found before any is changed.
+            let (mut deleted, updated): (Vec<_>, Vec<_>) = followed
+                .into_iter()
+                .partition(|(_, new, action)| new.is_none() && *action != ReferentialAction::SetDefault);
+            updates.extend(self.follow_parents(relation, &updated, usize::MAX, deadline)?.0);
+            while !deleted.is_empty() {
+                let (changes, mut has_more) =
+                    self.follow_parents(relation, &deleted, CHILDREN_MAX / deleted.len(), deadline)?;
+                self.change_children(relation, changes, deadline)?;
+                has_more.reverse();
+                deleted.retain(|_| has_more.pop() == Some(true));
+            }
+            yield_between(chunk, rows);
         }
-        let children = self.search(&relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
-        if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
-            return Err(relation.violation(values, true));
-        }
-        self.follow_parents(relation, followed, deadline).map(|()| unsettled)
+        self.change_children(relation, updates, deadline).map(|()| unsettled)
     }
 
-    /// Deletes or changes the children of parents, given with their old and new keys.
+    /// Finds the children of parents. Returns what the actions do to them, and for each parent whether it may have more.
     fn follow_parents(
         &self,
         relation: &Relation<'_>,
-        mut parents: Vec<(Vec<Value>, Option<Vec<Value>>, ReferentialAction)>,
+        parents: &[LostKey],
+        rows_max: usize,
         deadline: Deadline,
-    ) -> Result<()> {
-        // Keys that are updated may change places, so their children must all be found before any is changed.
-        let are_deleted =
-            parents.iter().all(|(_, new, action)| new.is_none() && *action != ReferentialAction::SetDefault);
-        let (child, rows_max) = (relation.child, if are_deleted { CHILDREN_PER_SEARCH } else { usize::MAX });
-        while !parents.is_empty() {
-            let keys: Vec<_> = parents.iter().map(|(old, ..)| old.clone()).collect();
-            let found = self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?;
-            let mut changes = Vec::new();
-            for ((_, new, action), children) in parents.iter().zip(&found) {
-                for tuple in children {
-                    changes.push(relation.follow(child.values_of_stored(tuple)?, new.as_deref(), *action)?);
+    ) -> Result<(Vec<RowChange>, Vec<bool>)> {
+        let keys: Vec<_> = parents.iter().map(|(old, ..)| old.clone()).collect();
+        let (found, mut changes) =
+            (self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?, Vec::new());
+        for ((_, new, action), children) in parents.iter().zip(&found) {
+            for tuple in children {
+                changes.push(relation.follow(relation.child.values_of_stored(tuple)?, new.as_deref(), *action)?);
+                if changes.len().is_multiple_of(ROWS_PER_YIELD) {
+                    crate::host::fiber::sleep_zero();
                 }
             }
-            let (changes, rekeyed) = encode_changes(&*router::get()?.route_of(&child.table)?, changes)?;
-            self.stage(&child.table, (changes, rekeyed), deadline)?;
-            let mut has_more = found.iter().map(|children| children.len() >= rows_max);
-            parents.retain(|_| has_more.next() == Some(true));
         }
-        Ok(())
+        Ok((changes, found.iter().map(|children| children.len() >= rows_max).collect()))
+    }
+
+    fn change_children(&self, relation: &Relation<'_>, changes: Vec<RowChange>, deadline: Deadline) -> Result<()> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let table = &relation.child.table;
+        self.stage(table, encode_changes(&*router::get()?.route_of(table)?, changes)?, deadline).map(drop)
     }
 
     /// Rows of a global table have no locks, so a master stands in for them as it does for values of unique indexes.
@@ -322,7 +370,7 @@ impl Statement {
             let Ok(child) = routes.table_by_id(child).map(|route| &route.layout) else { continue };
             let Some(key) = child.table.foreign_key(&name) else { continue };
             let relation = Relation { key, child, parent: &routes.table_by_id(key.parent)?.layout };
-            for values in all.chunks(ROWS_PER_ROUND) {
+            for values in all.chunks(ROWS_PER_CHUNK) {
                 self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;
                 let (table, lock) = (&relation.parent.table, Some(LockMode::KeyShare));
                 let parents = self.search(

@@ -40,6 +40,8 @@ pub(super) struct GlobalRows {
     /// Grows with each change of the log.
     version: Cell<u64>,
     has_read: Cell<bool>,
+    /// Whether a serializable snapshot lacks the master that orders it with the writers of global tables.
+    pub is_unordered: Cell<bool>,
 }
 
 /// The net changes of one table: for each key in stored form, the row's first and last version.
@@ -122,6 +124,9 @@ impl Statement {
     /// Notes that the transaction reads a global table.
     pub fn note_global_read(&self) {
         self.transaction.global_rows.has_read.set(true);
+        if self.transaction.global_rows.is_unordered.get() {
+            self.fail(serialization_error("the master that orders commits to global tables did not answer"));
+        }
     }
 
     /// Brings a member's copy of the transaction's global rows up to date. Returns the member as it is then.

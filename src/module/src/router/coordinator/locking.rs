@@ -153,7 +153,7 @@ impl Statement {
             let no_buckets =
                 || AttemptFailure::Refused(Error::new(Code::NotReady, "the cluster has no buckets yet"), 0);
             let tier = routes.first_tier().ok_or_else(no_buckets)?;
-            let bucket_of = |value: &[u8]| sharding::bucket_in(&tier.buckets, xxhash_rust::xxh3::xxh3_64(value));
+            let bucket_of = |value: &[u8]| bucket_of_value(&tier.buckets, value);
             let mut targets: Vec<_> = tier.targets.iter().collect();
             targets.sort_by_key(|target| &target.replicaset);
             for target in targets {
@@ -174,6 +174,17 @@ impl Statement {
             Ok(())
         })
     }
+}
+
+fn bucket_of_value(buckets: &model::TierBuckets, value: &[u8]) -> BucketId {
+    sharding::bucket_in(buckets, xxhash_rust::xxh3::xxh3_64(value))
+}
+
+/// The replicaset on which `lock_values` locks a value.
+pub(super) fn owner_of_value(value: &[u8]) -> Option<Rc<router::ReplicasetRoute>> {
+    let routes = router::get().ok()?.snapshot();
+    let tier = routes.first_tier()?;
+    tier.bucket_owner(bucket_of_value(&tier.buckets, value)).cloned()
 }
 
 /// Waits for one turn in the queue of a lock on this instance, for work that cannot hold locks and is then run again.

@@ -72,6 +72,9 @@ impl Search<'_> {
 impl Statement {
     /// Returns, for each list of values, the newest tuples that have them, including the transaction's own.
     pub(super) fn search(&self, search: &Search<'_>, deadline: Deadline) -> Result<Vec<Vec<Vec<u8>>>> {
+        if search.values.is_empty() {
+            return Ok(Vec::new());
+        }
         let router = router::get()?;
         router.with_retries(deadline, false, || {
             let route = router.route_of(search.table).map_err(AttemptFailure::NotSent)?;

@@ -120,7 +120,7 @@ impl Statement {
         registry::register(&self.transaction);
         let member = members.entry(name.clone()).or_default();
         if member.is_left_out {
-            let cause = format!("instance {name} did not answer when the transaction's snapshot was taken");
+            let cause = format!("instance {name} did not serve when the transaction's snapshot was taken");
             return Err(AttemptFailure::NotSent(self.fail(serialization_error(&cause))));
         }
         site.inspect(|target| _ = member.replicaset.get_or_insert_with(|| target.replicaset.clone()));
@@ -189,6 +189,9 @@ impl Statement {
         };
         if !commits || reply.response.as_ref().is_err_and(|error| error.code != Code::Unknown) {
             self.check().map_err(AttemptFailure::NotSent)?;
+        }
+        if reply.response.is_ok() && member.holdings.has_locks && !reply.holdings.has_locks {
+            return Err(AttemptFailure::NotSent(self.fail(lost_error())));
         }
         // A master that has lost the transaction holds nothing, but must go on being asked for what it had.
         if reply.response.is_ok() || reply.holdings != Holdings::default() || !member.is_known_there() {

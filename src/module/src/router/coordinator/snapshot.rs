@@ -109,16 +109,25 @@ impl Statement {
     /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
-        let mut targets: Vec<Rc<ReplicasetRoute>> = router::get()?.snapshot().replicasets().cloned().collect();
-        let (me, mut is_partial) = (&crate::node::get()?.me.name, false);
+        let (router, me, refusals_end) = (router::get()?, &crate::node::get()?.me.name, Deadline::after_ms(PIN_MS));
+        let all_targets = || router.snapshot().replicasets().cloned().collect::<Vec<Rc<ReplicasetRoute>>>();
+        let (mut targets, mut is_partial, mut attempts) = (all_targets(), false, 0);
         while !deadline.has_passed() {
             let is_left_out = self.transaction.members.borrow().get(me).is_some_and(|member| member.is_left_out);
             let sites: Vec<Site<'_>> =
                 targets.iter().map(|target| Some(&**target)).chain((!is_left_out).then_some(None)).collect();
             let until = deadline.min(Deadline::after_ms(PIN_MS));
             let answers = self.pin_all(&sites, (TRANSACTION_SNAPSHOT, None, is_partial), until)?;
+            answers.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = true));
+            // A master that refuses is about to renew its lease, or to be replaced.
+            let is_refused = answers.iter().any(|(_, answer)| matches!(answer, Err(AttemptFailure::Refused(..))));
+            attempts += 1;
+            if is_refused && !is_partial && router.pause_before_restart(attempts, refusals_end.min(deadline)) {
+                targets = all_targets();
+                continue;
+            }
             for (name, answer) in &answers {
-                self.change_member(name, |member| (member.needs_release, member.is_left_out) = (true, answer.is_err()));
+                self.change_member(name, |member| member.is_left_out = answer.is_err());
             }
             let (count, members) = (targets.len(), self.transaction.members.borrow().clone());
             let pinned =
@@ -129,6 +138,14 @@ impl Statement {
                 continue;
             }
             if self.deliver_timestamp(answers)? {
+                let is_pinned = |owner: Rc<ReplicasetRoute>| {
+                    let is_there =
+                        |it: &super::Member| !it.is_left_out && it.replicaset.as_ref() == Some(&owner.replicaset);
+                    self.transaction.members.borrow().values().any(is_there)
+                };
+                let is_unordered =
+                    self.transaction.is_serializable() && !super::locking::owner_of_value(&[]).is_none_or(is_pinned);
+                self.transaction.global_rows.is_unordered.set(is_unordered);
                 return self.check();
             }
         }

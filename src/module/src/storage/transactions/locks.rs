@@ -314,7 +314,9 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8]) -> Result<()> {
 pub fn await_unlocked(buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
     let Some(all) = existing() else { return Ok(()) };
     if aborts {
-        all.abort_unprepared(|id| all.holds_lock_in(id, buckets));
+        let holders =
+            all.participants.borrow().locks.in_buckets(buckets).flat_map(|it| &it.holders).map(|(id, _)| *id).collect();
+        all.abort_unprepared(holders);
     }
     // A replicaset without buckets may be expelled, and then nobody could tell the outcome of its transactions.
     let are_last = storage::get()?.guard.borrow().are_all_readable(&[buckets]);

@@ -39,6 +39,8 @@ pub struct Transactions {
     participants: RefCell<Participants>,
     /// What this module adds to each participant.
     tracked: RefCell<HashMap<TransactionId, Tracked>>,
+    /// Those that the maintenance must end.
+    aborted: RefCell<Vec<TransactionId>>,
     waits: locks::Waits,
     snapshots: snapshots::Snapshots,
     deliveries: delivery::Deliveries,
@@ -75,6 +77,7 @@ pub fn get() -> Result<&'static Transactions> {
     let new: &'static Transactions = Box::leak(Box::new(Transactions {
         participants: RefCell::default(),
         tracked: RefCell::default(),
+        aborted: RefCell::default(),
         waits: locks::Waits::new()?,
         snapshots: snapshots::Snapshots::default(),
         deliveries: delivery::Deliveries::default(),
@@ -247,14 +250,17 @@ impl Transactions {
         super::get().into_iter().filter(|_| was_committing).for_each(|storage| storage.operation_ended.notify_all());
     }
 
-    /// Ends the selected transactions unless they are prepared. Does not yield.
-    fn abort_unprepared(&'static self, is_selected: impl Fn(TransactionId) -> bool) {
-        let is_open = |id: &TransactionId| matches!(self.phase(*id), Some(Phase::Active | Phase::Marked));
-        let ids: Vec<TransactionId> = self.participants.borrow().iter().map(|(id, _)| id).collect();
-        for id in ids.into_iter().filter(|id| is_open(id) && is_selected(*id)) {
+    fn all_ids(&self) -> Vec<TransactionId> {
+        self.participants.borrow().iter().map(|(id, _)| id).collect()
+    }
+
+    /// Ends transactions unless they are prepared. Does not yield.
+    fn abort_unprepared(&'static self, ids: Vec<TransactionId>) {
+        for id in ids.into_iter().filter(|id| matches!(self.phase(*id), Some(Phase::Active | Phase::Marked))) {
             if self.set_phase(id, Phase::Ending).is_ok() {
                 // A new fiber would run at once, which is not allowed in a trigger or a box transaction.
                 self.waits.fail(id, None, transactions::participant::lost_error());
+                self.aborted.borrow_mut().push(id);
                 self.maintenance.wake();
             }
         }
@@ -286,7 +292,7 @@ impl Transactions {
 
 /// Called after a failed write of the log, which has rolled back rows that intents may be computed from.
 pub fn on_failed_commit() {
-    existing().into_iter().for_each(|all| all.abort_unprepared(|_| true));
+    existing().into_iter().for_each(|all| all.abort_unprepared(all.all_ids()));
 }
 
 /// Called after the storage has applied a catalog state.

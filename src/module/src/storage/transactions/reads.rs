@@ -101,13 +101,19 @@ impl Visibility {
             // A scan that waited for each new commit might never run.
             if let ReadScope::Key(_) = scope { self.awaited.set(Some(later)) } else { self.has_passed_commit.set(true) }
         }
-        self.awaited.get().map_or(Ok(()), |_| Err(locks::row_locked_error(&layout.table.name)))
+        if self.awaited.get().is_none() {
+            return Ok(());
+        }
+        // A snapshot that lacks the table fails without waiting.
+        self.old_versions(layout, &[]).inspect_err(|_| self.awaited.set(None))?;
+        Err(locks::row_locked_error(&layout.table.name))
     }
 
     /// Waits until `check_commits` would succeed, and until the vinyl writes that the snapshot includes are visible.
     ///
     /// Errors: `Timeout`.
     pub fn await_commits(&self, layout: &Layout, scope: ReadScope<'_>, deadline: Deadline) -> Result<()> {
+        self.old_versions(layout, &[])?;
         if layout.table.engine == Engine::Vinyl && self.snapshot.is_some() {
             locks::VinylWrite::await_all(deadline)?;
         }

@@ -24,6 +24,7 @@ pub(super) const CHECK_MS: u64 = 1_000;
 const SILENCE_MS: u64 = 3_000;
 /// The pause between rounds of maintenance, and so between two questions to a home.
 const ROUND_MS: u64 = 25;
+const FULL_ROUND_MS: u64 = 250;
 const APPLY_MS: u64 = 10_000;
 /// The list of transactions in doubt travels with every report to the Raft leader.
 const IN_DOUBT_LISTED_MAX: usize = 100;
@@ -31,6 +32,7 @@ const IN_DOUBT_LISTED_MAX: usize = 100;
 thread_local! {
     static IS_RESTORED: Cell<bool> = const { Cell::new(true) };
     static IS_IDLE: Cell<bool> = const { Cell::new(true) };
+    static NEXT_FULL_ROUND: Cell<Deadline> = Cell::new(Deadline::after_ms(0));
     /// The sum of the terms of all masters, which changes with any of them.
     static MASTER_TERMS: Cell<u64> = const { Cell::new(0) };
     /// The transactions whose records were left unfinished by an earlier master.
@@ -114,12 +116,18 @@ impl Transactions {
 
     /// Puts the transactions whose home does not answer into the status that this instance reports.
     fn publish_in_doubt(&self) {
-        let describe = |(id, tracked): (&TransactionId, &super::Tracked)| {
-            let waited_ms = ((clock::now_s() - tracked.in_doubt_since_s?) * 1e3) as u64;
-            let Phase::Prepared { home } = self.phase(*id)? else { return None };
+        let describe = |id: TransactionId| {
+            let waited_ms = ((clock::now_s() - self.tracked.borrow().get(&id)?.in_doubt_since_s?) * 1e3) as u64;
+            let Phase::Prepared { home } = self.phase(id)? else { return None };
             Some(InDoubt { id: id.to_string(), home: home.to_string(), waited_ms })
         };
-        let in_doubt = self.tracked.borrow().iter().filter_map(describe).take(IN_DOUBT_LISTED_MAX).collect();
+        let in_doubt = self
+            .participants
+            .borrow()
+            .commits()
+            .filter_map(|(id, ..)| describe(id))
+            .take(IN_DOUBT_LISTED_MAX)
+            .collect();
         _ = node::get().map(|node| node.status.in_doubt.replace(in_doubt));
     }
 
@@ -164,11 +172,23 @@ impl Transactions {
 
     fn check_transactions(&'static self) -> Result<()> {
         let mut by_coordinator: BTreeMap<_, Vec<TransactionId>> = BTreeMap::new();
-        let is_due = |id: &TransactionId, tracked: &super::Tracked| {
-            tracked.check_at.has_passed() || self.phase(*id) == Some(Phase::Ending)
+        let has_passed = |id: &TransactionId| self.tracked.borrow().get(id).is_some_and(|it| it.check_at.has_passed());
+        // There may be very many open transactions, so most rounds look only at those that commit.
+        let mut due: Vec<TransactionId> = match NEXT_FULL_ROUND.get().has_passed() {
+            true => {
+                NEXT_FULL_ROUND.set(Deadline::after_ms(FULL_ROUND_MS));
+                let now = Deadline::after_ms(0);
+                self.tracked.borrow().iter().filter(|(_, it)| it.check_at <= now).map(|(id, _)| *id).collect()
+            }
+            false => self.participants.borrow().commits().map(|(id, ..)| id).filter(has_passed).collect(),
         };
-        let due: Vec<_> = self.tracked.borrow().iter().filter(|(id, it)| is_due(id, it)).map(|(id, _)| *id).collect();
-        for id in due {
+        due.append(&mut self.aborted.borrow_mut());
+        due.sort_unstable();
+        due.dedup();
+        for (at, id) in due.into_iter().enumerate() {
+            if (at + 1).is_multiple_of(ROWS_PER_SLICE) {
+                fiber::sleep_zero();
+            }
             match self.phase(id) {
                 Some(Phase::Active | Phase::Marked) => by_coordinator.entry(id.coordinator).or_default().push(id),
                 Some(Phase::Prepared { home }) => self.spawn_check(vec![id], move |_| self.ask_home(id, &home))?,
@@ -208,15 +228,15 @@ impl Transactions {
         let (expires_at, answer) = (Deadline::after_ms(SILENCE_MS), open_at_coordinator(ids));
         let is_abandoned = |id: TransactionId| {
             let mut tracked = self.tracked.borrow_mut();
-            let Some(tracked) = tracked.get_mut(&id).filter(|_| ids.contains(&id)) else { return false };
+            let Some(tracked) = tracked.get_mut(&id) else { return false };
             let Some(open) = &answer else {
                 tracked.expires_at = tracked.expires_at.min(expires_at);
                 return tracked.expires_at.has_passed();
             };
             tracked.expires_at = Deadline::NEVER;
-            !open.contains(&id)
+            open.binary_search(&id).is_err()
         };
-        self.abort_unprepared(is_abandoned);
+        self.abort_unprepared(ids.iter().copied().filter(|id| is_abandoned(*id)).collect());
         if answer.is_some() { CHECK_MS } else { CHECK_MS / 4 }
     }
 
@@ -243,7 +263,7 @@ impl Transactions {
     }
 }
 
-/// Returns those of one coordinator's transactions that it still runs; None if it does not answer.
+/// Returns those of one coordinator's transactions that it still runs, in their order; None if it does not answer.
 fn open_at_coordinator(ids: &[TransactionId]) -> Option<Vec<TransactionId>> {
     let coordinator = node::get().ok()?.state().topology.instance_by_raft_id(ids.first()?.coordinator)?.name.clone();
     match messages::ask(&coordinator, Request::AreOpen(ids.to_vec()), Deadline::after_ms(CHECK_MS)) {

@@ -137,7 +137,8 @@ impl Transactions {
             let _request = self.enter(context)?;
             let result = self.run_until_done(context, policy, work, deadline);
             if !commits {
-                return result;
+                // The transaction may have ended here while the work waited for the replicas.
+                return result.and_then(|result| self.participants.borrow_mut().active(context.id).map(|_| result));
             }
             let has_rows = self.holdings(context.id).intent_bytes > 0;
             let result = result.and_then(|result| match has_rows {
@@ -165,6 +166,7 @@ impl Transactions {
         deadline: Deadline,
     ) -> Result<WorkResult> {
         let (storage, id, mut horizon) = (storage::get()?, context.id, None);
+        let earlier_locks = self.check_current(context)?.locks;
         loop {
             let mut visibility = Visibility::of(context, deadline)?;
             // Commits that begin while the request waits need not be waited for.
@@ -202,7 +204,11 @@ impl Transactions {
             drop(attempt);
             drop(visibility);
             match interruption {
-                Interruption::Lock(name, mode) => self.wait_for_lock(id, (&name, mode), policy, deadline)?,
+                Interruption::Lock(name, mode) => {
+                    // Waiting with a weaker lock on the same row would deadlock with a holder that strengthens its own.
+                    self.step(|participants| participants.release_newest(id, &name, earlier_locks));
+                    self.wait_for_lock(id, (&name, mode), policy, deadline)?;
+                }
                 Interruption::Commit(other) => {
                     // To a writer, a commit that is in doubt is a lock like any other.
                     let until = policy.timeout_ms.map_or(deadline, |ms| deadline.min(Deadline::after_ms(ms)));

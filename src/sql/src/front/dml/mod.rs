@@ -123,6 +123,13 @@ impl DmlExecution<'_> {
             };
             match written {
                 Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
+                Err(error)
+                    if plan.looked_for_keys
+                        && error.hint.as_deref() == Some(crud::references::NEWER_DUPLICATE_HINT) =>
+                {
+                    let message = "could not serialize access: ON CONFLICT met a row that its snapshot does not have";
+                    return Err(Error::new(Code::Conflict, message).with_hint("run the transaction again"));
+                }
                 // Retry on a duplicate key: another row may have been inserted with it since the lookup.
                 Err(error) if error.code == Code::DuplicateKey && plan.looked_for_keys && attempt < DUPLICATES_MAX => {
                     attempt += 1;

@@ -3,12 +3,16 @@
 use crate::cluster::RowChange;
 use model::{Error, Result, Table, Value};
 
-/// Converts an `Update`, which must carry the old value of every column, to a `Rekey`.
+/// Converts an `Update`, which must carry the old value of every column, to a `Rekey`, if its key does change.
 pub(super) fn rekey(table: &Table, change: RowChange) -> Result<RowChange> {
     let mut row = change.known_values(table);
-    let RowChange::Update { key, expected, .. } = change else {
+    let RowChange::Update { key, expected, mut set } = change else {
         return Err(Error::internal("only an UPDATE can change the key of a row"));
     };
+    if table.primary_key.iter().map(|at| &row[*at]).eq(&key) {
+        set.retain(|(column, _)| !table.primary_key.contains(column));
+        return Ok(RowChange::Update { key, expected, set });
+    }
     // The values of dropped columns are not written again.
     let is_dropped = |at: &usize| table.columns[*at].hidden && !table.primary_key.contains(at);
     (0..row.len()).filter(is_dropped).for_each(|at| row[at] = Value::Null);

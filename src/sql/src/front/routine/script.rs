@@ -131,6 +131,16 @@ impl Script {
         self.steps.iter().any(is_such)
     }
 
+    /// Whether it updates or deletes rows of a table.
+    pub fn changes_rows_of(&self, table: model::TableId) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Statement { action: Action::Update { row, .. } | Action::Delete { row }, .. } => {
+                row.target.layout.table.id == table
+            }
+            _ => false,
+        })
+    }
+
     /// The highest durability among the tables that it writes.
     pub fn durability(&self) -> Durability {
         let tables = self.steps.iter().filter_map(|step| match step {

@@ -26,6 +26,10 @@ SAME, OTHER_VICTIM, DOCUMENTED, REFUSED, WRONG = VERDICTS = ("same", "other vict
 DIFFERENCES = {
     "a row whose primary key was changed counts as deleted": [("lock-committed-keyupdate", "s2b1")],
     "a locked row has its newest version in all parts of a query": [("eval-plan-qual", "partiallock")],
+    "a statement takes its snapshot after its locking subqueries, which here stand for advisory locks": [
+        ("lock-committed-update", "s2b1 .*s2l .*s1c .*s1ul"),
+        ("lock-update-delete", "s2_blocker3 s2c s2_unlock"),
+    ],
     "inserting a key that was deleted after the snapshot is a conflict": [("partition-key-update-3", "s2beginrr")],
 }
 

@@ -22,7 +22,7 @@ ADAPTATIONS = [
     *PARTITIONS,
     Adaptation("no EXPLAIN", r"^EXPLAIN\b.*"),
     Adaptation("no SHOW", r"^SHOW\b.*"),
-    Adaptation("no system columns", r"\btableoid::regclass, |^SELECT .*\bxmin\b.*"),
+    Adaptation("no system columns", r"\btableoid::[\w.]+, ?| RETURNING tableoid::\w+$|^SELECT .*\bxmin\b.*"),
     Adaptation("no queries of system catalogs", r"^SELECT .* FROM (pg_catalog\.)?pg_(constraint|class)\b.*"),
     Adaptation("no test of the grammar of DEFAULT", r"^(CREATE|DROP) TABLE error_tbl\b.*"),
     Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),

@@ -89,9 +89,8 @@ CHANGED_ROWS = {
         a: INSERT INTO child VALUES (#4, #3); a: COMMIT""",
     "a parent that was updated after the snapshot": """a: SELECT * FROM parent; x: UPDATE parent SET v = 1
         a: INSERT INTO child VALUES (#4, #1); a: COMMIT""",
-    "FOR KEY SHARE keeps the version of the snapshot": """a: SELECT id FROM jobs WHERE id = #1 FOR UPDATE
-        b: SELECT * FROM t WHERE id >= (SELECT id FROM jobs WHERE id = #1 FOR SHARE) FOR KEY SHARE
-        x: UPDATE t SET v = 0; a: COMMIT; b: COMMIT""",
+    "FOR KEY SHARE keeps the version of the snapshot": """a: SELECT id FROM t WHERE id = #1 FOR UPDATE
+        b: SELECT * FROM t ORDER BY id FOR KEY SHARE; x: UPDATE t SET v = 0 WHERE id = #2; a: COMMIT; b: COMMIT""",
     "a child that is newer than the snapshot": """a: SELECT * FROM child; x: INSERT INTO child VALUES (#4, #1)
         a: DELETE FROM parent WHERE id = #1; a: COMMIT""",
 }

@@ -91,6 +91,19 @@ def test_both_sides_of_a_self_join_see_the_newest_version_of_a_locked_row(db, ke
     assert query() == [[11, 11], [20, 20]]
 
 
+@pytest.mark.parametrize(("level", "total"), [(READ_COMMITTED, 1), (REPEATABLE_READ, 0)])
+def test_a_statement_takes_its_snapshot_after_its_locking_subqueries(db, keys, connect, level, total):
+    db.sql("CREATE TABLE IF NOT EXISTS events (id INT PRIMARY KEY)")
+    db.sql("DELETE FROM events")
+    first, second = connect().begin(), connect().begin(level)
+    first.sql("SELECT * FROM t FOR UPDATE")
+    query = second.start(second.sql, "SELECT count(*) FROM events WHERE id IN (SELECT v FROM t FOR SHARE)")
+    wait_blocked(db)
+    first.sql("INSERT INTO events VALUES (10)")
+    first.sql("COMMIT")
+    assert query() == [[total]]
+
+
 def test_inserting_a_key_that_was_deleted_after_the_snapshot_is_a_conflict(db, keys, connect):
     session = connect().begin(REPEATABLE_READ)
     assert session.sql("SELECT count(*) FROM t") == [[2]]

@@ -66,9 +66,16 @@ class Tester:
     def compare(self, instance, requests, request):
         """Whether both say the same."""
 
-        def crud(function, *arguments):
+        def crud(function, *arguments, is_atomic=False):
             self.asked += 1
-            return self._call(instance, f"crud.{function}", arguments)
+            if not is_atomic:
+                return self._call(instance, f"crud.{function}", arguments)
+            options = {"transaction": instance.call("sql", "BEGIN")["transaction"]}
+            try:
+                return self._call(instance, f"crud.{function}", (*arguments, options))
+            finally:
+                # After an error this ends the transaction, and is refused too.
+                self._call(instance, "sql", ("COMMIT", [], options))
 
         def sql(text, *parameters):
             return self._sql(instance, text, *parameters)

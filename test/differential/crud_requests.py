@@ -344,7 +344,7 @@ class Requests:
         return ask, mean
 
     def _whole(self):
-        """Rows of which a replicaset takes all or none."""
+        """Rows of which all or none are written."""
         width = self.random.choice([len(self.twins.columns)] * 9 + [1])
         rows = [self.twins.held_row()[:width] for _ in range(self.random.randint(1, 6))]
         if self.random.random() < 0.2:
@@ -359,7 +359,7 @@ class Requests:
             text = f"INSERT INTO {SQL} VALUES ({'), ('.join(values)}) RETURNING *"
             return Ordered(sql(text, *words.parameters), [])
 
-        return lambda crud: [(crud("insert_many", CRUD, rows, {"rollback_on_error": True})["rows"], None)], mean
+        return lambda crud: [(crud("insert_many", CRUD, rows, is_atomic=True)["rows"], None)], mean
 
     # Rows that are looked for
 

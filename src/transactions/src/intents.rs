@@ -13,11 +13,16 @@ use crud::ordered_key::KeyFormat;
 use crud::overlay::{SharedOverlay, Version};
 use crud::references::{NEWER_DUPLICATE_HINT, required_parents};
 use crud::row::bucket_of_stored;
-use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
+use model::{
+    BucketId, Code, Durability, Engine, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack,
+};
 use std::cell::RefCell;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// The approximate memory of a memtx row beyond its data: its header and its index entries.
+const ROW_OVERHEAD_BYTES: usize = 64;
 
 /// The committed rows of a master. Any method may yield.
 pub trait CommittedRows {
@@ -94,6 +99,20 @@ impl Row {
     fn lock_name(&self) -> Vec<u8> {
         LockName { bucket: self.bucket, table: self.layout.table.id, index: 0, key: &self.key }.encode()
     }
+}
+
+/// Returns a tuple with only the bucket and the primary key of another. That keeps the intents of a DELETE small, so
+/// that it works when memory is short.
+fn key_fields(layout: &Layout, tuple: &[u8]) -> Rc<[u8]> {
+    let (table, mut out) = (&layout.table, Vec::with_capacity(32));
+    let first = table.first_column_field();
+    let count = first + table.primary_key.iter().max().map_or(0, |last| last + 1);
+    msgpack::write_array_len(&mut out, count);
+    for field in 0..count {
+        let is_kept = field < first || table.primary_key.contains(&(field - first));
+        out.extend_from_slice(is_kept.then(|| field_of(tuple, field)).flatten().unwrap_or(&[0xc0]));
+    }
+    out.into()
 }
 
 /// The error for a transaction that cannot be serialized with another one.
@@ -220,11 +239,17 @@ impl<C: CommittedRows> Attempt<'_, C> {
         }
         let is_reported = table.is_global() || !self.check_references(&row.layout, old.as_deref(), new)?;
         let new: Option<Rc<[u8]>> = new.map(Rc::from);
-        let Some(tuple) = new.clone().or_else(|| old.clone()) else { return Ok(()) };
+        let Some(tuple) = new.clone().or_else(|| old.as_ref().map(|old| key_fields(&row.layout, old))) else {
+            return Ok(());
+        };
         let mut participants = self.participants.borrow_mut();
         let participant = participants.active(self.id).map_err(|error| self.fail(error))?;
         let position = participant.position().intents;
         let version = Version { tuple, exists: new.is_some() };
+        let size = |tuple: &Option<Rc<[u8]>>| tuple.as_ref().map_or(0, |tuple| ROW_OVERHEAD_BYTES + tuple.len());
+        if table.engine == Engine::Memtx {
+            participant.added_bytes += size(&new).saturating_sub(size(&old));
+        }
         participant
             .write(&row.layout, row.truncation, row.key[..].into(), version)
             .map_err(|error| self.fail(error))?;

@@ -24,6 +24,15 @@ TARANTOOL = tuple(
     for number in re.findall(r"\d+", subprocess.run(["tarantool", "-v"], capture_output=True, text=True).stdout)[:2]
 )
 
+# Walks the list of triggers in `struct space`. Since Tarantool 3.0, those in Lua are kept elsewhere.
+COUNT_TRIGGERS = """
+local ffi, space = require('ffi'), box.space[...]
+local head = ffi.cast('void **', ffi.cast('char *', ffi.C.space_by_id(space.id)) + 160)
+local node, count = ffi.cast('void **', head[1]), _TARANTOOL >= '3' and #space:on_replace() or 0
+while node ~= head do node, count = ffi.cast('void **', node[1]), count + 1 end
+return count
+"""
+
 # The startup script. If the start fails, it prints the error in a form that tests parse.
 START = """
 local ok, err = pcall(require('picodata').start, {})
@@ -200,6 +209,10 @@ class Instance:
 
     def eval(self, code, *args):
         return list(self.connection.eval(code, args))
+
+    def trigger_count(self, table):
+        """Returns the number of a table's on_replace triggers. Lua's API does not list the native ones."""
+        return self.eval(COUNT_TRIGGERS, table)[0]
 
     def status(self):
         return self.call("status")

@@ -3,6 +3,8 @@
 import pytest
 import tarantool
 
+from harness import wait_until
+
 ROWS = 100_000
 # Runs a statement that builds an index of t, and runs a write in every event loop turn during the build.
 WRITE_DURING_BUILD = """
@@ -68,7 +70,8 @@ def test_committed_writes_do_not_restart_the_build(instance):
         WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', {row.id, 1}, {{'+', 'v', 1}})"
     )
     assert "was rolled back" not in instance.log()
-    assert instance.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
+    assert instance.eval("return box.space.t.index.by_v:len()") == [ROWS]
+    wait_until(lambda: instance.trigger_count("t") == 0, "the triggers to be removed")
 
 
 def test_constant_updates_of_a_global_table_do_not_prevent_an_index(factory):

@@ -20,7 +20,7 @@ def columnar_bytes(cluster):
 
 
 def triggers(cluster, table="t"):
-    return [instance.eval(f"return #box.space.{table}:on_replace()")[0] for instance in cluster]
+    return [instance.trigger_count(table) for instance in cluster]
 
 
 def fill(cluster, rows=ROWS):
@@ -51,7 +51,8 @@ def cluster(factory):
 
 def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
     results = [cluster[0].sql(TOTALS)]
-    assert columnar_bytes(cluster) == [0, 0] and triggers(cluster) == [0, 0]
+    assert columnar_bytes(cluster) == [0, 0]
+    wait_until(lambda: triggers(cluster) == [0, 0], "the trigger of the query's snapshot to go")
     results.append(cluster[0].sql(TOTALS))
     assert triggers(cluster) == [1, 1]
     wait_until_copied(cluster)

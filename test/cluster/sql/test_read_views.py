@@ -102,9 +102,7 @@ def test_read_view_triggers_are_removed_when_no_query_runs(bank):
         bank[0].sql(query)
     for instance in bank:
         wait_until(
-            lambda instance=instance: (
-                instance.eval("return #box.space.savings:on_replace() + #box.space.current:on_replace()") == [0]
-            ),
+            lambda instance=instance: instance.trigger_count("savings") + instance.trigger_count("current") == 0,
             "no trigger on a table that no query reads",
         )
 

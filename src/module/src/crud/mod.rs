@@ -58,24 +58,26 @@ fn serve(
     })
 }
 
-/// Runs a handler, and retries once if the pending schema change made its request outdated. The arguments are copied
-/// for the retry only while a change is pending, so other calls do not pay for it.
+/// Runs a handler, and again if a schema change made its request outdated. The arguments are copied for that only where
+/// it is likely, so other calls do not pay for it.
 fn retry_on_schema_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
-    if !router::get()?.snapshot().has_pending_schema_change {
+    /// Adding a constraint changes a definition twice.
+    const RETRIES_MAX: usize = 3;
+    if !router::get()?.snapshot().may_change_definitions {
         return handler(call);
     }
     let args = call.copy_args();
-    match call.with_args(&args, &handler) {
-        Err(error) if matches!(error.code, Code::SchemaChanged | Code::NeedsTransaction) && !atomic::is_running() => {
+    for _ in 0..RETRIES_MAX {
+        match call.with_args(&args, &handler) {
             // The master may know a constraint that this instance has not applied yet.
-            if error.code == Code::NeedsTransaction {
+            Err(error) if error.code == Code::NeedsTransaction && !atomic::is_running() => {
                 crate::node::get()?.catch_up(Deadline::after_ms(TIMEOUT_DEFAULT_MS))?;
             }
-            call.with_args(&args, &handler)
+            Err(error) if error.code == Code::SchemaChanged => {}
+            result => return result,
         }
-        Err(error) if error.code == Code::SchemaChanged => call.with_args(&args, &handler),
-        result => result,
     }
+    call.with_args(&args, &handler)
 }
 
 /// The privileges needed for a write. Naming a row by its key reads that key and may return the old row, so it also

@@ -129,7 +129,7 @@ impl Invocation<'_> {
         };
         let is_replicated = prepared.target().is_none_or(|table| table.durability == Durability::Replicated);
         if prepared.tables().any(|table| table.is_global()) {
-            router::global::await_acknowledged_writes();
+            router::global::await_acknowledged_writes().map_err(refused)?;
         }
         let options = SendOptions {
             applied_index: node::raft::applied::applied_index(),

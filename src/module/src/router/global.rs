@@ -1,27 +1,70 @@
 //! Global tables: read from this instance's own copy, written through the Raft log.
 
 use crate::access::latest;
-use crate::host::{Deadline, logical_clock, txn};
-use crate::node;
-use crate::node::schema_change::{CATCH_UP_RPC, ClusterWait, wait_applied, wait_everywhere};
+use crate::host::{Call, Deadline, logical_clock, txn};
+use crate::node::schema_change::{ClusterWait, serve_wait, wait_everywhere};
+use crate::node::{self, Node};
 use crate::storage::{self, global};
 use catalog::Op;
 use crud::Layout;
 use crud::retry::AttemptFailure;
 use crud::wire::OpKind;
 use model::msgpack::{self, Reader};
-use model::{Code, Error, Result, Table};
+use model::{Code, Error, Result, Table, Timestamp};
+use std::cell::Cell;
 
 /// Maximum attempts at a read-modify-write change whose row keeps changing concurrently.
 const ATTEMPTS_MAX: usize = 20;
 
-/// Makes this instance's global tables include every acknowledged write. Writes wait only for the instances that have a
-/// lease, so one without it catches up first. If it cannot reach a Raft leader, it serves the rows that it has.
-#[inline]
-pub fn await_acknowledged_writes() {
-    if latest::local_privileges_version().is_none() && logical_clock::is_shared() && !txn::is_active() {
-        _ = node::get().map(latest::catch_up);
+pub const GLOBAL_WRITE_RPC: &str = "picodata.peer.global_write";
+
+/// How long one attempt at a read waits for this instance to apply a write that it knows of.
+const APPLY_MS: u64 = 1_000;
+/// How long a write waits for an instance that does not apply it.
+const STALL_MS: u64 = 250;
+
+thread_local! {
+    /// The index of the last write that this instance was told of; 0 once it has applied that.
+    static AWAITED_WRITE: Cell<u64> = const { Cell::new(0) };
+}
+
+/// `picodata.peer.global_write(index, seconds)`: makes reads of global tables wait for an entry. An instance that is
+/// stuck answers without applying it, and so holds up only its own readers.
+pub fn serve_global_write(call: &mut Call<'_>) -> Result<()> {
+    serve_wait(call, note_write)
+}
+
+fn note_write(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    AWAITED_WRITE.set(AWAITED_WRITE.get().max(index));
+    logical_clock::observe(Timestamp::of_entry(index));
+    // Readers within a box transaction cannot wait, so a healthy instance applies the entry before it answers.
+    if node.raft.stalled_for_s() * 1e3 < STALL_MS as f64 {
+        node.raft.wait_applied(index, deadline.min(Deadline::after_ms(STALL_MS)));
     }
+    Ok(())
+}
+
+/// Makes this instance's global tables include every acknowledged write. Only instances with a lease are told of
+/// writes, so one without it catches up first. If it cannot reach a Raft leader, it serves the rows that it has.
+///
+/// Errors: `NotReady` while it lacks a write that it knows of.
+pub fn await_acknowledged_writes() -> Result<()> {
+    let (index, has_lease) = (AWAITED_WRITE.get(), latest::local_privileges_version().is_some());
+    if index == 0 && has_lease || !logical_clock::is_shared() || txn::is_active() {
+        return Ok(());
+    }
+    let node = node::get()?;
+    if !has_lease {
+        latest::catch_up(node);
+    }
+    if !node.raft.wait_applied(index, Deadline::after_ms(APPLY_MS)) {
+        let error = Error::new(Code::NotReady, "this instance has not yet applied the latest writes to global tables");
+        return Err(error.with_hint("picodata.status() shows why it lags; read through another instance"));
+    }
+    if AWAITED_WRITE.get() == index {
+        AWAITED_WRITE.set(0);
+    }
+    Ok(())
 }
 
 /// Appends the stored row with this key to `out`; returns whether it exists. Waits while this instance is still
@@ -29,9 +72,9 @@ pub fn await_acknowledged_writes() {
 ///
 /// Errors: `Timeout`; any Tarantool error.
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
-    await_acknowledged_writes();
     let router = super::get()?;
     router.with_retries(deadline, false, || {
+        await_acknowledged_writes().map_err(|error| AttemptFailure::Refused(error, 0))?;
         router.snapshot().check_request(&layout.table).map_err(AttemptFailure::NotSent)?;
         global::get(layout, key, out).map_err(|error| AttemptFailure::Refused(error, 0))
     })
@@ -58,8 +101,8 @@ pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64>
     Reader::new(&rows).uint()
 }
 
-/// Waits until the rows of a committed entry are written here, and the entry is applied on every instance that has a
-/// lease. So a client that learns of the write can read it through any of them.
+/// Waits until the rows of a committed entry are written here, and every instance that has a lease knows of the
+/// entry. So a client that learns of the write can read it through any of them.
 ///
 /// Errors: `Unknown`.
 pub(super) fn await_written(index: u64, deadline: Deadline) -> Result<()> {
@@ -68,7 +111,7 @@ pub(super) fn await_written(index: u64, deadline: Deadline) -> Result<()> {
         return Err(Error::new(Code::Unknown, "the write is committed, but this instance did not apply it in time"));
     }
     let includes = latest::may_still_authorize_requests;
-    let all = ClusterWait { rpc: CATCH_UP_RPC, what: "the write", includes, local: wait_applied };
+    let all = ClusterWait { rpc: GLOBAL_WRITE_RPC, what: "the write", includes, local: note_write };
     let waited = if logical_clock::is_shared() { wait_everywhere(node, &all, index, deadline) } else { Ok(()) };
     waited.map_err(|error| Error { code: Code::Unknown, ..error })
 }

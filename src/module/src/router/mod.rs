@@ -107,8 +107,9 @@ pub struct RoutingSnapshot {
     /// The catalog version of the last table change. Anything compiled from definitions is valid while it stays the
     /// same.
     pub schema_version: u64,
-    /// Whether a schema change is pending.
-    pub has_pending_schema_change: bool,
+    /// Whether a write is likely to meet a new definition: a schema change is pending, or writes may take several steps
+    /// because of constraints.
+    pub may_change_definitions: bool,
     /// The catalog version at which rows last changed their tier (`Placement::switched`).
     pub switched: u64,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
@@ -182,7 +183,8 @@ impl RoutingSnapshot {
         let mut snapshot = RoutingSnapshot {
             version: state.version,
             schema_version: state.schema.version,
-            has_pending_schema_change: state.schema.pending.is_some(),
+            may_change_definitions: state.schema.pending.is_some()
+                || state.schema.tables.values().any(|table| !table.constraints.is_empty()),
             switched: state.placement.switched,
             tiers,
             ..RoutingSnapshot::default()

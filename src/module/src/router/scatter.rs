@@ -145,8 +145,8 @@ impl Router {
     ) -> Result<FoundRows> {
         let table = route.layout.table.id;
         if route.tier.is_none() {
-            super::global::await_acknowledged_writes();
             return self.with_retries(deadline, false, || {
+                super::global::await_acknowledged_writes().map_err(|error| AttemptFailure::Refused(error, 0))?;
                 self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
                 select_at((None, within), &route.layout, &selection, &[], count_only, deadline)
             });

@@ -145,6 +145,11 @@ impl BoxStore {
         Self { uses_reserve: true, ..Self::default() }
     }
 
+    /// Lets the following writes use the reserve of memory.
+    pub fn use_reserve(&mut self) {
+        self.uses_reserve = true;
+    }
+
     /// Runs writes in a box transaction of their own, and waits for the local log.
     pub fn atomically(mut self, writes: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         self.begin()?;

@@ -31,7 +31,7 @@ fn pin(statement: &Statement, reads: QueryReads, deadline: Deadline) -> Result<O
     let tables: Vec<_> = reads.tables.iter().filter_map(|table| routes.table_by_id(*table).ok()).collect();
     let has_global_tables = tables.iter().any(|route| route.tier.is_none());
     if has_global_tables {
-        router::global::await_acknowledged_writes();
+        router::global::await_acknowledged_writes()?;
         statement.note_global_read();
     }
     if statement.transaction.has_snapshot() || !logical_clock::is_shared() {

@@ -160,7 +160,7 @@ impl Statement {
         let (name, member) = self.member_at(site)?;
         let member = self.copy_global_rows(&name, member, deadline)?;
         if site.is_none() {
-            crate::router::global::await_acknowledged_writes();
+            crate::router::global::await_acknowledged_writes().map_err(|error| AttemptFailure::Refused(error, 0))?;
             self.note_global_read();
         }
         self.send_work((&name, &member), work, options, deadline)

@@ -169,10 +169,8 @@ impl Transactions {
     /// transaction fit in the reserve.
     fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
         records::write_prepared(self, id, home, at)?;
-        let intents = self.intents(id)?;
-        let in_memory =
-            intents.iter().map(|it| it.rows.borrow()).filter(|it| it.layout().table.engine == Engine::Memtx);
-        if Self::is_small(&intents) { Ok(()) } else { memory::check_rows_fit(in_memory.map(|it| it.bytes()).sum()) }
+        let added_bytes = self.participants.borrow_mut().get(id)?.added_bytes;
+        if Self::is_small(&self.intents(id)?) { Ok(()) } else { memory::check_rows_fit(added_bytes) }
     }
 
     fn set_prepared(&self, id: TransactionId, home: Home) -> Result<()> {

@@ -15,6 +15,8 @@ use transactions::record::{Decision, PreparedHead, write_entry};
 use wire::message::{decode, encode};
 
 const PIECE_BYTES: usize = 256 << 10;
+/// The most pieces of a record that may use the reserve of memory.
+const RESERVED_PIECES: usize = 4;
 
 fn key(name: &str) -> Vec<u8> {
     let mut key = vec![0x91];
@@ -67,7 +69,11 @@ pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home,
             fiber::sleep_zero();
             continue;
         }
-        BoxStore::default().atomically(|store| {
+        // Deleting rows must work when memory is full.
+        let adds_rows = all.participants.borrow().find(id).is_none_or(|participant| participant.added_bytes > 0);
+        let store =
+            if adds_rows || pieces >= RESERVED_PIECES { BoxStore::default() } else { BoxStore::for_prepared_rows() };
+        store.atomically(|store| {
             for piece in std::mem::take(&mut stream).chunks(PIECE_BYTES) {
                 put(store, PREPARED_SPACE, &format!("{id}/{pieces:08}"), piece)?;
                 pieces += 1;
@@ -114,6 +120,7 @@ pub(super) fn read_entries(id: TransactionId) -> Result<Vec<u8>> {
 }
 
 pub(super) fn write_decision(store: &mut BoxStore, id: TransactionId, decision: &Decision) -> Result<()> {
+    store.use_reserve();
     put(store, DECISIONS_SPACE, &id.to_string(), &encode(decision)?)
 }
 

@@ -77,6 +77,11 @@ def _comparable(statement, result):
 
 
 class OnPostgres(PostgresSession):
+    def __init__(self, server):
+        super().__init__(server)
+        # The suites create tables of one name with other columns, which a prepared statement would not survive.
+        self.connection.prepare_threshold = None
+
     def is_open(self):
         return self.connection.info.transaction_status != TransactionStatus.IDLE
 

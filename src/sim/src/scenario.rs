@@ -20,6 +20,8 @@ pub struct Options {
     pub has_tiers: bool,
     /// Whether the founder loses its data folder, and founds a second cluster at its address.
     pub loses_folder: bool,
+    /// Whether clients also run transactions, and queries of several replicasets.
+    pub has_transactions: bool,
 }
 
 impl Options {
@@ -32,6 +34,7 @@ impl Options {
             has_programs: false,
             has_tiers: false,
             loses_folder: false,
+            has_transactions: false,
         }
     }
 }
@@ -108,6 +111,38 @@ pub enum Defect {
     InflatesSizes,
     /// Instances accept any process at a member's address as that member.
     TrustsAddresses,
+    /// The pin of a statement's snapshot does not wait for prepared transactions.
+    PinsWithoutWaiting,
+    /// A read does not wait for prepared rows.
+    ReadsPastPreparedRows,
+    /// The masters learn the timestamp of a transaction's snapshot only when it reads them.
+    WithholdsSnapshotTimestamp,
+    /// The messages of transactions carry no logical clocks.
+    SendsNoClocks,
+    /// Applying a Raft entry does not raise the logical clock, so a new master may start below its predecessor.
+    KeepsOldClock,
+    /// The home does not mark its rows before the commit timestamp is chosen.
+    LeavesHomeUnmarked,
+    /// A transaction commits although a master has not confirmed its locks.
+    IgnoresLostLocks,
+    /// The home tells a decision before its replicas have it.
+    TellsOutcomeEarly,
+    /// The home deletes a decision after one attempt to deliver it.
+    DeletesDecisionEarly,
+    /// A write of a global table is answered as soon as its coordinator has applied it.
+    AnswersGlobalWriteEarly,
+    /// A transaction's snapshot does not wait for prepared transactions whose home it has left out.
+    IgnoresMissingHomes,
+    /// A participant applies its rows of a commit before it has applied the Raft entry with the global ones.
+    FinishesBeforeEntry,
+    /// The validity of a query's rows is not checked if they come from one instance.
+    TrustsSingleSite,
+    /// A bucket moves with rows of a commit that the source's replicas lack.
+    MovesUnreplicatedRows,
+    /// A new master does not restore the prepared transactions of its replicaset.
+    ForgetsPrepared,
+    /// The reads of a serializable transaction are not validated.
+    SkipsValidation,
 }
 
 /// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.

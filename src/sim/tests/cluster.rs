@@ -29,6 +29,7 @@ impl Total for ClusterReport {
         self.expulsions += one.expulsions;
         self.lost_folders += one.lost_folders;
         self.refused_callers += one.refused_callers;
+        self.transactions += one.transactions;
     }
 
     fn virtual_us(&self) -> u64 {

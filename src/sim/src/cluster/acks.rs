@@ -104,7 +104,7 @@ impl Acks {
     }
 
     /// Returns how many of this instance's rows all awaited members have.
-    fn acknowledged(&self, state: &State, number: u32, now_us: u64) -> u64 {
+    pub fn acknowledged(&self, state: &State, number: u32, now_us: u64) -> u64 {
         self.rules.acknowledged(positions(&self.followers, state, (number, now_us))).min(self.durable)
     }
 

@@ -21,14 +21,13 @@ impl World {
             self.report.refused += 1;
             return Ok(());
         };
-        let (is_write, floor, id) =
-            (self.rng.chance(2, 3), self.invariants.acknowledged.min_visible_writes(key), self.calls + 1);
+        let (is_write, floor, id) = (self.rng.chance(2, 3), self.min_visible_writes(key), self.calls + 1);
         self.calls = id;
         let writes_while_closed = self.options.defect == Some(Defect::WritesWhileClosed);
         let Some(process) = self.process(number) else { return Ok(()) };
         let (reads, writes) = process.may_read_and_write(key);
         let is_write = is_write && (writes || reads && writes_while_closed);
-        if !process.acks.rules.has_enough_in_sync(is_write) {
+        if !process.acks.rules.has_enough_in_sync(is_write) || process.is_row_locked(key, is_write) {
             self.report.refused += 1;
             return Ok(());
         }
@@ -45,8 +44,14 @@ impl World {
             });
             return self.respond_to_clients(number);
         }
+        self.stamp_plain_write(number, key, id);
         self.append_write_to_key(number, key, id);
         Ok(())
+    }
+
+    /// The number of a key's writes that an operation must see if it begins now.
+    pub fn min_visible_writes(&self, key: Key) -> usize {
+        self.invariants.acknowledged.min_visible_writes(key).max(self.invariants.history.min_visible_writes(key))
     }
 
     /// Picks an unfrozen instance that serves reads of a key.
@@ -64,7 +69,7 @@ impl World {
 
     /// Appends a write to the list of a key. The client gets its response once the write is acknowledged.
     pub fn append_write_to_key(&mut self, number: u64, key: Key, id: WriteId) {
-        let (now_us, floor) = (self.now_us, self.invariants.acknowledged.min_visible_writes(key));
+        let (now_us, floor) = (self.now_us, self.min_visible_writes(key));
         let Some(process) = self.process(number) else { return };
         let (mut list, target) = (process.store.writes_of_key(key).to_vec(), process.store.own_row_count() + 1);
         list.push(id);

@@ -81,6 +81,7 @@ impl World {
             acks: super::acks::Acks { durable: store.own_row_count(), ..Default::default() },
             moves: super::moves::Moves::default(),
             relocating: Default::default(),
+            transactions: Default::default(),
             singleton: Default::default(),
             last_reports: BTreeMap::new(),
             was_ready: false,
@@ -93,6 +94,7 @@ impl World {
         process.acks.on_change((&process.name, process.store.number), &process.state, self.now_us);
         let (applied, digest) = (process.raft.applied(), super::raft::digest(&process.state)?);
         node.run = ProcessState::Member(Box::new(process));
+        self.on_entries_applied(number, applied);
         self.trace.log(self.now_us, || format!("i{number} starts at {applied} with Raft id {raft_id}"));
         if self.is_in_second_cluster(number) {
             return Ok(());

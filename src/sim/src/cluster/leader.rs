@@ -119,7 +119,6 @@ impl World {
         let Some(office) = &mut process.leader_state else { return };
         // The leader renews its own lease without a message, from the time of the last confirmed round.
         let confirmed_us = office.leader.leadership_confirmed_at() / NS_IN_US;
-        process.lease_end_us = process.lease_end_us.max(lease::expiry_time(confirmed_us, lease_us));
         office.leader.retain(|name| known.contains(name));
         let mut messages = Vec::new();
         for name in known {
@@ -131,6 +130,7 @@ impl World {
             messages.push((number_of(name.as_str()), Message::RequestReport { call, stamp_us, lease_us }));
             office.calls.insert(name, (call, clock_us));
         }
+        process.extend_lease(lease::expiry_time(confirmed_us, lease_us), clock_us);
         self.calls += messages.len() as u64;
         for (to, message) in messages {
             self.send(number, to, message);

@@ -23,10 +23,10 @@ const CATCH_UP_US: u64 = 500_000;
 impl World {
     /// Handles the leader's request for a report.
     pub fn on_report_request(&mut self, number: u64, from: u64, (call, stamp_us, lease_us): (CallId, u64, u64)) {
-        let (now_us, is_me) = (self.now_us, number == from);
+        let (now_us, clock_us, is_me) = (self.now_us, self.local_time_us(number), number == from);
         let Some(process) = self.process(number) else { return };
         if !is_me {
-            process.lease_end_us = process.lease_end_us.max(lease::expiry_time(stamp_us, lease_us));
+            process.extend_lease(lease::expiry_time(stamp_us, lease_us), clock_us);
         }
         process.pending_reports.insert(from, (call, now_us));
         self.send_reports(number);
@@ -71,6 +71,7 @@ impl World {
         }
         self.take_over(number);
         self.update_moves(number)?;
+        self.update_participant(number)?;
         self.relocate(number)?;
         self.assign_joining_instances(number);
         self.send_reports(number);

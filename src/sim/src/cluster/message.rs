@@ -115,6 +115,8 @@ pub enum Message {
     RelocationAck {
         batch: u64,
     },
+    /// A request or a reply of a transaction.
+    Transaction(Box<super::transactions::Envelope>),
 }
 
 impl Message {
@@ -154,6 +156,7 @@ impl Message {
             Message::Released { .. } => 18,
             Message::RelocationBatch { .. } => 19,
             Message::RelocationAck { .. } => 20,
+            Message::Transaction(_) => 21,
         }
     }
 }

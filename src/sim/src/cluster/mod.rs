@@ -15,6 +15,7 @@
 //! | `moves` | both sides of a move of buckets |
 //! | `tiers`, `relocation` | an operator who changes tiers, rules and machines; relocation of rows to another tier |
 //! | `tasks`, `roles` | tasks and schedules; roll-outs and the singleton lease of a role |
+//! | `transactions` | coordinators and participants of transactions, and their clients |
 //! | `joining` | the start of a process |
 //! | `identity` | the exchange of identities on connections; a founder that loses its data folder |
 //! | `store`, `journal`, `node` | Tarantool's data, its disk, the machine |
@@ -40,6 +41,8 @@ mod scenario;
 mod store;
 mod tasks;
 mod tiers;
+mod transactions;
 mod world;
 
+pub use transactions::TransactionCounts;
 pub use world::{ClusterReport, run};

@@ -11,6 +11,7 @@ use super::store::{Change, Key, WriteId};
 use super::tiers::bucket_of;
 use super::world::World;
 use crate::invariants::CheckResult;
+use crate::scenario::Defect;
 use catalog::placement::relocation::RelocationStage;
 use catalog::{Entry, Move, MoveId, Op, State};
 use sharding::moves::{
@@ -23,6 +24,8 @@ use std::collections::BTreeMap;
 const CHANGED_MAX: usize = 2;
 /// One in this many slices is truncated on its first delivery.
 const TRUNCATE_EVERY: u64 = 5;
+/// How long a move waits for locks before it ends their unprepared holders.
+const LOCKS_WAIT_US: u64 = 300_000;
 
 /// Keys with their lists of writes; None for a key without a row.
 pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
@@ -48,6 +51,8 @@ pub struct OutgoingMove {
     keys: Vec<Key>,
     machine: Source<Key, Key>,
     latest: Option<(PullResponse<Key>, Rows)>,
+    /// Since when the last slice has been waiting for transactions.
+    closing_since_us: Option<u64>,
 }
 
 /// A move to this instance.
@@ -76,6 +81,12 @@ impl Moves {
         }
         let arriving = self.arriving.get(&record.id).filter(|_| home == Some(&record.to));
         arriving.map_or((false, false), |one| (one.machine.serves_reads(), one.machine.serves_writes()))
+    }
+
+    /// The keys of the outgoing move that has this key, if it takes only transactions that have locks on them.
+    pub fn closing_keys(&self, key: Key) -> Option<&[Key]> {
+        let is_closing = |one: &&OutgoingMove| one.closing_since_us.is_some() && one.keys.contains(&key);
+        self.leaving.values().find(is_closing).map(|one| &one.keys[..])
     }
 
     /// Records a client's write to a key.
@@ -150,7 +161,7 @@ impl World {
                 let (tenure, record) = (me.clone(), record.clone());
                 leaving.insert(
                     record.id,
-                    OutgoingMove { tenure, keys: keys_of(&state, &record), record, machine, latest: None },
+                    OutgoingMove { tenure, keys: keys_of(&state, &record), record, machine, latest: None, closing_since_us: None },
                 );
             }
             if home.as_ref() == Some(&record.to) && !arriving.contains_key(&record.id) {
@@ -162,6 +173,8 @@ impl World {
             }
         }
         for one in leaving.values_mut() {
+            // A move that goes on closes its buckets again at the next request.
+            one.closing_since_us.take_if(|_| view(&state, &one.record).destination.is_none());
             let orders = one.machine.on_applied(&view(&state, &one.record));
             deletes.extend(orders.contains(&SourceCommand::DeleteCopy).then_some(one.record.id));
         }
@@ -282,11 +295,20 @@ impl World {
         Ok(())
     }
 
+    fn has_transactions_in_move(&self, number: u64, id: MoveId) -> bool {
+        let Some(process) = self.nodes.get(&number).and_then(|node| node.process()) else { return false };
+        let Some(one) = process.moves.leaving.get(&id).filter(|_| self.options.has_transactions) else { return false };
+        let awaits_replicas = self.options.defect != Some(Defect::MovesUnreplicatedRows);
+        process.has_locks_on(&one.keys) || awaits_replicas && process.has_unreplicated_commits(&one.keys, self.now_us)
+    }
+
     /// Handles the destination's request for the next slice.
     pub fn on_move_pull(&mut self, number: u64, from: u64, id: MoveId, pull: &PullRequest) {
+        let (now_us, is_busy) = (self.now_us, self.has_transactions_in_move(number, id));
         let Some(process) = self.process(number) else { return };
         let super::node::Process { moves, state, store, .. } = process;
         let Some(one) = moves.leaving.get_mut(&id) else { return };
+        let before = (is_busy && one.machine.serves_writes()).then(|| one.machine.clone());
         let seen = view(state, &one.record);
         let keys = &one.keys;
         let mut rows: Rows = Vec::new();
@@ -302,6 +324,16 @@ impl World {
                 next.filter(|next| keys.last() != Some(next))
             },
         );
+        // The last slice closes the buckets for good, so it is taken back while transactions still need them.
+        if let Some(before) = before.filter(|_| one.machine.state() == SourceState::Closed) {
+            one.machine = before;
+            if now_us > *one.closing_since_us.get_or_insert(now_us) + LOCKS_WAIT_US {
+                let keys = one.keys.clone();
+                process.abort_lock_holders(&keys);
+            }
+            return;
+        }
+        one.closing_since_us = None;
         let (pulled, rows) = match answer {
             PullAction::Send(pulled) => {
                 if let PullResponse::Slice { changed, .. } = &pulled {

@@ -167,6 +167,7 @@ pub struct Process {
     pub acks: Acks,
     pub moves: Moves,
     pub relocating: super::relocation::RelocationState,
+    pub transactions: super::transactions::InstanceState,
     pub singleton: super::roles::SingletonState,
     /// The last report sent to each instance that acts as leader. `pending_reports` has their waiting requests, with
     /// arrival times.
@@ -193,6 +194,14 @@ impl Process {
         let (record, replicaset) = (self.catalog_entry()?, self.replicaset()?);
         let is_master = replicaset.master.as_ref() == Some(&self.name);
         (is_master && self.incarnation > 0 && record.incarnation == self.incarnation).then_some(replicaset.master_term)
+    }
+
+    /// Extends the lease, at this time of the instance's own clock.
+    pub fn extend_lease(&mut self, end_us: u64, clock_us: u64) {
+        if clock_us >= self.lease_end_us {
+            self.transactions.on_lease_expired();
+        }
+        self.lease_end_us = self.lease_end_us.max(end_us);
     }
 
     /// Whether the instance serves what its replicaset owns, at this time of its own clock.

@@ -165,6 +165,7 @@ impl World {
         for context in written.reads {
             self.on_leadership_confirmed(number, context);
             self.on_lease_confirmed(number, context);
+            self.on_caught_up(number, context);
         }
         if has_changes {
             self.on_catalog_change(number)?;
@@ -181,6 +182,7 @@ impl World {
         let lost = process.proposals.split_off(&(index + 1));
         let passed = std::mem::replace(&mut process.proposals, lost);
         self.report.snapshots += 1;
+        self.on_entries_applied(number, index);
         self.invariants.agreement.check_initial_state(raft_id, index, digest)?;
         // The outcome of these proposals is unknown; their callers find out from the catalog.
         drop(passed);
@@ -198,9 +200,12 @@ impl World {
         let mut applied = None;
         if let EntryPayload::Data { data, .. } = &entry.payload {
             let decoded = Entry::from_bytes(data, reads).map_err(unreadable)?;
-            applied =
-                matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. }).then_some(decoded.op);
+            let outcome = process.state.apply(position.index, &decoded);
+            self.on_transaction_entry(number, position.index, &decoded.op, &outcome);
+            applied = matches!(outcome, Outcome::Applied { .. }).then_some(decoded.op);
         }
+        self.on_entries_applied(number, position.index);
+        let Some(process) = self.process(number) else { return Ok(()) };
         let digest = digest(&process.state)?;
         let proposal = process.proposals.remove(&position.index);
         if !self.is_in_second_cluster(number) {

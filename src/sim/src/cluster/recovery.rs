@@ -39,6 +39,7 @@ impl World {
         self.report.recovery_us = self.now_us - self.scenario.faulty_us;
         self.check_lists()?;
         self.check_tasks()?;
+        self.check_history_of_transactions()?;
         Ok(true)
     }
 
@@ -95,6 +96,9 @@ impl World {
         if self.options.has_programs
             && let Some(left) = self.tasks_left()
         {
+            return Some(left);
+        }
+        if let Some(left) = self.transactions_left() {
             return Some(left);
         }
         if !self.is_role_stable(&leader.state) {

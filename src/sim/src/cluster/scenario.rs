@@ -57,6 +57,16 @@ impl ClusterScenario {
         }
     }
 
+    /// Ensures several replicasets, and shortens the run, in which transactions add many events. The operator is busier,
+    /// so that it still has moves and schema changes.
+    pub fn with_transactions(mut self, rng: &mut Rng) -> Self {
+        let (factor, replicasets) = *rng.pick(&[(2, 2), (2, 2), (2, 3), (3, 2), (1, 3)]).unwrap_or(&(2, 2));
+        (self.tier.replication_factor, self.nodes) = (factor, u64::from(factor) * replicasets);
+        self.quality.delay_max_us = self.quality.delay_max_us.min(15_000);
+        let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 250_000, 16_000_000);
+        Self { faults_every_us, faulty_us, clients_every_us: 40_000, operator_every_us: 1_200_000, ..self }
+    }
+
     /// Adds machines for a second tier, a busier operator, and a replacement delay short enough for spares to be used
     /// in a run.
     pub fn with_tiers(mut self, rng: &mut Rng) -> Self {

@@ -3,8 +3,10 @@
 //!
 //! The value of a key is the ordered list of its writes, so a read returns the key's whole history.
 
+use model::TransactionId;
 use replication::Vclock;
 use std::collections::BTreeMap;
+use transactions::record::{Decision, PreparedHead};
 
 pub type Key = u64;
 /// The number of a write in the run.
@@ -40,7 +42,16 @@ pub enum Change {
     },
     /// The row that a master writes first in a master term, with the term's number.
     Term(u64),
+    /// Writes or deletes the record of a prepared transaction.
+    Prepared(TransactionId, Option<Box<PreparedRecord>>),
+    /// Writes or deletes the decision of a home.
+    Decided(TransactionId, Option<Decision>),
+    /// The changes of one box transaction, which replicas get all or none of.
+    Atomic(Vec<Change>),
 }
+
+/// The head of a prepared transaction, and its entries in the format of `transactions::record`.
+pub type PreparedRecord = (PreparedHead, Vec<u8>);
 
 #[derive(Clone, Debug, Default)]
 pub struct Store {
@@ -50,6 +61,8 @@ pub struct Store {
     pub log: Vec<Row>,
     pub lists: BTreeMap<Key, Vec<WriteId>>,
     pub members: BTreeMap<u32, String>,
+    pub prepared: BTreeMap<TransactionId, PreparedRecord>,
+    pub decisions: BTreeMap<TransactionId, Decision>,
     /// The last term whose master this instance has followed or been.
     pub last_term: u64,
 }
@@ -79,15 +92,24 @@ impl Store {
             return;
         }
         self.clock.set(row.number, row.lsn);
-        match &row.change {
+        self.apply_change(&row.change);
+        self.log.push(row.clone());
+    }
+
+    fn apply_change(&mut self, change: &Change) {
+        match change {
             Change::Append { key, id } => self.lists.entry(*key).or_default().push(*id),
             Change::Put { key, list } => _ = self.lists.insert(*key, list.clone()),
             Change::Delete { key } => _ = self.lists.remove(key),
             Change::Member { number, uuid: Some(uuid) } => _ = self.members.insert(*number, uuid.clone()),
             Change::Member { number, uuid: None } => _ = self.members.remove(number),
             Change::Term(_) => {}
+            Change::Prepared(id, Some(record)) => _ = self.prepared.insert(*id, PreparedRecord::clone(record)),
+            Change::Prepared(id, None) => _ = self.prepared.remove(id),
+            Change::Decided(id, Some(decision)) => _ = self.decisions.insert(*id, decision.clone()),
+            Change::Decided(id, None) => _ = self.decisions.remove(id),
+            Change::Atomic(changes) => changes.iter().for_each(|change| self.apply_change(change)),
         }
-        self.log.push(row.clone());
     }
 
     /// Returns the next rows for a member at this vector clock, in log order, whichever member wrote them.

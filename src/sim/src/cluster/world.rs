@@ -6,10 +6,11 @@ use super::node::{Clock, Identity, Node, OnDurable, Process, ProcessState};
 use super::raft::RaftInput;
 use super::scenario::ClusterScenario;
 use super::store::Key;
+use super::transactions::{Job, Scheduler, TransactionCounts};
 use crate::invariants::{
     AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
     FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
-    RowsInAssignedTier,
+    RowsInAssignedTier, TransactionHistory,
 };
 use crate::network::Network;
 use crate::queue::EventQueue;
@@ -19,7 +20,9 @@ use crate::world::RunFailure;
 use consensus::Rng;
 use governor::Upstream;
 use model::Format;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The interval of each instance's periodic work.
 pub const PERIODIC_WORK_INTERVAL_US: u64 = 50_000;
@@ -64,6 +67,7 @@ pub struct ClusterReport {
     /// Data folders that were lost, and messages that were refused for their sender's identity.
     pub lost_folders: u64,
     pub refused_callers: u64,
+    pub transactions: TransactionCounts,
 }
 
 #[derive(Clone, Debug)]
@@ -98,10 +102,15 @@ pub enum Event {
     Start {
         number: u64,
     },
+    /// The pause of a fiber ends.
+    Wake {
+        number: u64,
+    },
     Fault,
     Client,
     Operator,
     Task,
+    Transaction,
     Heal,
     Probe,
 }
@@ -113,6 +122,7 @@ impl Event {
             Event::Tick { number, .. }
             | Event::Beat { number, .. }
             | Event::Synced { number, .. }
+            | Event::Wake { number }
             | Event::Input { number, .. } => Some(*number),
             Event::Deliver { to, .. } => Some(*to),
             _ => None,
@@ -136,6 +146,7 @@ pub struct ClusterInvariants {
     pub in_tier: RowsInAssignedTier,
     pub copies: MaxRedundancy,
     pub quiescence: Quiescence,
+    pub history: TransactionHistory,
 }
 
 pub struct World {
@@ -161,15 +172,19 @@ pub struct World {
     pub written_since_heal: BTreeSet<Key>,
     pub healed: Option<Liveness>,
     pub tasks: super::tasks::Tasks,
+    /// The fibers that have not run yet.
+    pub spawned: Vec<Job>,
 }
 
 /// Runs a seed to its end. Errors: the first invariant violation.
 pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
-    let mut world = World::new(options);
-    world.run_events().map_err(|what| {
+    let world = Rc::new(RefCell::new(World::new(options)));
+    let result = run_events(&world);
+    let world = world.borrow();
+    result.map_err(|what| {
         Box::new(RunFailure { seed: options.seed, now_us: world.now_us, message: what, trace: world.trace.lines() })
     })?;
-    let mut report = world.report;
+    let mut report = world.report.clone();
     report.digest = world.trace.digest();
     report.virtual_us = world.now_us;
     report.entries = world.invariants.commit.last();
@@ -179,11 +194,26 @@ pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
     Ok(report)
 }
 
+/// Handles events until the run is over. After each one, the fibers of its process run until they all wait.
+fn run_events(world: &Rc<RefCell<World>>) -> CheckResult {
+    let mut scheduler = Scheduler::default();
+    world.borrow_mut().found_cluster()?;
+    loop {
+        let event = world.borrow_mut().next_event()?;
+        let number = event.number();
+        if world.borrow_mut().handle_event(event)? {
+            return Ok(());
+        }
+        scheduler.run(world, number)?;
+    }
+}
+
 impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
         let terms = ClusterScenario::random(&mut rng);
         let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
+        let terms = if options.has_transactions { terms.with_transactions(&mut rng) } else { terms };
         Self {
             network: Network::new(terms.quality.clone()),
             trace: Trace::new(options.is_traced),
@@ -203,11 +233,12 @@ impl World {
             written_since_heal: BTreeSet::new(),
             healed: None,
             tasks: Default::default(),
+            spawned: Vec::new(),
         }
     }
 
-    fn run_events(&mut self) -> CheckResult {
-        self.found_cluster()?;
+    /// Takes the next event that is not for a frozen process.
+    fn next_event(&mut self) -> Result<Event, String> {
         while let Some((at_us, event)) = self.queue.next() {
             self.now_us = at_us;
             if let Some(until_us) = self.frozen_until(&event) {
@@ -215,15 +246,15 @@ impl World {
                 continue;
             }
             self.report.events += 1;
-            if self.handle_event(event)? {
-                return Ok(());
-            }
+            return Ok(event);
         }
         Err("the event queue is empty".into())
     }
 
     /// Creates and starts all machines. The first bootstraps the cluster, and the others ask to join.
     fn found_cluster(&mut self) -> CheckResult {
+        let Options { has_programs, has_tiers, loses_folder, has_transactions, .. } = self.options;
+        let is_newest = has_programs || has_tiers || loses_folder || has_transactions;
         for number in 1..=self.scenario.nodes {
             let clock =
                 Clock { ahead_us: self.rng.range(1, 1_000_000_000), rate_ppm: self.rng.range(985_000, 1_015_000) };
@@ -237,11 +268,7 @@ impl World {
                 disk: super::journal::Journal::default(),
                 run: ProcessState::Down,
                 starts: 0,
-                reads: if self.options.has_programs || self.options.has_tiers || self.options.loses_folder {
-                    Format::NEWEST
-                } else {
-                    Format::FIRST
-                },
+                reads: if is_newest { Format::NEWEST } else { Format::FIRST },
                 frozen_until_us: 0,
                 tick_us: self.rng.range(45_000, 55_000),
                 clock,
@@ -255,7 +282,12 @@ impl World {
             self.start(number)?;
         }
         self.queue.schedule(self.scenario.faulty_us, Event::Heal);
-        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(2_000_000, e));
+        // Transactions need their tables, which are created only while all instances are up.
+        self.queue.schedule(if has_transactions { 4_000_000 } else { 2_000_000 }, Event::Fault);
+        [Event::Client, Event::Operator].into_iter().for_each(|event| self.queue.schedule(2_000_000, event));
+        if has_transactions {
+            self.queue.schedule(500_000, Event::Transaction);
+        }
         if self.options.has_programs {
             self.queue.schedule(2_000_000, Event::Task);
         }
@@ -278,7 +310,7 @@ impl World {
         self.healed.is_some()
     }
 
-    fn is_current(&self, number: u64, start: u64) -> bool {
+    pub fn is_current(&self, number: u64, start: u64) -> bool {
         self.nodes.get(&number).is_some_and(|node| node.is_up() && node.starts == start)
     }
 
@@ -302,6 +334,8 @@ impl World {
                 }
             }
             Event::Start { number } => self.start(number)?,
+            Event::Wake { .. } => {}
+            Event::Transaction => self.start_transaction_client()?,
             Event::Heal => {
                 self.healed = Some(Liveness::with_limit(self.now_us, self.recovery_max_us()));
                 self.heal()?;
@@ -340,6 +374,7 @@ impl World {
             Event::Fault => self.inject_fault(),
             Event::Client => self.run_client(),
             _ if self.options.has_tiers && self.rng.chance(3, 4) => self.change_placement(),
+            _ if self.options.has_transactions && self.rng.chance(1, 4) => self.change_tables_of_transactions(),
             _ if self.options.has_programs => self.run_operator().and_then(|()| self.deploy()),
             _ => self.run_operator(),
         }
@@ -364,6 +399,7 @@ impl World {
         self.retry_moves(number)?;
         self.relocate(number)?;
         self.check_masters()?;
+        self.check_transactions(number);
         if self.options.has_programs {
             self.run_role(number)?;
         }
@@ -534,6 +570,10 @@ impl World {
                 Ok(())
             }
             Message::RelocationAck { batch: parcel } => self.on_relocation_ack(to, parcel),
+            Message::Transaction(envelope) => {
+                self.on_transaction_message(to, from, *envelope);
+                Ok(())
+            }
             Message::Assigned { .. } | Message::Copied { .. } => Ok(()),
         }
     }

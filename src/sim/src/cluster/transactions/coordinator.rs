@@ -1,0 +1,248 @@
+//! The coordinator of one transaction. Mirrors `snapshot`, `requests` and `commit` of `router::coordinator`.
+
+use super::fibers::Fiber;
+use super::messages::{Answer, Call, Reply, answer_of};
+use super::tables::{bucket_of, is_global};
+use crate::cluster::store::Key;
+use crate::cluster::world::World;
+use crate::invariants::history::RowVersion;
+use crate::scenario::Defect;
+use model::{Code, Error, IsolationLevel, ReplicasetName, Result, TableId, Timestamp, TransactionId, Validity};
+use std::collections::BTreeMap;
+use transactions::commit::{CommitPlan, Holdings};
+use transactions::intents::serialization_error;
+use transactions::participant::lost_error;
+use transactions::protocol::{Context, Home, Request, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
+
+/// The timeouts of a pin, and of any other request.
+const PIN_US: u64 = 200_000;
+pub const CALL_US: u64 = 600_000;
+
+pub type Rows = Vec<(Key, RowVersion)>;
+
+/// An instance that the transaction has sent something to.
+#[derive(Clone, Default)]
+pub struct Member {
+    pub replicaset: Option<ReplicasetName>,
+    pub holdings: Holdings,
+    pub needs_release: bool,
+    is_left_out: bool,
+}
+
+/// A transaction. Its number is also the write that it appends to keys.
+pub struct Transaction<'f> {
+    pub fiber: &'f Fiber,
+    pub id: TransactionId,
+    started_us: i64,
+    pub isolation: IsolationLevel,
+    pub members: BTreeMap<u64, Member>,
+    pub snapshot: Option<SnapshotRef>,
+    snapshots_taken: u32,
+}
+
+impl<'f> Transaction<'f> {
+    pub fn begin(fiber: &'f Fiber, isolation: IsolationLevel) -> Self {
+        let id = TransactionId { coordinator: fiber.process(|it| it.raft_id), number: fiber.world(World::next_call) };
+        fiber.state(|all| all.open.insert(id));
+        let started_us = fiber.now_us() as i64;
+        Self { fiber, id, started_us, isolation, members: BTreeMap::new(), snapshot: None, snapshots_taken: 0 }
+    }
+
+    /// Ends the transaction on all instances that have not ended it themselves.
+    pub async fn release(self) {
+        let id = self.id;
+        self.fiber.state(|all| all.open.remove(&id));
+        let members = self.members.iter().filter(|(_, member)| member.needs_release);
+        self.fiber.ask_all(members.map(|(to, _)| (*to, Request::Release { id })).collect(), 0).await;
+    }
+
+    fn context(&mut self, to: u64, snapshot: Option<SnapshotRef>) -> Context {
+        let member = self.members.entry(to).or_default();
+        member.needs_release = true;
+        Context {
+            id: self.id,
+            started_us: self.started_us,
+            command: 0,
+            is_member: member.holdings != Holdings::default(),
+            snapshot,
+            is_serializable: self.isolation == IsolationLevel::Serializable,
+            locks_reads: false,
+        }
+    }
+
+    /// Returns the master of a replicaset, and records it as a member.
+    fn member_of(&mut self, replicaset: ReplicasetName) -> Result<u64> {
+        let master = self.fiber.process(|process| process.master_of(&replicaset))?;
+        let is_earlier = |(other, member): (&u64, &Member)| {
+            *other != master && member.holdings.has_locks && member.replicaset.as_ref() == Some(&replicaset)
+        };
+        if self.members.iter().any(is_earlier) {
+            return Err(lost_error());
+        }
+        let member = self.members.entry(master).or_default();
+        member.replicaset.get_or_insert(replicaset);
+        if member.is_left_out { Err(serialization_error("the snapshot was taken without it")) } else { Ok(master) }
+    }
+
+    fn owner_of(&mut self, key: Key) -> Result<u64> {
+        let owner = self.fiber.process(|process| process.state.placement.owner(bucket_of(key)).cloned());
+        self.member_of(owner.ok_or_else(|| Error::new(Code::NotReady, "the bucket has no owner"))?)
+    }
+
+    /// Groups keys by the instance that reads them. Global rows are read beside the first sharded one, as in a join.
+    fn route(&mut self, keys: &[Key]) -> Result<BTreeMap<u64, Vec<Key>>> {
+        let mut sites: BTreeMap<u64, Vec<Key>> = BTreeMap::new();
+        let joined = keys.iter().find(|key| !is_global(**key));
+        for key in keys {
+            let sharded = if is_global(*key) { joined } else { Some(key) };
+            let site = sharded.map_or(Ok(self.fiber.number), |key| self.owner_of(*key))?;
+            sites.entry(site).or_default().push(*key);
+        }
+        Ok(sites)
+    }
+
+    /// Pins instances, and returns the answer of each. A single remote one fixes the timestamp.
+    async fn pin_all(&mut self, sites: &[u64], number: u32, tables: Option<Vec<TableId>>) -> BTreeMap<u64, Result<Answer>> {
+        let (local, remote): (Vec<u64>, Vec<u64>) = sites.iter().partition(|site| **site == self.fiber.number);
+        let mut answers = BTreeMap::new();
+        for (is_last, sites) in [(false, local), (remote.len() == 1, remote)] {
+            let request = |context| Request::Pin { context, number, tables: tables.clone(), is_last };
+            let requests = sites.iter().map(|to| (*to, request(self.context(*to, None)))).collect();
+            answers.extend(sites.into_iter().zip(self.fiber.ask_all(requests, PIN_US).await));
+        }
+        answers
+    }
+
+    fn sharded_table(&self) -> Result<Vec<TableId>> {
+        Ok(vec![self.fiber.state(|all| all.tables())?.sharded.table.id])
+    }
+
+    /// Takes the snapshot of a statement, on the instances that it reads.
+    pub async fn pin_statement(&mut self, keys: &[Key]) -> Result<SnapshotRef> {
+        let mut sites: Vec<u64> = self.route(keys)?.into_keys().collect();
+        if keys.iter().any(|key| is_global(*key)) && !sites.contains(&self.fiber.number) {
+            sites.push(self.fiber.number);
+        }
+        self.snapshots_taken += 1;
+        let answers = self.pin_all(&sites, self.snapshots_taken, Some(self.sharded_table()?)).await;
+        answers.values().try_for_each(|answer| answer.clone().map(drop))?;
+        Ok(SnapshotRef { number: self.snapshots_taken, at: latest_pin(&answers) })
+    }
+
+    /// Takes the snapshot of the whole transaction, on all masters.
+    pub async fn take_snapshot(&mut self) -> Result<()> {
+        let (fiber, id, me) = (self.fiber, self.id, self.fiber.number);
+        let replicasets: Vec<_> = fiber.process(|it| it.state.topology.replicasets.keys().cloned().collect());
+        let count = replicasets.len();
+        let mut sites: Vec<u64> = replicasets.into_iter().filter_map(|name| self.member_of(name).ok()).collect();
+        sites.extend((!sites.contains(&me)).then_some(me));
+        let mut answers = self.pin_all(&sites, TRANSACTION_SNAPSHOT, None).await;
+        let is_serving = |site: &&u64| matches!(answers.get(site), Some(Ok(Answer::Pinned(_, true))));
+        let masters = sites.iter().filter(|site| self.members.get(site).is_some_and(|it| it.replicaset.is_some()));
+        // A home that is missing may have acknowledged a commit above all clocks that have answered.
+        if masters.filter(is_serving).count() < count && !fiber.has_defect(Defect::IgnoresMissingHomes) {
+            for (site, _) in answers.iter().filter(|(_, answer)| answer.is_err()) {
+                self.members.entry(*site).or_default().is_left_out = true;
+            }
+            sites.retain(|site| answers.get(site).is_some_and(Result::is_ok));
+            answers = self.pin_all(&sites, TRANSACTION_SNAPSHOT, Some(self.sharded_table()?)).await;
+        }
+        let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at: latest_pin(&answers) };
+        let is_fixed = sites.iter().filter(|site| **site != me).count() == 1;
+        let is_told = !fiber.has_defect(Defect::WithholdsSnapshotTimestamp);
+        sites.retain(|site| answers.get(site).is_some_and(Result::is_ok) && (*site == me || !is_fixed) && is_told);
+        let requests = sites.iter().map(|to| (*to, Request::SetTimestamp { id, snapshot })).collect();
+        answers.extend(sites.into_iter().zip(fiber.ask_all(requests, PIN_US).await));
+        for (site, _) in answers.iter().filter(|(_, answer)| answer.is_err()) {
+            self.members.entry(*site).or_default().is_left_out = true;
+        }
+        self.snapshot = Some(snapshot);
+        if answers.get(&me).is_some_and(Result::is_ok) { Ok(()) } else { Err(lost_error()) }
+    }
+
+    fn accept(&mut self, from: u64, reply: Option<Reply>) -> Result<(Rows, Validity)> {
+        // A master that has lost the transaction holds nothing, but must go on being asked for what it had.
+        if let Some(Reply { holdings, answer: Ok(_) }) = &reply {
+            self.members.entry(from).or_default().holdings = *holdings;
+        }
+        match answer_of(reply)? {
+            Answer::Rows(rows, validity) => Ok((rows, validity)),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Reads rows at a snapshot. Without one it reads the newest, and returns None if they belong to no single state.
+    pub async fn read(&mut self, keys: &[Key], snapshot: Option<SnapshotRef>) -> Result<Option<Rows>> {
+        let (sites, entry) = (self.route(keys)?, self.fiber.state(|all| all.applied));
+        let mut calls = Vec::new();
+        for (to, keys) in &sites {
+            let context = snapshot.map(|_| self.context(*to, snapshot));
+            let applied = if keys.iter().any(|key| is_global(*key)) { entry } else { 0 };
+            calls.push((*to, Call::Read { context, keys: keys.clone(), applied }));
+        }
+        let (mut all, mut common) = (Vec::new(), Validity::ALWAYS);
+        for (from, reply) in sites.keys().zip(self.fiber.call_all(calls, CALL_US).await) {
+            // The reply to a read outside the transaction says nothing about its holdings.
+            let holdings = self.members.entry(*from).or_default().holdings;
+            let reply = reply.map(|reply| if snapshot.is_some() { reply } else { Reply { holdings, ..reply } });
+            let (rows, validity) = self.accept(*from, reply)?;
+            all.extend(rows);
+            common = common.intersection(validity);
+        }
+        let is_trusted = sites.len() == 1 && self.fiber.has_defect(Defect::TrustsSingleSite);
+        Ok((is_trusted || !common.is_empty()).then_some(all))
+    }
+
+    /// Locks a sharded row, and appends to it if `is_write`. Returns the row as it was.
+    pub async fn lock(&mut self, key: Key, is_write: bool) -> Result<Rows> {
+        let to = self.owner_of(key)?;
+        let call = Call::Lock { context: self.context(to, self.snapshot), key, write: is_write.then_some(self.id.number) };
+        let reply = self.fiber.call_all(vec![(to, call)], CALL_US).await.pop().flatten();
+        self.accept(to, reply).map(|(rows, _)| rows)
+    }
+
+    /// Sends steps that precede the decision. Errors: the first one, which is never `Unknown`.
+    pub async fn send_steps(&self, steps: Vec<(u64, Request)>) -> Result<()> {
+        let failure = self.fiber.ask_all(steps, CALL_US).await.into_iter().find_map(Result::err);
+        failure.map_or(Ok(()), |error| Err(Error { code: Code::Conflict, ..error }))
+    }
+
+    /// Commits a transaction that has not changed the global table. Returns the steps that it took.
+    ///
+    /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
+    pub async fn commit(&mut self) -> Result<CommitPlan> {
+        let (fiber, id, sites) = (self.fiber, self.id, self.members.keys().copied().collect::<Vec<_>>());
+        let plan = CommitPlan::new(&self.members.values().map(|member| member.holdings).collect::<Vec<_>>());
+        let [prepares, confirms] = [&plan.prepares, &plan.confirms].map(|all| all.iter().map(|at| sites[*at]));
+        let confirm = |at, validates| confirms.clone().map(|to| (to, Request::Confirm { id, at, validates })).collect();
+        let Some(home) = plan.home.map(|at| sites[at]) else {
+            self.send_steps(confirm(fiber.state(|all| all.clock), false)).await?;
+            return Ok(CommitPlan::default());
+        };
+        let replicaset_of = |site| self.members.get(&site).and_then(|it| it.replicaset.clone()).ok_or_else(lost_error);
+        let decider = Home::Replicaset(replicaset_of(home)?);
+        let participants = prepares.clone().map(replicaset_of).collect::<Result<_>>()?;
+        let is_marked = !plan.confirms.is_empty() && !fiber.has_defect(Defect::LeavesHomeUnmarked);
+        let steps = prepares.clone().map(|to| (to, Request::Prepare { id, home: Some(decider.clone()) }));
+        self.send_steps(steps.chain(is_marked.then_some((home, Request::Prepare { id, home: None }))).collect()).await?;
+        let at = (!plan.confirms.is_empty()).then(|| fiber.state(|all| all.clock));
+        if let Some(at) = at
+            && let Err(error) = self.send_steps(confirm(at, true)).await
+            && !(fiber.has_defect(Defect::IgnoresLostLocks) && self.isolation != IsolationLevel::Serializable)
+        {
+            return Err(error);
+        }
+        let decided = fiber.ask(home, Request::Decide { id, at, participants }, CALL_US).await;
+        // Once the home may have committed, only the home may end the prepared participants.
+        if decided.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
+            prepares.for_each(|site| self.members.entry(site).or_default().needs_release = false);
+            self.members.entry(home).or_default().needs_release = decided.is_err();
+        }
+        decided.map(|_| plan)
+    }
+}
+
+fn latest_pin(answers: &BTreeMap<u64, Result<Answer>>) -> Timestamp {
+    let clock = |answer: &Result<Answer>| if let Ok(Answer::Pinned(at, _)) = answer { Some(*at) } else { None };
+    answers.values().filter_map(clock).max().unwrap_or_default()
+}

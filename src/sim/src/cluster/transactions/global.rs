@@ -1,0 +1,234 @@
+//! The global table: commits through the Raft log, and the freshness of each instance's copy. Mirrors the module's
+//! `coordinator::global_rows`, `router::global` and `access::latest`.
+//!
+//! The rows are not part of the simulated Raft snapshots. An instance takes them from the run's history, up to the
+//! entry that it has applied.
+
+use super::coordinator::{CALL_US, Transaction};
+use super::fibers::Fiber;
+use super::instance::InstanceState;
+use super::messages::{Call, answer_of};
+use super::recovery::CHECK_US;
+use super::tables::{self, last_fields};
+use crate::cluster::node::{Node, Process, number_of};
+use crate::cluster::raft::RaftInput;
+use crate::cluster::store::Key;
+use crate::cluster::world::World;
+use crate::invariants::history::RowVersion;
+use crate::scenario::Defect;
+use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
+use catalog::{Instance, Op, Setting, State};
+use model::{Code, Error, InstanceName, Result, Timestamp, TransactionId};
+use std::collections::BTreeMap;
+use transactions::intents::serialization_error;
+use transactions::protocol::{Home, Outcome, Request};
+use transactions::record::Decision;
+
+/// The margins with which a writer waits for the lease of an offline instance.
+const DRIFT: u64 = 20;
+const PROPAGATION_US: u64 = 200_000;
+/// How long a committed write waits for the other instances.
+const EVERYWHERE_US: u64 = 5_000_000;
+const FINISH_ATTEMPTS_MAX: usize = 10;
+
+#[derive(Default)]
+pub struct GlobalState {
+    pub rows: BTreeMap<Key, RowVersion>,
+    /// Counts the times that the lease has expired. `caught_up_in` is its value at the last read through Raft.
+    expirations: u64,
+    caught_up_in: Option<u64>,
+    /// Whether each pending read through Raft has completed.
+    reads: BTreeMap<u64, bool>,
+    /// By transaction number, the outcome of the commit entry or the abort entry that a fiber is waiting for.
+    commits: BTreeMap<u64, Option<Result<u64>>>,
+    aborts: BTreeMap<u64, bool>,
+    /// For each offline instance, the time on this instance's clock at which it has no lease any more.
+    offline: BTreeMap<InstanceName, u64>,
+}
+
+impl GlobalState {
+    pub fn note_offline_instances(&mut self, state: &State, clock_us: u64) {
+        let lease_us = state.settings.integer_as_usize(Setting::LeaseMs) as u64 * 1_000;
+        let offline = state.topology.instances.values().filter(|it| it.state == catalog::InstanceState::Offline);
+        let end_us = |name| self.offline.get(name).copied().unwrap_or(clock_us + lease_us + lease_us / DRIFT + PROPAGATION_US);
+        self.offline = offline.map(|it| (it.name.clone(), end_us(&it.name))).collect();
+    }
+}
+
+impl InstanceState {
+    pub fn on_lease_expired(&mut self) {
+        self.global.expirations += 1;
+    }
+}
+
+impl World {
+    /// Handles an entry that the catalog of an instance has applied or rejected.
+    pub fn on_transaction_entry(&mut self, number: u64, index: u64, op: &Op, outcome: &catalog::Outcome) {
+        let Some(process) = self.nodes.get_mut(&number).and_then(Node::process_mut) else { return };
+        let (global, history) = (&mut process.transactions.global, &mut self.invariants.history);
+        match op {
+            Op::AbortTransaction { id } => _ = global.aborts.entry(id.number).and_modify(|it| *it = true),
+            Op::CommitGlobalRows { writes, .. } => {
+                for [key, _, write] in writes.iter().map(|write| last_fields(&write.changes)) {
+                    let result = outcome.clone().into_result().map(|_| index);
+                    let list = history.global_writes.entry(key).or_default();
+                    if result.is_ok() && list.last().is_none_or(|(last, _)| *last < index) {
+                        list.push((index, write));
+                        history.record_timestamp(write, Timestamp::of_entry(index));
+                    }
+                    global.commits.entry(write).and_modify(|slot| *slot = Some(result));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Brings an instance's logical clock and global rows up to an entry.
+    pub fn on_entries_applied(&mut self, number: u64, index: u64) {
+        let Some(process) = self.nodes.get_mut(&number).and_then(Node::process_mut) else { return };
+        let all = &mut process.transactions;
+        all.applied = index;
+        if self.options.defect != Some(Defect::KeepsOldClock) {
+            all.observe(Timestamp::of_entry(index));
+        }
+        for (key, writes) in &self.invariants.history.global_writes {
+            let mut row = all.global.rows.get(key).copied().unwrap_or_default();
+            while let Some((at, write)) = writes.get(row.length).filter(|(at, _)| *at <= index) {
+                all.observe(Timestamp::of_entry(*at));
+                all.record_change(*key, row, *write, Timestamp::of_entry(*at));
+                row = RowVersion { length: row.length + 1, last: *write };
+            }
+            all.global.rows.insert(*key, row);
+        }
+    }
+
+    pub fn on_caught_up(&mut self, number: u64, context: u64) {
+        let Some(process) = self.process(number) else { return };
+        process.transactions.global.reads.entry(context).and_modify(|is_done| *is_done = true);
+    }
+}
+
+impl Fiber {
+    fn propose(&self, op: Op) {
+        self.require(self.world(|world| world.propose(self.number, op)));
+    }
+
+    /// Waits until this instance has applied everything that is committed now.
+    async fn catch_up(&self) -> Result<()> {
+        let context = self.world(World::next_call);
+        self.state(|all| all.global.reads.insert(context, false));
+        self.require(self.world(|world| world.push_input(self.number, RaftInput::Read(context))));
+        let is_done = |process: &mut Process| process.transactions.global.reads.get(&context) == Some(&true);
+        let result = self.wait_until(self.now_us() + CALL_US, is_done).await;
+        self.state(|all| all.global.reads.remove(&context));
+        result
+    }
+
+    /// Catches up, unless every writer of the global table has waited for this instance.
+    pub async fn await_fresh_global_rows(&self) -> Result<()> {
+        let clock_us = self.world(|world| world.local_time_us(self.number));
+        let is_awaited = self.process(|it| clock_us < it.lease_end_us && it.catalog_entry().is_some_and(Instance::is_online));
+        let (lease, caught_up_in) = self.state(|all| (all.global.expirations, all.global.caught_up_in));
+        if !is_awaited || caught_up_in != Some(lease) {
+            self.catch_up().await?;
+            self.state(|all| all.global.caught_up_in = Some(lease));
+        }
+        Ok(())
+    }
+
+    /// Waits until an entry is applied on every instance that may have a lease.
+    async fn await_everywhere(&self, index: u64) -> Result<()> {
+        let (deadline_us, mut behind) = (self.now_us() + EVERYWHERE_US, self.instances_with_leases());
+        while self.now_us() < deadline_us {
+            let calls = behind.iter().map(|to| (*to, Call::CatchUp(index))).collect();
+            let mut answers = self.call_all(calls, CHECK_US).await.into_iter().map(answer_of);
+            let included = self.instances_with_leases();
+            behind.retain(|instance| answers.next().is_none_or(|it| it.is_err()) && included.contains(instance));
+            if behind.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(Error::new(Code::Unknown, "the write has not reached all instances"))
+    }
+
+    fn instances_with_leases(&self) -> Vec<u64> {
+        let clock_us = self.world(|world| world.local_time_us(self.number));
+        self.process(|process| {
+            let offline = &process.transactions.global.offline;
+            let may_read = |it: &&Instance| it.is_online() || offline.get(&it.name).is_some_and(|end_us| clock_us < *end_us);
+            process.state.topology.instances.values().filter(may_read).map(|it| number_of(it.name.as_str())).collect()
+        })
+    }
+
+    pub async fn outcome_in_raft_log(&self, id: TransactionId) -> Result<Outcome> {
+        let index = || self.process(|process| process.state.global_commits.commit_index(id));
+        let committed = || index().map(Timestamp::of_entry).map(Outcome::Committed);
+        if committed().is_some() || self.is_open_at_coordinator(id).await == Some(true) {
+            return Ok(committed().unwrap_or(Outcome::Open));
+        }
+        self.state(|all| all.global.aborts.insert(id.number, false));
+        self.propose(Op::AbortTransaction { id });
+        let is_applied = |process: &mut Process| process.transactions.global.aborts.get(&id.number) == Some(&true);
+        let applied = self.wait_until(self.now_us() + CHECK_US, is_applied).await;
+        self.state(|all| all.global.aborts.remove(&id.number));
+        applied.map(|()| committed().unwrap_or(Outcome::Aborted))
+    }
+
+    /// Tells the participants of a commit, and then removes its outcome from the catalog.
+    async fn finish_through_raft(&self, id: TransactionId, mut decision: Decision) {
+        for _ in 0..FINISH_ATTEMPTS_MAX {
+            self.send_finish(id, &mut decision).await;
+            if decision.participants.is_empty() {
+                return self.propose(Op::ForgetTransaction { id });
+            }
+            self.sleep(CHECK_US).await;
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Commits a transaction that appends to a global row. All members with locks prepare, and an entry decides.
+    ///
+    /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
+    pub async fn commit_through_raft(&mut self, row: (Key, RowVersion)) -> Result<()> {
+        let (fiber, id) = (self.fiber, self.id);
+        let prepares: Vec<u64> = self.members.iter().filter(|(_, it)| it.holdings.has_locks).map(|(to, _)| *to).collect();
+        let prepared = (!prepares.is_empty()).then(|| PreparedTransaction { id, index: fiber.state(|all| all.applied) });
+        self.send_steps(prepares.iter().map(|to| (*to, Request::Prepare { id, home: Some(Home::RaftLog) })).collect()).await?;
+        let (committed, mut participants) = (self.propose_global_row(row, prepared).await, Vec::new());
+        for member in self.members.values_mut().filter(|member| member.holdings.has_locks) {
+            member.needs_release = committed.as_ref().is_err_and(|error| error.code != Code::Unknown);
+            participants.extend(member.replicaset.clone());
+        }
+        let index = committed?;
+        if !participants.is_empty() {
+            let decision = Decision { at: Timestamp::of_entry(index), participants };
+            fiber.world(|it| it.spawn(fiber.number, async move |fiber| fiber.finish_through_raft(id, decision).await));
+        }
+        if fiber.has_defect(Defect::AnswersGlobalWriteEarly) { Ok(()) } else { fiber.await_everywhere(index).await }
+    }
+
+    /// Returns the index of the entry that has committed the row.
+    async fn propose_global_row(&self, (key, old): (Key, RowVersion), prepared: Option<PreparedTransaction>) -> Result<u64> {
+        let (fiber, number) = (self.fiber, self.id.number);
+        let table = fiber.state(|all| all.tables())?.global.table.clone();
+        loop {
+            if fiber.process(|process| process.version_of(key)) != old {
+                return Err(serialization_error("another transaction has changed the global row"));
+            }
+            let last_write = fiber.process(|process| process.state.global_commits.last_write(table.id));
+            let changes = tables::tuple(key, RowVersion { length: old.length + 1, last: number }).to_vec();
+            let write = GlobalTableWrite { table: table.id, table_version: table.version, last_write, changes };
+            fiber.state(|all| all.global.commits.insert(number, None));
+            fiber.propose(Op::CommitGlobalRows { writes: vec![write], prepared });
+            let outcome = |process: &mut Process| process.transactions.global.commits.get_mut(&number)?.take();
+            let outcome = fiber.wait_for(fiber.now_us() + CALL_US, outcome).await;
+            fiber.state(|all| all.global.commits.remove(&number));
+            match outcome.map_err(|error| Error { code: Code::Unknown, ..error })? {
+                // This instance has applied the rejected entry, and so the write that it lost to.
+                Err(error) if error.code == Code::Conflict => {}
+                result => return result,
+            }
+        }
+    }
+}

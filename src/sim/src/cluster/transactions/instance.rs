@@ -1,0 +1,239 @@
+//! What a process keeps in memory for transactions, and how that follows the catalog, moves and plain writes.
+
+use super::global::GlobalState;
+use super::messages::Reply;
+use super::tables::{self, Tables, is_global};
+use crate::cluster::message::CallId;
+use crate::cluster::node::Process;
+use crate::cluster::scenario::KEY_COUNT;
+use crate::cluster::store::{Key, WriteId};
+use crate::cluster::world::{World, error_text};
+use crate::invariants::CheckResult;
+use crate::invariants::history::{Commit, RowVersion};
+use crate::scenario::Defect;
+use crud::read_view::{Change, ReadView};
+use model::msgpack::Reader;
+use model::{Code, Error, Result, Timestamp, TransactionId};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use transactions::participant::{Horizon, ReadScope};
+use transactions::record::{Decision, restore_entry};
+use transactions::{Participants, Phase};
+
+pub struct PinnedSnapshot {
+    pub view: ReadView,
+    /// The keys that have been readable here ever since the pin.
+    pub keys: Vec<Key>,
+    pub has_lost_keys: bool,
+}
+
+/// What the maintenance keeps for each transaction of a participant.
+#[derive(Default)]
+pub struct Tracked {
+    pub requests: usize,
+    /// When its coordinator or its home is next asked about it, and when it is given up without an answer.
+    pub check_at_us: u64,
+    pub expires_at_us: Option<u64>,
+    pub wait: Option<LockWait>,
+}
+
+pub struct LockWait {
+    pub number: u64,
+    pub check_at_us: u64,
+    pub is_victim: bool,
+}
+
+#[derive(Default)]
+pub struct InstanceState {
+    pub clock: Timestamp,
+    pub applied: u64,
+    pub tables: Option<Tables>,
+    /// The timestamps of the last changes of the sharded and of the global table.
+    pub last_changes: [Timestamp; 2],
+    /// The master term in which the transactions were restored. `epoch` grows whenever all of them are forgotten.
+    pub term: Option<u64>,
+    pub epoch: u64,
+    pub participants: RefCell<Participants>,
+    /// Has the same transactions as `participants`, but in an order that is the same in every run.
+    pub tracked: BTreeMap<TransactionId, Tracked>,
+    pub snapshots: BTreeMap<(TransactionId, u32), PinnedSnapshot>,
+    /// The decisions that some participants have not applied; None while a fiber is telling them.
+    pub deliveries: BTreeMap<TransactionId, Option<Decision>>,
+    pub delivered: Vec<TransactionId>,
+    /// By key, the position in this master's log up to which a commit may have written it.
+    pub committed_at: BTreeMap<Key, u64>,
+    /// The transactions that this instance coordinates.
+    pub open: BTreeSet<TransactionId>,
+    pub clients: usize,
+    pub replies: BTreeMap<CallId, Option<Reply>>,
+    pub global: GlobalState,
+}
+
+impl InstanceState {
+    pub fn observe(&mut self, at: Timestamp) {
+        self.clock = self.clock.max(at);
+    }
+
+    pub fn tick(&mut self) -> Timestamp {
+        self.clock = self.clock.next();
+        self.clock
+    }
+
+    /// Errors: `SchemaChanged` before the tables exist here.
+    pub fn tables(&self) -> Result<Tables> {
+        self.tables.clone().ok_or_else(|| Error::new(Code::SchemaChanged, "the tables do not exist yet"))
+    }
+
+    pub fn phase(&self, id: TransactionId) -> Option<Phase> {
+        self.participants.borrow().find(id).map(|participant| participant.phase.clone())
+    }
+
+    pub fn set_phase(&mut self, id: TransactionId, phase: Phase) -> Result<()> {
+        self.participants.get_mut().get(id).map(|participant| participant.phase = phase)
+    }
+
+    pub fn unpin_all(&mut self, id: TransactionId) {
+        self.snapshots.retain(|(of, _), _| *of != id);
+    }
+
+    /// Forgets a transaction and releases its locks.
+    pub fn end(&mut self, id: TransactionId) {
+        self.unpin_all(id);
+        self.tracked.remove(&id);
+        while !self.participants.get_mut().end(id, usize::MAX) {}
+        // Waiting fibers test their locks after every step, so they need no list.
+        self.participants.get_mut().locks.take_woken();
+    }
+
+    pub fn abort_unprepared(&mut self, id: TransactionId) {
+        if matches!(self.phase(id), Some(Phase::Active | Phase::Marked)) {
+            self.end(id);
+        }
+    }
+
+    /// Tells the snapshots that a write is appended to a key.
+    pub fn record_change(&mut self, key: Key, old: RowVersion, write: WriteId, at: Timestamp) {
+        let last_change = &mut self.last_changes[usize::from(is_global(key))];
+        *last_change = at.max(*last_change);
+        let Some(tables) = self.tables.as_ref().filter(|_| !self.snapshots.is_empty()) else { return };
+        let [old, new] = [old, RowVersion { length: old.length + 1, last: write }].map(|it| Some(tables::tuple(key, it)));
+        let change = Change { table: tables.of_key(key).table.id, at, old, new };
+        self.snapshots.values_mut().for_each(|snapshot| snapshot.view.record_change(&change));
+    }
+
+    pub fn holders_of(&self, keys: &[Key]) -> Vec<TransactionId> {
+        let participants = self.participants.borrow();
+        let Some(tables) = self.tables.as_ref().filter(|_| !participants.locks.is_empty()) else { return Vec::new() };
+        let locks = keys.iter().filter_map(|key| participants.locks.get(&tables.lock_name(*key)));
+        locks.flat_map(|lock| &lock.holders).map(|(id, _)| *id).collect()
+    }
+
+    pub fn awaited_commit(&self, key: Key, horizon: Horizon) -> Option<TransactionId> {
+        let participants = self.participants.borrow();
+        let tables = self.tables.as_ref().filter(|_| participants.has_commits())?;
+        participants.awaited_commit(tables.of_key(key).table.id, ReadScope::Key(&tables.ordered_key(key)), horizon)
+    }
+
+    fn forget_all(&mut self) {
+        self.epoch += 1;
+        self.participants.take();
+        self.tracked.clear();
+        self.snapshots.clear();
+        self.deliveries.clear();
+        self.delivered.clear();
+    }
+}
+
+impl Process {
+    pub fn version_of(&self, key: Key) -> RowVersion {
+        match is_global(key) {
+            true => self.transactions.global.rows.get(&key).copied().unwrap_or_default(),
+            false => RowVersion::of(self.store.writes_of_key(key)),
+        }
+    }
+
+    /// The sharded keys that this instance serves while it has its lease.
+    pub fn readable_keys(&self) -> Vec<Key> {
+        (0..KEY_COUNT).filter(|key| self.transactions.term.is_some() && self.may_read_and_write(*key).0).collect()
+    }
+
+    /// Whether an operation outside transactions is refused.
+    pub fn is_row_locked(&self, key: Key, is_write: bool) -> bool {
+        match is_write {
+            true => self.has_locks_on(&[key]) || self.moves.closing_keys(key).is_some(),
+            false => self.transactions.awaited_commit(key, Horizon::Latest(Timestamp::MAX)).is_some(),
+        }
+    }
+
+    pub fn has_locks_on(&self, keys: &[Key]) -> bool {
+        !self.transactions.holders_of(keys).is_empty()
+    }
+
+    pub fn abort_lock_holders(&mut self, keys: &[Key]) {
+        self.transactions.holders_of(keys).into_iter().for_each(|id| self.transactions.abort_unprepared(id));
+    }
+
+    /// Whether a failover could still undo a commit of one of these keys.
+    pub fn has_unreplicated_commits(&self, keys: &[Key], now_us: u64) -> bool {
+        let last = keys.iter().filter_map(|key| self.transactions.committed_at.get(key)).max();
+        last.is_some_and(|last| *last > self.acks.acknowledged(&self.state, self.store.number, now_us))
+    }
+
+    /// Restores the prepared transactions and the decisions of the replicaset.
+    fn restore_transactions(&mut self) -> Result<()> {
+        let all = &mut self.transactions;
+        for (id, (head, entries)) in &self.store.prepared {
+            let (layout, participants) = (all.tables()?.sharded, all.participants.get_mut());
+            participants.join(*id, 0).is_partly_applied = true;
+            let mut reader = Reader::new(entries);
+            while !reader.is_empty() {
+                restore_entry(&mut reader, (participants, *id), |_| Some((layout.clone(), 0)))?;
+            }
+            participants.mark(*id, head.prepared_at)?;
+            all.set_phase(*id, Phase::Prepared { home: head.home.clone() })?;
+            all.tracked.insert(*id, Tracked::default());
+        }
+        all.deliveries = self.store.decisions.iter().map(|(id, decision)| (*id, Some(decision.clone()))).collect();
+        Ok(())
+    }
+}
+
+impl World {
+    pub fn next_call(&mut self) -> CallId {
+        self.calls += 1;
+        self.calls
+    }
+
+    /// Follows a change of the catalog or of the instance's mastership.
+    pub fn update_participant(&mut self, number: u64) -> CheckResult {
+        let (options, clock_us) = (self.options, self.local_time_us(number));
+        let Some(process) = self.process(number).filter(|_| options.has_transactions) else { return Ok(()) };
+        process.transactions.tables = Tables::of(&process.state, process.transactions.tables.take());
+        process.transactions.global.note_offline_instances(&process.state, clock_us);
+        let term = process.master_term().filter(|_| process.is_writable);
+        if std::mem::replace(&mut process.transactions.term, term) != term {
+            let all = &mut process.transactions;
+            all.forget_all();
+            all.last_changes[0] = all.clock;
+            all.committed_at = (0..KEY_COUNT).map(|key| (key, process.store.own_row_count())).collect();
+            if term.is_some() && options.defect != Some(Defect::ForgetsPrepared) {
+                process.restore_transactions().map_err(error_text)?;
+            }
+        }
+        let readable = process.readable_keys();
+        for snapshot in process.transactions.snapshots.values_mut() {
+            snapshot.has_lost_keys |= snapshot.keys.extract_if(.., |key| !readable.contains(key)).count() > 0;
+        }
+        Ok(())
+    }
+
+    /// Gives a timestamp to a write outside transactions, which is about to be appended.
+    pub fn stamp_plain_write(&mut self, number: u64, key: Key, write: WriteId) {
+        let (began_us, has_transactions) = (self.now_us, self.options.has_transactions);
+        let Some(process) = self.process(number).filter(|_| has_transactions) else { return };
+        let (old, at) = (process.version_of(key), process.transactions.tick());
+        process.transactions.record_change(key, old, write, at);
+        let commit = Commit { began_us, writes: vec![(key, old)], at: Some(at), ..Commit::default() };
+        self.invariants.history.commits.insert(write, commit);
+    }
+}

@@ -129,7 +129,9 @@ impl World {
             1..=2 => {
                 let replicasets: Vec<_> = topology.replicasets.keys().collect();
                 let Some(replicaset) = self.rng.pick(&replicasets) else { return Ok(()) };
-                Op::SetWeight { replicaset: (*replicaset).clone(), weight: id as u32 }
+                // Transactions need rows on several replicasets.
+                let weight = id as u32 + u32::from(self.options.has_transactions);
+                Op::SetWeight { replicaset: (*replicaset).clone(), weight }
             }
             3 => Op::PutSetting { name: "min_in_sync".into(), value: Value::Integer(1 + (id % 2) as i64) },
             4 => {

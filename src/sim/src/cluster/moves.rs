@@ -161,7 +161,14 @@ impl World {
                 let (tenure, record) = (me.clone(), record.clone());
                 leaving.insert(
                     record.id,
-                    OutgoingMove { tenure, keys: keys_of(&state, &record), record, machine, latest: None, closing_since_us: None },
+                    OutgoingMove {
+                        tenure,
+                        keys: keys_of(&state, &record),
+                        record,
+                        machine,
+                        latest: None,
+                        closing_since_us: None,
+                    },
                 );
             }
             if home.as_ref() == Some(&record.to) && !arriving.contains_key(&record.id) {

@@ -7,6 +7,7 @@ use super::node::{OnDurable, PersistedReady, ProposalOrigin};
 use super::world::{Event, World, error_text};
 use crate::disk::Transaction as RaftTransaction;
 use crate::invariants::CheckResult;
+use crate::scenario::Options;
 use catalog::{Entry, Outcome, State};
 use consensus::{CommittedEntry, EntryPayload, OutgoingMessage, Ready, Role, describe};
 use model::{Code, Error, Format, RaftId};
@@ -175,7 +176,7 @@ impl World {
 
     fn load(&mut self, number: u64, index: u64, bytes: &[u8]) -> CheckResult {
         let state = State::from_bytes(bytes, self.reads(number)).map_err(unreadable)?;
-        let digest = digest(&state)?;
+        let digest = step_digest(&state, self.options)?;
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
         process.state = state;
@@ -205,8 +206,9 @@ impl World {
             applied = matches!(outcome, Outcome::Applied { .. }).then_some(decoded.op);
         }
         self.on_entries_applied(number, position.index);
+        let options = self.options;
         let Some(process) = self.process(number) else { return Ok(()) };
-        let digest = digest(&process.state)?;
+        let digest = step_digest(&process.state, options)?;
         let proposal = process.proposals.remove(&position.index);
         if !self.is_in_second_cluster(number) {
             self.invariants.agreement.check_apply(raft_id, position, digest)?;
@@ -270,6 +272,12 @@ fn command(entry: &CommittedEntry) -> Option<(u64, Vec<u8>)> {
 
 pub fn digest(state: &State) -> Result<u64, String> {
     Ok(state.digest().map_err(error_text)? ^ state.version.rotate_left(32))
+}
+
+/// The digest that instances compare after each entry. Runs with transactions have many entries, so they compare only
+/// versions, and whole catalogs at their end.
+pub fn step_digest(state: &State, options: Options) -> Result<u64, String> {
+    if options.has_transactions { Ok(state.version) } else { digest(state) }
 }
 
 /// Returns the violation for an instance that received data which its build cannot read.

@@ -24,6 +24,8 @@ pub struct ClusterScenario {
     pub faulty_us: u64,
     pub log_entries_max: u64,
     pub message_bytes_max: u64,
+    /// The share of transactions that have a snapshot. Each snapshot brings all logical clocks together.
+    pub snapshots_percent: u64,
 }
 
 impl ClusterScenario {
@@ -54,6 +56,7 @@ impl ClusterScenario {
             faulty_us: *rng.pick(&[15_000_000, 25_000_000, 40_000_000]).unwrap_or(&0),
             log_entries_max: *rng.pick(&[10, 50, 200]).unwrap_or(&0),
             message_bytes_max: *rng.pick(&[4_000, 1 << 20]).unwrap_or(&0),
+            snapshots_percent: 0,
         }
     }
 
@@ -63,7 +66,9 @@ impl ClusterScenario {
         let (factor, replicasets) = *rng.pick(&[(2, 2), (2, 2), (2, 3), (3, 2), (1, 3)]).unwrap_or(&(2, 2));
         (self.tier.replication_factor, self.nodes) = (factor, u64::from(factor) * replicasets);
         self.quality.delay_max_us = self.quality.delay_max_us.min(15_000);
-        let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 250_000, 16_000_000);
+        self.disk_latency_max_us = self.disk_latency_max_us.min(8_000);
+        self.snapshots_percent = *rng.pick(&[0, 10, 25, 50]).unwrap_or(&0);
+        let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 600_000, 13_000_000);
         Self { faults_every_us, faulty_us, clients_every_us: 40_000, operator_every_us: 1_200_000, ..self }
     }
 

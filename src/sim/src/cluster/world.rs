@@ -6,13 +6,13 @@ use super::node::{Clock, Identity, Node, OnDurable, Process, ProcessState};
 use super::raft::RaftInput;
 use super::scenario::ClusterScenario;
 use super::store::Key;
-use super::transactions::{Job, Scheduler, TransactionCounts};
+use super::transactions::{Job, Scheduler, Stream, TransactionCounts};
 use crate::invariants::{
     AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
     FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
     RowsInAssignedTier, TransactionHistory,
 };
-use crate::network::Network;
+use crate::network::{LinkQuality, Network};
 use crate::queue::EventQueue;
 use crate::scenario::{Defect, Options};
 use crate::trace::Trace;
@@ -32,6 +32,8 @@ const PROBE_US: u64 = 200_000;
 const STALL_US: u64 = 100_000;
 /// The mean interval between task transactions.
 const TASK_US: u64 = 10_000;
+/// Runs with transactions have no faults until this time, by which all replicasets have buckets and the tables exist.
+const FORMED_US: u64 = 4_500_000;
 
 /// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,6 +108,9 @@ pub enum Event {
     Wake {
         number: u64,
     },
+    Crash {
+        number: u64,
+    },
     Fault,
     Client,
     Operator,
@@ -116,6 +121,15 @@ pub enum Event {
 }
 
 impl Event {
+    /// False for frequent events that change nothing which fibers wait for.
+    fn may_end_waits(&self) -> bool {
+        use Message::{Report, RequestReport, Rows};
+        !matches!(
+            self,
+            Event::Tick { .. } | Event::Deliver { message: Report { .. } | RequestReport { .. } | Rows { .. }, .. }
+        )
+    }
+
     /// The machine whose process handles the event.
     fn number(&self) -> Option<u64> {
         match self {
@@ -174,6 +188,8 @@ pub struct World {
     pub tasks: super::tasks::Tasks,
     /// The fibers that have not run yet.
     pub spawned: Vec<Job>,
+    /// The time until which a machine receives no messages of a kind.
+    pub lags: BTreeMap<(u64, Stream), u64>,
 }
 
 /// Runs a seed to its end. Errors: the first invariant violation.
@@ -200,7 +216,7 @@ fn run_events(world: &Rc<RefCell<World>>) -> CheckResult {
     world.borrow_mut().found_cluster()?;
     loop {
         let event = world.borrow_mut().next_event()?;
-        let number = event.number();
+        let number = event.number().filter(|_| event.may_end_waits());
         if world.borrow_mut().handle_event(event)? {
             return Ok(());
         }
@@ -234,6 +250,7 @@ impl World {
             healed: None,
             tasks: Default::default(),
             spawned: Vec::new(),
+            lags: BTreeMap::new(),
         }
     }
 
@@ -282,11 +299,11 @@ impl World {
             self.start(number)?;
         }
         self.queue.schedule(self.scenario.faulty_us, Event::Heal);
-        // Transactions need their tables, which are created only while all instances are up.
-        self.queue.schedule(if has_transactions { 4_000_000 } else { 2_000_000 }, Event::Fault);
-        [Event::Client, Event::Operator].into_iter().for_each(|event| self.queue.schedule(2_000_000, event));
+        let begin_us = if has_transactions { FORMED_US } else { 2_000_000 };
+        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(begin_us, e));
         if has_transactions {
-            self.queue.schedule(500_000, Event::Transaction);
+            self.network.quality = LinkQuality::GOOD;
+            self.queue.schedule(FORMED_US - 700_000, Event::Transaction);
         }
         if self.options.has_programs {
             self.queue.schedule(2_000_000, Event::Task);
@@ -300,17 +317,19 @@ impl World {
         self.queue.schedule(now_us + 1_000, Event::Beat { number, start });
     }
 
-    /// Returns the time until which an event must be postponed because its process is frozen.
+    /// Returns the time until which an event must be postponed because its process is frozen or lags.
     fn frozen_until(&self, event: &Event) -> Option<u64> {
         let node = self.nodes.get(&event.number()?)?;
-        Some(node.frozen_until_us).filter(|until_us| *until_us > self.now_us && node.is_up())
+        let lagging =
+            || if let Event::Deliver { to, message, .. } = event { self.lagging_until(*to, message) } else { None };
+        Some(node.frozen_until_us).filter(|until_us| *until_us > self.now_us && node.is_up()).or_else(lagging)
     }
 
     pub fn is_healed(&self) -> bool {
         self.healed.is_some()
     }
 
-    pub fn is_current(&self, number: u64, start: u64) -> bool {
+    fn is_current(&self, number: u64, start: u64) -> bool {
         self.nodes.get(&number).is_some_and(|node| node.is_up() && node.starts == start)
     }
 
@@ -335,6 +354,8 @@ impl World {
             }
             Event::Start { number } => self.start(number)?,
             Event::Wake { .. } => {}
+            Event::Crash { .. } if self.is_healed() => {}
+            Event::Crash { number } => self.crash(number)?,
             Event::Transaction => self.start_transaction_client()?,
             Event::Heal => {
                 self.healed = Some(Liveness::with_limit(self.now_us, self.recovery_max_us()));
@@ -369,6 +390,9 @@ impl World {
             return Ok(());
         }
         self.queue.schedule(self.now_us + self.rng.range(1, 2 * every_us), event.clone());
+        if self.options.has_transactions && self.now_us == FORMED_US {
+            self.network.quality = self.scenario.quality.clone();
+        }
         match event {
             Event::Fault if self.options.loses_folder => self.lose_folder().and_then(|()| self.inject_fault()),
             Event::Fault => self.inject_fault(),

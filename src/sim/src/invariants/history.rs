@@ -125,7 +125,9 @@ impl TransactionHistory {
             let last = seen.length.checked_sub(1).and_then(|position| self.commit_at(lists, *key, position));
             let next = self.commit_at(lists, *key, seen.length).filter(|_| !has_write(lists, *key, *seen, number));
             if last.is_some_and(|last| last.at > commit.at) || next.is_some_and(|next| next.at <= commit.at) {
-                return Err(format!("isolated: for key {key}, {number} {commit:?} is not between {last:?} and {next:?}"));
+                return Err(format!(
+                    "isolated: for key {key}, {number} {commit:?} is not between {last:?} and {next:?}"
+                ));
             }
         }
         Ok(())
@@ -145,7 +147,8 @@ fn has_write(lists: &Lists, key: u64, old: RowVersion, number: u64) -> bool {
 fn check_atomic(number: u64, commit: &Commit, lists: &Lists) -> CheckResult {
     let count_in = |key| lists.get(key).map_or(0, |list| list.iter().filter(|write| **write == number).count());
     let found: usize = commit.writes.iter().map(|(key, _)| count_in(key)).sum();
-    let is_whole = found == commit.writes.len() && commit.writes.iter().all(|(key, old)| has_write(lists, *key, *old, number));
+    let is_whole =
+        found == commit.writes.len() && commit.writes.iter().all(|(key, old)| has_write(lists, *key, *old, number));
     match commit.is_committed {
         Some(true) | None if is_whole => Ok(()),
         Some(false) | None if found == 0 => Ok(()),

@@ -4,7 +4,7 @@
 use super::coordinator::{Rows, Transaction};
 use super::fibers::Fiber;
 use super::tables::{GLOBAL_KEYS, is_global};
-use crate::cluster::node::Node;
+use crate::cluster::node::{Node, Process};
 use crate::cluster::scenario::KEY_COUNT;
 use crate::cluster::store::Key;
 use crate::cluster::world::{Event, World};
@@ -13,9 +13,10 @@ use crate::invariants::history::{Commit, Lists, Read};
 use consensus::Rng;
 use model::{Code, IsolationLevel, Result};
 use std::collections::BTreeMap;
+use transactions::commit::Holdings;
 
 /// The mean interval between two clients, and the most that one instance serves at a time.
-const CLIENT_US: u64 = 20_000;
+const CLIENT_US: u64 = 15_000;
 const CLIENTS_MAX: usize = 4;
 
 /// What the transactions of a run have done.
@@ -59,7 +60,9 @@ impl World {
         self.queue.schedule(self.now_us + self.rng.range(1, 2 * CLIENT_US), Event::Transaction);
         let (number, seed) = (self.rng.range(1, self.scenario.nodes + 1), self.rng.next_u64());
         let node = self.nodes.get_mut(&number).filter(|node| node.frozen_until_us <= self.now_us);
-        let Some(all) = node.and_then(Node::process_mut).map(|process| &mut process.transactions) else { return Ok(()) };
+        let Some(all) = node.and_then(Node::process_mut).map(|process| &mut process.transactions) else {
+            return Ok(());
+        };
         if all.tables.is_none() {
             return if self.leader() == Some(number) { self.create_tables_of_transactions() } else { Ok(()) };
         }
@@ -73,8 +76,15 @@ impl World {
         Ok(())
     }
 
+    fn owner_of(&self, key: Key) -> Option<&Process> {
+        self.nodes.values().find(|node| self.serves_reads_of_key(node, key))?.process()
+    }
+
     /// Describes a transaction, a lock, a snapshot or a record that still exists.
     pub fn transactions_left(&self) -> Option<String> {
+        if let Some(key) = (0..KEY_COUNT).find(|key| self.options.has_transactions && self.owner_of(*key).is_none()) {
+            return Some(format!("key {key} has no master"));
+        }
         self.nodes.values().find_map(|node| {
             let (process, all) = node.process().map(|process| (process, &process.transactions))?;
             let participants = all.participants.borrow();
@@ -96,8 +106,7 @@ impl World {
         let writes = |list: &Vec<(u64, u64)>| list.iter().map(|(_, write)| *write).collect();
         let mut lists: Lists = history.global_writes.iter().map(|(key, list)| (*key, writes(list))).collect();
         for key in 0..KEY_COUNT {
-            let owner = self.nodes.values().filter_map(Node::process).find(|it| it.readable_keys().contains(&key));
-            lists.extend(owner.map(|owner| (key, owner.store.writes_of_key(key).to_vec())));
+            lists.extend(self.owner_of(key).map(|owner| (key, owner.store.writes_of_key(key).to_vec())));
         }
         history.check_final(&lists)
     }
@@ -114,15 +123,17 @@ struct Client<'f> {
 
 impl Fiber {
     async fn run_client(&self, mut rng: Rng) {
-        let isolation = match rng.range(0, 8) {
-            0..=4 => IsolationLevel::ReadCommitted,
-            5..=6 => IsolationLevel::RepeatableRead,
-            _ => IsolationLevel::Serializable,
+        let isolation = match rng.chance(self.world(|world| world.scenario.snapshots_percent), 100) {
+            false => IsolationLevel::ReadCommitted,
+            true if rng.chance(2, 3) => IsolationLevel::RepeatableRead,
+            true => IsolationLevel::Serializable,
         };
         let transaction = Transaction::begin(self, isolation);
         let mut client = Client { transaction, rng, keys: (0..KEY_COUNT).collect(), commit: Commit::default() };
         let result = client.run().await;
-        self.log(|| format!("ends {} ({}) at {isolation:?}: {result:?}", client.transaction.id, client.transaction.id.number));
+        self.log(|| {
+            format!("ends {} ({}) at {isolation:?}: {result:?}", client.transaction.id, client.transaction.id.number)
+        });
         self.count(|counts| counts.deadlocks += u64::from(result.is_err_and(|error| error.code == Code::Deadlock)));
         client.transaction.release().await;
     }
@@ -164,11 +175,11 @@ impl Client<'_> {
         keys
     }
 
-    /// Sometimes pauses between two statements, and rarely for as long as a failover takes.
+    /// Sometimes pauses between two statements, and rarely for as long as a failover or a move takes.
     async fn pause(&mut self) {
-        let pause_max_us = match self.rng.range(0, 60) {
-            0 => 2_500_000,
-            1..=10 => 60_000,
+        let pause_max_us = match self.rng.range(0, 200) {
+            0 => 1_500_000,
+            1..=25 => 40_000,
             _ => return,
         };
         self.transaction.fiber.sleep(self.rng.range(1, pause_max_us)).await;
@@ -176,7 +187,7 @@ impl Client<'_> {
 
     async fn run(&mut self) -> Result<()> {
         match self.transaction.isolation {
-            IsolationLevel::ReadCommitted if self.rng.chance(3, 5) => return self.query().await,
+            IsolationLevel::ReadCommitted if self.rng.chance(1, 2) => return self.query().await,
             IsolationLevel::ReadCommitted => {}
             _ => self.read_at_snapshot().await?,
         }
@@ -184,8 +195,8 @@ impl Client<'_> {
         if self.transaction.snapshot.is_some() && !is_serializable && self.rng.chance(1, 2) {
             return Ok(());
         }
-        for statement in 0..self.rng.range(1, 4) {
-            let (key, is_write) = (self.take_key(), self.rng.chance(if statement == 0 { 2 } else { 4 }, 5));
+        for statement in 0..[1, 2, 2, 2, 3, 3][self.rng.range(0, 6) as usize] {
+            let (key, is_write) = (self.take_key(), self.rng.chance(if statement == 0 { 6 } else { 9 }, 10));
             let old = self.transaction.lock(key, is_write).await?;
             if is_write { &mut self.commit.writes } else { &mut self.commit.depends_on }.extend(old);
             self.pause().await;
@@ -224,6 +235,9 @@ impl Client<'_> {
         self.transaction.take_snapshot().await?;
         // The first statement may read no table at all.
         let (snapshot, answered_us) = (self.transaction.snapshot, fiber.now_us());
+        if self.rng.chance(1, 3) {
+            fiber.sleep(self.rng.range(1, 60_000)).await;
+        }
         for _ in 0..self.rng.range(1, 3) {
             self.pause().await;
             let keys = self.query_keys();
@@ -239,6 +253,11 @@ impl Client<'_> {
 
     async fn commit(&mut self) -> Result<()> {
         let (fiber, number) = (self.transaction.fiber, self.transaction.id.number);
+        let has_only_locks = |it: Holdings| it.has_locks && it.intent_bytes == 0;
+        let lock_holder = self.transaction.members.iter().find(|(_, member)| has_only_locks(member.holdings));
+        if let Some((lock_holder, _)) = lock_holder.filter(|_| !self.commit.writes.is_empty()) {
+            fiber.before_commit(*lock_holder).await;
+        }
         let commit = Commit { began_us: fiber.now_us(), ..std::mem::take(&mut self.commit) };
         let global_row = commit.writes.iter().find(|(key, _)| is_global(*key)).copied();
         fiber.world(|world| world.invariants.history.commits.insert(number, commit));

@@ -86,7 +86,11 @@ impl Fiber {
     /// Errors: `Unknown` when the instance has forgotten its transactions meanwhile.
     pub async fn write(&self, changes: Vec<Change>) -> Result<()> {
         let epoch = self.state(|all| all.epoch);
-        let target = self.world(|world| world.write_rows(self.number, vec![Change::Atomic(changes)], OnDurable::Written));
+        if changes.iter().any(|change| matches!(change, Change::Prepared(..) | Change::Decided(..))) {
+            self.world(|world| world.before_commit_write(self.number));
+        }
+        let target =
+            self.world(|world| world.write_rows(self.number, vec![Change::Atomic(changes)], OnDurable::Written));
         self.wait_until(u64::MAX, |process| Some(process.acks.durable) >= target).await?;
         if self.state(|all| all.epoch) == epoch { Ok(()) } else { Err(Error::new(Code::Unknown, "deposed")) }
     }
@@ -184,7 +188,9 @@ impl Fiber {
         if self.write(changes).await.is_ok() {
             self.state(|all| all.end(id));
         }
-        let deliver = || decision.clone().into_iter().for_each(|it| self.world(|world| world.deliver_decision(self.number, id, it)));
+        let deliver = || {
+            decision.clone().into_iter().for_each(|it| self.world(|world| world.deliver_decision(self.number, id, it)))
+        };
         if self.has_defect(Defect::TellsOutcomeEarly) && self.state(|all| all.epoch) == epoch {
             deliver();
             return self.await_replicas(true).await;

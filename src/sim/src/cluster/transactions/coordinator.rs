@@ -102,7 +102,12 @@ impl<'f> Transaction<'f> {
     }
 
     /// Pins instances, and returns the answer of each. A single remote one fixes the timestamp.
-    async fn pin_all(&mut self, sites: &[u64], number: u32, tables: Option<Vec<TableId>>) -> BTreeMap<u64, Result<Answer>> {
+    async fn pin_all(
+        &mut self,
+        sites: &[u64],
+        number: u32,
+        tables: Option<Vec<TableId>>,
+    ) -> BTreeMap<u64, Result<Answer>> {
         let (local, remote): (Vec<u64>, Vec<u64>) = sites.iter().partition(|site| **site == self.fiber.number);
         let mut answers = BTreeMap::new();
         for (is_last, sites) in [(false, local), (remote.len() == 1, remote)] {
@@ -196,7 +201,8 @@ impl<'f> Transaction<'f> {
     /// Locks a sharded row, and appends to it if `is_write`. Returns the row as it was.
     pub async fn lock(&mut self, key: Key, is_write: bool) -> Result<Rows> {
         let to = self.owner_of(key)?;
-        let call = Call::Lock { context: self.context(to, self.snapshot), key, write: is_write.then_some(self.id.number) };
+        let call =
+            Call::Lock { context: self.context(to, self.snapshot), key, write: is_write.then_some(self.id.number) };
         let reply = self.fiber.call_all(vec![(to, call)], CALL_US).await.pop().flatten();
         self.accept(to, reply).map(|(rows, _)| rows)
     }
@@ -224,7 +230,8 @@ impl<'f> Transaction<'f> {
         let participants = prepares.clone().map(replicaset_of).collect::<Result<_>>()?;
         let is_marked = !plan.confirms.is_empty() && !fiber.has_defect(Defect::LeavesHomeUnmarked);
         let steps = prepares.clone().map(|to| (to, Request::Prepare { id, home: Some(decider.clone()) }));
-        self.send_steps(steps.chain(is_marked.then_some((home, Request::Prepare { id, home: None }))).collect()).await?;
+        self.send_steps(steps.chain(is_marked.then_some((home, Request::Prepare { id, home: None }))).collect())
+            .await?;
         let at = (!plan.confirms.is_empty()).then(|| fiber.state(|all| all.clock));
         if let Some(at) = at
             && let Err(error) = self.send_steps(confirm(at, true)).await

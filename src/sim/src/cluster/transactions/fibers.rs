@@ -101,12 +101,20 @@ impl Fiber {
     /// Waits until a condition has a value. The deadline is noticed at the process's next event.
     ///
     /// Errors: `Timeout`.
-    pub async fn wait_for<T>(&self, deadline_us: u64, mut condition: impl FnMut(&mut Process) -> Option<T>) -> Result<T> {
+    pub async fn wait_for<T>(
+        &self,
+        deadline_us: u64,
+        mut condition: impl FnMut(&mut Process) -> Option<T>,
+    ) -> Result<T> {
         self.wait_at(deadline_us, |process, _| condition(process)).await
     }
 
     /// Like `wait_for`, for a condition that depends on the time.
-    pub async fn wait_at<T>(&self, deadline_us: u64, mut condition: impl FnMut(&mut Process, u64) -> Option<T>) -> Result<T> {
+    pub async fn wait_at<T>(
+        &self,
+        deadline_us: u64,
+        mut condition: impl FnMut(&mut Process, u64) -> Option<T>,
+    ) -> Result<T> {
         let mut test = |now_us| self.process(|process| condition(process, now_us));
         let result = poll_fn(|_| match test(self.now_us()) {
             Some(value) => Poll::Ready(Ok(value)),

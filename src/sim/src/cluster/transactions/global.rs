@@ -50,7 +50,8 @@ impl GlobalState {
     pub fn note_offline_instances(&mut self, state: &State, clock_us: u64) {
         let lease_us = state.settings.integer_as_usize(Setting::LeaseMs) as u64 * 1_000;
         let offline = state.topology.instances.values().filter(|it| it.state == catalog::InstanceState::Offline);
-        let end_us = |name| self.offline.get(name).copied().unwrap_or(clock_us + lease_us + lease_us / DRIFT + PROPAGATION_US);
+        let end_us =
+            |name| self.offline.get(name).copied().unwrap_or(clock_us + lease_us + lease_us / DRIFT + PROPAGATION_US);
         self.offline = offline.map(|it| (it.name.clone(), end_us(&it.name))).collect();
     }
 }
@@ -127,7 +128,8 @@ impl Fiber {
     /// Catches up, unless every writer of the global table has waited for this instance.
     pub async fn await_fresh_global_rows(&self) -> Result<()> {
         let clock_us = self.world(|world| world.local_time_us(self.number));
-        let is_awaited = self.process(|it| clock_us < it.lease_end_us && it.catalog_entry().is_some_and(Instance::is_online));
+        let is_awaited =
+            self.process(|it| clock_us < it.lease_end_us && it.catalog_entry().is_some_and(Instance::is_online));
         let (lease, caught_up_in) = self.state(|all| (all.global.expirations, all.global.caught_up_in));
         if !is_awaited || caught_up_in != Some(lease) {
             self.catch_up().await?;
@@ -155,7 +157,8 @@ impl Fiber {
         let clock_us = self.world(|world| world.local_time_us(self.number));
         self.process(|process| {
             let offline = &process.transactions.global.offline;
-            let may_read = |it: &&Instance| it.is_online() || offline.get(&it.name).is_some_and(|end_us| clock_us < *end_us);
+            let may_read =
+                |it: &&Instance| it.is_online() || offline.get(&it.name).is_some_and(|end_us| clock_us < *end_us);
             process.state.topology.instances.values().filter(may_read).map(|it| number_of(it.name.as_str())).collect()
         })
     }
@@ -192,9 +195,13 @@ impl Transaction<'_> {
     /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
     pub async fn commit_through_raft(&mut self, row: (Key, RowVersion)) -> Result<()> {
         let (fiber, id) = (self.fiber, self.id);
-        let prepares: Vec<u64> = self.members.iter().filter(|(_, it)| it.holdings.has_locks).map(|(to, _)| *to).collect();
-        let prepared = (!prepares.is_empty()).then(|| PreparedTransaction { id, index: fiber.state(|all| all.applied) });
-        self.send_steps(prepares.iter().map(|to| (*to, Request::Prepare { id, home: Some(Home::RaftLog) })).collect()).await?;
+        let prepares: Vec<u64> =
+            self.members.iter().filter(|(_, it)| it.holdings.has_locks).map(|(to, _)| *to).collect();
+        let prepared =
+            (!prepares.is_empty()).then(|| PreparedTransaction { id, index: fiber.state(|all| all.applied) });
+        self.send_steps(prepares.iter().map(|to| (*to, Request::Prepare { id, home: Some(Home::RaftLog) })).collect())
+            .await?;
+        fiber.world(|world| world.before_global_commit(fiber.number));
         let (committed, mut participants) = (self.propose_global_row(row, prepared).await, Vec::new());
         for member in self.members.values_mut().filter(|member| member.holdings.has_locks) {
             member.needs_release = committed.as_ref().is_err_and(|error| error.code != Code::Unknown);
@@ -209,7 +216,11 @@ impl Transaction<'_> {
     }
 
     /// Returns the index of the entry that has committed the row.
-    async fn propose_global_row(&self, (key, old): (Key, RowVersion), prepared: Option<PreparedTransaction>) -> Result<u64> {
+    async fn propose_global_row(
+        &self,
+        (key, old): (Key, RowVersion),
+        prepared: Option<PreparedTransaction>,
+    ) -> Result<u64> {
         let (fiber, number) = (self.fiber, self.id.number);
         let table = fiber.state(|all| all.tables())?.global.table.clone();
         loop {

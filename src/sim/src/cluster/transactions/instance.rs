@@ -116,7 +116,8 @@ impl InstanceState {
         let last_change = &mut self.last_changes[usize::from(is_global(key))];
         *last_change = at.max(*last_change);
         let Some(tables) = self.tables.as_ref().filter(|_| !self.snapshots.is_empty()) else { return };
-        let [old, new] = [old, RowVersion { length: old.length + 1, last: write }].map(|it| Some(tables::tuple(key, it)));
+        let [old, new] =
+            [old, RowVersion { length: old.length + 1, last: write }].map(|it| Some(tables::tuple(key, it)));
         let change = Change { table: tables.of_key(key).table.id, at, old, new };
         self.snapshots.values_mut().for_each(|snapshot| snapshot.view.record_change(&change));
     }

@@ -99,7 +99,8 @@ impl Fiber {
             self.world(|world| world.send_envelope(self.number, to, id, Body::Call { call, timeout_us }));
             ids.push(id);
         }
-        let are_answered = |it: &mut Process| ids.iter().all(|id| matches!(it.transactions.replies.get(id), Some(Some(_))));
+        let are_answered =
+            |it: &mut Process| ids.iter().all(|id| matches!(it.transactions.replies.get(id), Some(Some(_))));
         _ = self.wait_until(deadline_us, are_answered).await;
         self.process(|process| ids.iter().map(|id| process.transactions.replies.remove(id).flatten()).collect())
     }

@@ -10,11 +10,13 @@
 //! | `instance` | an instance's clock and transactions, and their reaction to the catalog and to other writers |
 //! | `participant`, `commit`, `recovery` | a master's pins, reads and locks; its steps of a commit; its maintenance |
 //! | `coordinator`, `global` | snapshots, statements and commits; those of the global table |
+//! | `failpoints` | faults at the steps of a commit |
 //! | `clients` | the workload, and what it reports to the invariants |
 
 mod clients;
 mod commit;
 mod coordinator;
+mod failpoints;
 mod fibers;
 mod global;
 mod instance;
@@ -24,6 +26,7 @@ mod recovery;
 mod tables;
 
 pub use clients::TransactionCounts;
+pub use failpoints::Stream;
 pub use fibers::{Job, Scheduler};
 pub use instance::InstanceState;
 pub use messages::Envelope;

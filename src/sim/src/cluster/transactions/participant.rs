@@ -66,7 +66,8 @@ impl CommittedRows for CommittedRow<'_> {
     }
 
     fn snapshot(&self, layout: &Layout, _: BucketId) -> Result<Option<SharedOverlay>> {
-        let old_versions = |at| self.process.transactions.snapshot(self.context.id, at)?.old_versions(layout, &[self.key]);
+        let old_versions =
+            |at| self.process.transactions.snapshot(self.context.id, at)?.old_versions(layout, &[self.key]);
         self.context.snapshot.map(old_versions).transpose()
     }
 
@@ -210,7 +211,9 @@ impl Fiber {
             Request::Release { id } => self.release(*id).await?,
             Request::Prepare { id, home } => self.prepare(*id, home.clone(), deadline_us).await?,
             Request::Confirm { id, at, validates } => self.confirm(*id, *at, *validates, deadline_us).await?,
-            Request::Decide { id, at, participants } => self.decide(*id, *at, participants.clone(), deadline_us).await?,
+            Request::Decide { id, at, participants } => {
+                self.decide(*id, *at, participants.clone(), deadline_us).await?
+            }
             Request::Finish { id, at } => self.finish(*id, *at, deadline_us).await?,
             Request::Outcome { id } => return answer(Response::Outcome(self.outcome(*id).await?)),
             Request::AreOpen(ids) => {
@@ -265,7 +268,8 @@ impl Fiber {
     ) -> Result<Answer> {
         let arrival = Horizon::Latest(self.state(|all| all.clock));
         for table in awaited.into_iter().flatten().filter(|_| !self.has_defect(Defect::PinsWithoutWaiting)) {
-            let awaited = |all: &InstanceState| all.participants.borrow().awaited_commit(*table, ReadScope::Table, arrival);
+            let awaited =
+                |all: &InstanceState| all.participants.borrow().awaited_commit(*table, ReadScope::Table, arrival);
             self.wait_until(deadline_us, |process| awaited(&process.transactions).is_none()).await?;
         }
         let is_serving = self.check_serving().is_ok();
@@ -295,20 +299,28 @@ impl Fiber {
         self.await_entry(applied, deadline_us).await?;
         let horizon = self.horizon(context, deadline_us).await?;
         if !self.has_defect(Defect::ReadsPastPreparedRows) {
-            let is_free = |it: &mut Process| keys.iter().all(|key| it.transactions.awaited_commit(*key, horizon).is_none());
+            let is_free =
+                |it: &mut Process| keys.iter().all(|key| it.transactions.awaited_commit(*key, horizon).is_none());
             self.wait_until(deadline_us, is_free).await?;
         }
         self.check_readable(keys)?;
-        let rows = self.process(|process| keys.iter().map(|key| process.read_row(context, *key)).collect::<Result<_>>())?;
+        let rows =
+            self.process(|process| keys.iter().map(|key| process.read_row(context, *key)).collect::<Result<_>>())?;
         let unpinned = keys.iter().filter(|_| matches!(horizon, Horizon::Latest(_)));
-        let validity = unpinned.map(|key| self.state(|all| all.validity(*key))).fold(Validity::ALWAYS, Validity::intersection);
+        let validity =
+            unpinned.map(|key| self.state(|all| all.validity(*key))).fold(Validity::ALWAYS, Validity::intersection);
         if !keys.iter().all(|key| is_global(*key)) {
             self.await_replicas(false).await?;
         }
         Ok(Answer::Rows(rows, validity))
     }
 
-    async fn lock_row(&self, context: &Context, (key, write): (Key, Option<WriteId>), deadline_us: u64) -> Result<Answer> {
+    async fn lock_row(
+        &self,
+        context: &Context,
+        (key, write): (Key, Option<WriteId>),
+        deadline_us: u64,
+    ) -> Result<Answer> {
         let (id, horizon) = (context.id, self.horizon(Some(context), deadline_us).await?);
         let old = loop {
             self.check_readable(&[key])?;

@@ -29,7 +29,13 @@ impl Process {
             let (participant, number) = (participants.find(*id)?, tracked.wait.as_ref()?.number);
             let (name, mode) = participant.waiting.as_ref()?;
             let blockers = participants.locks.get(name)?.nearest_blockers(*id, *mode);
-            Some(Wait { waiter: *id, started_us: participant.started_us, instance: self.name.clone(), number, blockers })
+            Some(Wait {
+                waiter: *id,
+                started_us: participant.started_us,
+                instance: self.name.clone(),
+                number,
+                blockers,
+            })
         };
         self.transactions.tracked.iter().filter_map(describe).collect()
     }
@@ -51,9 +57,11 @@ impl World {
                 due.push(*id);
             }
         }
-        let undelivered = all.deliveries.iter_mut().filter(|_| is_serving).filter_map(|(id, it)| Some((*id, it.take()?)));
+        let undelivered =
+            all.deliveries.iter_mut().filter(|_| is_serving).filter_map(|(id, it)| Some((*id, it.take()?)));
         let undelivered: Vec<_> = undelivered.collect();
-        let deletions: Vec<_> = all.delivered.extract_if(.., |_| is_serving).map(|id| Change::Decided(id, None)).collect();
+        let deletions: Vec<_> =
+            all.delivered.extract_if(.., |_| is_serving).map(|id| Change::Decided(id, None)).collect();
         due.into_iter().for_each(|id| self.spawn(number, async move |fiber| fiber.check_transaction(id).await));
         undelivered.into_iter().for_each(|(id, decision)| self.deliver_decision(number, id, decision));
         if !deletions.is_empty() {
@@ -72,9 +80,11 @@ impl World {
         self.spawn(number, async move |fiber| {
             let is_replicated = fiber.has_defect(Defect::TellsOutcomeEarly) || fiber.await_replicas(true).await.is_ok();
             if is_replicated {
+                fiber.before_delivery().await;
                 fiber.send_finish(id, &mut decision).await;
             }
-            let is_done = decision.participants.is_empty() || is_replicated && fiber.has_defect(Defect::DeletesDecisionEarly);
+            let is_done =
+                decision.participants.is_empty() || is_replicated && fiber.has_defect(Defect::DeletesDecisionEarly);
             fiber.state(|all| match (all.epoch == epoch, is_done) {
                 (true, true) => all.delivered.extend(all.deliveries.remove(&id).map(|_| id)),
                 (true, false) => _ = all.deliveries.insert(id, Some(decision)),
@@ -88,7 +98,8 @@ impl Fiber {
     /// Tells the participants, and removes from the decision those that are done.
     pub async fn send_finish(&self, id: TransactionId, decision: &mut Decision) {
         let master = |replicaset| Some((replicaset, self.process(|process| process.master_of(replicaset)).ok()?));
-        let asked: Vec<_> = decision.participants.iter().filter_map(master).map(|(name, to)| (name.clone(), to)).collect();
+        let asked: Vec<_> =
+            decision.participants.iter().filter_map(master).map(|(name, to)| (name.clone(), to)).collect();
         let requests = asked.iter().map(|(_, to)| (*to, Request::Finish { id, at: decision.at })).collect();
         let answers = self.ask_all(requests, FINISH_US).await;
         for ((replicaset, _), _) in asked.iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
@@ -112,7 +123,8 @@ impl Fiber {
 
     /// Returns whether the coordinator still runs a transaction; None if it does not answer.
     pub async fn is_open_at_coordinator(&self, id: TransactionId) -> Option<bool> {
-        let find = |it: &mut Process| Some(number_of(it.state.topology.instance_by_raft_id(id.coordinator)?.name.as_str()));
+        let find =
+            |it: &mut Process| Some(number_of(it.state.topology.instance_by_raft_id(id.coordinator)?.name.as_str()));
         match self.ask(self.process(find)?, Request::AreOpen(vec![id]), CHECK_US).await {
             Ok(Answer::Protocol(Response::Open(open))) => Some(!open.is_empty()),
             _ => None,
@@ -168,7 +180,8 @@ impl Fiber {
             return;
         }
         let waits = lasting(&earlier, self.collect_waits().await);
-        let fail = |it: &Wait| (number_of(it.instance.as_str()), Request::FailWait { id: it.waiter, number: it.number });
+        let fail =
+            |it: &Wait| (number_of(it.instance.as_str()), Request::FailWait { id: it.waiter, number: it.number });
         self.ask_all(victims(&waits).into_iter().map(fail).collect(), DEADLOCK_CHECK_US).await;
     }
 }

@@ -90,7 +90,8 @@ impl Tables {
     }
 
     pub fn lock_name(&self, key: Key) -> Vec<u8> {
-        LockName { bucket: bucket_of(key), table: self.sharded.table.id, index: 0, key: &self.ordered_key(key) }.encode()
+        LockName { bucket: bucket_of(key), table: self.sharded.table.id, index: 0, key: &self.ordered_key(key) }
+            .encode()
     }
 }
 
@@ -115,7 +116,9 @@ impl World {
     pub fn change_tables_of_transactions(&mut self) -> CheckResult {
         let name = if self.rng.chance(2, 3) { SHARDED } else { GLOBAL };
         let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(found) = self.process(leader).and_then(|process| operable(&process.state, name)) else { return Ok(()) };
+        let Some(found) = self.process(leader).and_then(|process| operable(&process.state, name)) else {
+            return Ok(());
+        };
         let (table, name) = (name.to_owned(), format!("{name}_{INDEX}"));
         let change = match found.indexes.is_empty() {
             true => SchemaChange::CreateIndex { table, index: Index { id: 0, name, columns: vec![1], unique: false } },

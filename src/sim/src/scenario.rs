@@ -133,9 +133,7 @@ pub enum Defect {
     AnswersGlobalWriteEarly,
     /// A transaction's snapshot does not wait for prepared transactions whose home it has left out.
     IgnoresMissingHomes,
-    /// A participant applies its rows of a commit before it has applied the Raft entry with the global ones.
-    FinishesBeforeEntry,
-    /// The validity of a query's rows is not checked if they come from one instance.
+    /// A query that joins sharded and global rows on one instance does not check that they are of one timestamp.
     TrustsSingleSite,
     /// A bucket moves with rows of a commit that the source's replicas lack.
     MovesUnreplicatedRows,

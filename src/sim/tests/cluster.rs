@@ -79,6 +79,18 @@ fn invariants_hold_with_tier_changes_and_replacements() {
 }
 
 #[test]
+fn invariants_hold_with_transactions() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 100));
+    let with_transactions = |seed, is_traced| run(Options { is_traced, has_transactions: true, ..Options::new(seed) });
+    let total = run_seeds(first, count, with_transactions);
+    let counts = total.transactions;
+    let commits = counts.two_phase.min(counts.confirmed).min(counts.global);
+    let reads = counts.unpinned_reads.min(counts.statement_reads).min(counts.transaction_reads);
+    let rare = counts.unknown.min(counts.recovered).min(total.moves).min(3 * counts.deadlocks);
+    assert!(count < 100 || commits > 3 * count && reads > 10 * count && rare > count, "{total:?}");
+}
+
+#[test]
 fn a_founder_that_lost_its_folder_is_not_accepted_under_its_old_identity() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 50));
     let total =
@@ -103,8 +115,9 @@ fn no_instance_receives_a_format_that_its_build_cannot_read() {
 
 #[test]
 fn runs_are_deterministic() {
-    for seed in 1..=10 {
-        let report = |is_traced| run(Options { is_traced, ..Options::new(seed) }).map_err(|f| f.to_string()).unwrap();
+    for (seed, has_transactions) in (1..=15).map(|seed| (seed, seed > 10)) {
+        let options = Options { has_transactions, ..Options::new(seed) };
+        let report = |is_traced| run(Options { is_traced, ..options }).map_err(|f| f.to_string()).unwrap();
         assert_eq!(report(false), report(true), "seed {seed}");
     }
 }

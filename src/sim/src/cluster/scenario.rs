@@ -68,7 +68,7 @@ impl ClusterScenario {
         self.quality.delay_max_us = self.quality.delay_max_us.min(15_000);
         self.disk_latency_max_us = self.disk_latency_max_us.min(8_000);
         self.snapshots_percent = *rng.pick(&[0, 10, 25, 50]).unwrap_or(&0);
-        let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 600_000, 13_000_000);
+        let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 600_000, 8_000_000);
         Self { faults_every_us, faulty_us, clients_every_us: 40_000, operator_every_us: 1_200_000, ..self }
     }
 

@@ -32,8 +32,9 @@ const PROBE_US: u64 = 200_000;
 const STALL_US: u64 = 100_000;
 /// The mean interval between task transactions.
 const TASK_US: u64 = 10_000;
-/// Runs with transactions have no faults until this time, by which all replicasets have buckets and the tables exist.
-const FORMED_US: u64 = 4_500_000;
+/// How often, and for how long, a run with transactions checks whether its cluster has formed.
+const FORMATION_CHECK_US: u64 = 100_000;
+const FORMATION_MAX_US: u64 = 30_000_000;
 
 /// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,6 +116,7 @@ pub enum Event {
     Client,
     Operator,
     Task,
+    Formation,
     Transaction,
     Heal,
     Probe,
@@ -298,16 +300,37 @@ impl World {
         for number in 1..=self.scenario.nodes {
             self.start(number)?;
         }
-        self.queue.schedule(self.scenario.faulty_us, Event::Heal);
-        let begin_us = if has_transactions { FORMED_US } else { 2_000_000 };
-        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(begin_us, e));
         if has_transactions {
             self.network.quality = LinkQuality::GOOD;
-            self.queue.schedule(FORMED_US - 700_000, Event::Transaction);
+            self.queue.schedule(FORMATION_CHECK_US, Event::Formation);
+        } else {
+            self.begin_faults(2_000_000);
         }
+        Ok(())
+    }
+
+    fn begin_faults(&mut self, begin_us: u64) {
+        self.queue.schedule(self.scenario.faulty_us, Event::Heal);
+        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(begin_us, e));
         if self.options.has_programs {
-            self.queue.schedule(2_000_000, Event::Task);
+            self.queue.schedule(begin_us, Event::Task);
         }
+    }
+
+    /// Begins the transactions and the faults once the tables exist and all instances are online. Earlier faults would
+    /// often keep all rows on one replicaset.
+    fn await_formation(&mut self) -> CheckResult {
+        let is_online = |node: &Node| node.process().and_then(Process::catalog_entry).is_some_and(|it| it.is_online());
+        let is_complete = self.nodes.values().all(is_online);
+        let has_tables = self.process(1).is_some_and(|process| process.transactions.tables.is_some());
+        if !(is_complete && has_tables) && self.now_us < FORMATION_MAX_US {
+            self.queue.schedule(self.now_us + FORMATION_CHECK_US, Event::Formation);
+            return if is_complete { self.create_tables_of_transactions() } else { Ok(()) };
+        }
+        self.network.quality = self.scenario.quality.clone();
+        self.scenario.faulty_us += self.now_us;
+        self.queue.schedule(self.now_us, Event::Transaction);
+        self.begin_faults(self.now_us + 1_000_000);
         Ok(())
     }
 
@@ -356,6 +379,7 @@ impl World {
             Event::Wake { .. } => {}
             Event::Crash { .. } if self.is_healed() => {}
             Event::Crash { number } => self.crash(number)?,
+            Event::Formation => self.await_formation()?,
             Event::Transaction => self.start_transaction_client()?,
             Event::Heal => {
                 self.healed = Some(Liveness::with_limit(self.now_us, self.recovery_max_us()));
@@ -390,9 +414,6 @@ impl World {
             return Ok(());
         }
         self.queue.schedule(self.now_us + self.rng.range(1, 2 * every_us), event.clone());
-        if self.options.has_transactions && self.now_us == FORMED_US {
-            self.network.quality = self.scenario.quality.clone();
-        }
         match event {
             Event::Fault if self.options.loses_folder => self.lose_folder().and_then(|()| self.inject_fault()),
             Event::Fault => self.inject_fault(),

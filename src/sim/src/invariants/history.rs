@@ -54,6 +54,8 @@ pub struct TransactionHistory {
     reads: Vec<Read>,
     /// By key, the length of its list after the last acknowledged transaction.
     acknowledged: BTreeMap<u64, usize>,
+    /// The keys of the last acknowledged transaction that has written several.
+    pub last_acknowledged: Vec<u64>,
     /// The writes of each global row, with the indexes of their Raft entries.
     pub global_writes: BTreeMap<u64, Vec<(u64, u64)>>,
 }
@@ -70,6 +72,9 @@ impl TransactionHistory {
     pub fn record_answer(&mut self, number: u64, is_committed: bool) {
         let commit = self.commits.entry(number).or_default();
         commit.is_committed = Some(is_committed);
+        if is_committed && commit.writes.len() > 1 {
+            self.last_acknowledged = commit.writes.iter().map(|(key, _)| *key).collect();
+        }
         for (key, old) in commit.writes.iter().filter(|_| is_committed) {
             let length = self.acknowledged.entry(*key).or_default();
             *length = (*length).max(old.length + 1);

@@ -64,7 +64,7 @@ impl World {
             return Ok(());
         };
         if all.tables.is_none() {
-            return if self.leader() == Some(number) { self.create_tables_of_transactions() } else { Ok(()) };
+            return Ok(());
         }
         if all.clients < CLIENTS_MAX {
             all.clients += 1;
@@ -165,11 +165,16 @@ impl Client<'_> {
     fn query_keys(&mut self) -> Vec<Key> {
         let (share, mut keys) = (self.rng.range(1, 5), self.keys.clone());
         keys.retain(|_| self.rng.chance(share * share, 16));
+        // Rows of the last acknowledged commit may still be prepared.
+        if self.rng.chance(1, 2) {
+            keys = self.transaction.fiber.world(|world| world.invariants.history.last_acknowledged.clone());
+            keys.retain(|key| self.keys.contains(key) && self.rng.chance(2, 3));
+        }
         let is_serializable = self.transaction.isolation == IsolationLevel::Serializable;
         if is_serializable {
             keys.truncate(3);
         }
-        if keys.is_empty() || self.rng.chance(1, 2) {
+        if keys.is_empty() || self.rng.chance(1, 3) {
             keys.extend(GLOBAL_KEYS);
         }
         keys
@@ -232,7 +237,7 @@ impl Client<'_> {
     async fn read_at_snapshot(&mut self) -> Result<()> {
         let (fiber, floors) = (self.transaction.fiber, self.transaction.fiber.floors());
         fiber.await_fresh_global_rows().await?;
-        self.transaction.take_snapshot().await?;
+        self.transaction.take_snapshot().await;
         // The first statement may read no table at all.
         let (snapshot, answered_us) = (self.transaction.snapshot, fiber.now_us());
         if self.rng.chance(1, 3) {

@@ -48,7 +48,8 @@ impl InstanceState {
                 true => Err(serialization_error("a row that was read has changed")),
                 false => Ok(()),
             };
-            let changes = snapshot.view.later_changes().iter().filter(|it| it.table == layout.table.id && it.at <= at);
+            let is_between = |time: Timestamp| snapshot.view.timestamp() < time && time <= at;
+            let changes = snapshot.changes.iter().filter(|it| it.table == layout.table.id && is_between(it.at));
             changes.flat_map(|change| change.tuples()).try_for_each(|tuple| check(tuple))?;
             let commits = participants.commits().filter(|(other, from, _)| *other != id && *from <= at);
             for rows in commits.filter_map(|(.., other)| other.rows_of(layout.table.id)) {
@@ -139,6 +140,7 @@ impl Fiber {
             names.for_each(|name| write_entry(&participants, id, name, &mut entries));
         });
         self.state(|all| all.set_phase(id, Phase::Writing))?;
+        self.state(|all| all.participants.get_mut().get(id).map(|it| it.is_decided_by_raft = home == Home::RaftLog))?;
         let head = PreparedHead { home: home.clone(), prepared_at, truncations: Vec::new() };
         self.write(vec![Change::Prepared(id, Some(Box::new((head, entries))))]).await?;
         let check_at_us = self.now_us() + CHECK_US;
@@ -205,7 +207,7 @@ impl Fiber {
     /// Applies the rows of a prepared transaction that is committed, and waits until the replicas have them.
     pub async fn finish(&self, id: TransactionId, at: Timestamp, deadline_us: u64) -> Result<()> {
         self.state(|all| all.observe(at));
-        if !self.has_defect(Defect::FinishesBeforeEntry) {
+        if self.state(|all| all.participants.borrow().find(id).is_some_and(|it| it.is_decided_by_raft)) {
             self.await_applied(at, deadline_us).await?;
         }
         self.wait_until(deadline_us, |process| process.transactions.phase(id) != Some(Phase::Writing)).await?;

@@ -12,12 +12,17 @@ use std::collections::BTreeMap;
 use transactions::commit::{CommitPlan, Holdings};
 use transactions::intents::serialization_error;
 use transactions::participant::lost_error;
-use transactions::protocol::{Context, Home, Request, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
+use transactions::protocol::{
+    Context, Home, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response,
+};
 
 /// The timeouts of a pin, and of any other request.
 const PIN_US: u64 = 200_000;
 pub const CALL_US: u64 = 600_000;
 
+/// The number of a snapshot, and its tables unless it has all.
+type PinTarget = (u32, Option<Vec<TableId>>);
+type PinAnswers = BTreeMap<u64, Result<Timestamp>>;
 pub type Rows = Vec<(Key, RowVersion)>;
 
 /// An instance that the transaction has sent something to.
@@ -96,24 +101,26 @@ impl<'f> Transaction<'f> {
         for key in keys {
             let sharded = if is_global(*key) { joined } else { Some(key) };
             let site = sharded.map_or(Ok(self.fiber.number), |key| self.owner_of(*key))?;
+            if self.members.get(&site).is_some_and(|member| member.is_left_out) {
+                return Err(serialization_error("the snapshot was taken without this instance"));
+            }
             sites.entry(site).or_default().push(*key);
         }
         Ok(sites)
     }
 
-    /// Pins instances, and returns the answer of each. A single remote one fixes the timestamp.
-    async fn pin_all(
-        &mut self,
-        sites: &[u64],
-        number: u32,
-        tables: Option<Vec<TableId>>,
-    ) -> BTreeMap<u64, Result<Answer>> {
+    /// Pins instances, this one first, and returns the answer of each.
+    async fn pin_all(&mut self, sites: &[u64], (number, tables): PinTarget, is_partial: bool) -> PinAnswers {
         let (local, remote): (Vec<u64>, Vec<u64>) = sites.iter().partition(|site| **site == self.fiber.number);
         let mut answers = BTreeMap::new();
-        for (is_last, sites) in [(false, local), (remote.len() == 1, remote)] {
-            let request = |context| Request::Pin { context, number, tables: tables.clone(), is_last };
-            let requests = sites.iter().map(|to| (*to, request(self.context(*to, None)))).collect();
-            answers.extend(sites.into_iter().zip(self.fiber.ask_all(requests, PIN_US).await));
+        for sites in [local, remote] {
+            let request = |to: &u64| {
+                let context = self.context(*to, None);
+                let as_master = tables.is_none() && self.members.get(to).is_some_and(|it| it.replicaset.is_some());
+                (*to, Request::Pin { context, number, tables: tables.clone(), as_master, is_partial })
+            };
+            let requests = sites.iter().map(request).collect();
+            answers.extend(sites.into_iter().zip(self.fiber.ask_all(requests, PIN_US).await.into_iter().map(clock_of)));
         }
         answers
     }
@@ -129,40 +136,43 @@ impl<'f> Transaction<'f> {
             sites.push(self.fiber.number);
         }
         self.snapshots_taken += 1;
-        let answers = self.pin_all(&sites, self.snapshots_taken, Some(self.sharded_table()?)).await;
+        let answers = self.pin_all(&sites, (self.snapshots_taken, Some(self.sharded_table()?)), false).await;
         answers.values().try_for_each(|answer| answer.clone().map(drop))?;
         Ok(SnapshotRef { number: self.snapshots_taken, at: latest_pin(&answers) })
     }
 
     /// Takes the snapshot of the whole transaction, on all masters.
-    pub async fn take_snapshot(&mut self) -> Result<()> {
+    pub async fn take_snapshot(&mut self) {
         let (fiber, id, me) = (self.fiber, self.id, self.fiber.number);
-        let replicasets: Vec<_> = fiber.process(|it| it.state.topology.replicasets.keys().cloned().collect());
-        let count = replicasets.len();
-        let mut sites: Vec<u64> = replicasets.into_iter().filter_map(|name| self.member_of(name).ok()).collect();
-        sites.extend((!sites.contains(&me)).then_some(me));
-        let mut answers = self.pin_all(&sites, TRANSACTION_SNAPSHOT, None).await;
-        let is_serving = |site: &&u64| matches!(answers.get(site), Some(Ok(Answer::Pinned(_, true))));
-        let masters = sites.iter().filter(|site| self.members.get(site).is_some_and(|it| it.replicaset.is_some()));
-        // A home that is missing may have acknowledged a commit above all clocks that have answered.
-        if masters.filter(is_serving).count() < count && !fiber.has_defect(Defect::IgnoresMissingHomes) {
-            for (site, _) in answers.iter().filter(|(_, answer)| answer.is_err()) {
-                self.members.entry(*site).or_default().is_left_out = true;
+        let mut targets: Vec<_> = fiber.process(|it| it.state.topology.replicasets.keys().cloned().collect());
+        let mut is_partial = false;
+        let pinned = loop {
+            let mut sites: Vec<u64> = targets.iter().filter_map(|name| self.member_of(name.clone()).ok()).collect();
+            if !sites.contains(&me) && !self.members.entry(me).or_default().is_left_out {
+                sites.push(me);
             }
-            sites.retain(|site| answers.get(site).is_some_and(Result::is_ok));
-            answers = self.pin_all(&sites, TRANSACTION_SNAPSHOT, Some(self.sharded_table()?)).await;
-        }
-        let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at: latest_pin(&answers) };
-        let is_fixed = sites.iter().filter(|site| **site != me).count() == 1;
+            let mut answers = self.pin_all(&sites, (TRANSACTION_SNAPSHOT, None), is_partial).await;
+            for (site, _) in answers.extract_if(.., |_, answer| answer.is_err()) {
+                self.members.entry(site).or_default().is_left_out = true;
+            }
+            let count = targets.len();
+            let pinned = || answers.keys().filter_map(|site| self.members.get(site)?.replicaset.as_ref());
+            targets.retain(|target| pinned().any(|replicaset| replicaset == target));
+            // The others must now wait for their prepared transactions, whose home may be one that has not answered.
+            let is_repeated = targets.len() < count && !fiber.has_defect(Defect::IgnoresMissingHomes);
+            if !is_repeated || std::mem::replace(&mut is_partial, true) {
+                break answers;
+            }
+        };
+        let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at: latest_pin(&pinned) };
         let is_told = !fiber.has_defect(Defect::WithholdsSnapshotTimestamp);
-        sites.retain(|site| answers.get(site).is_some_and(Result::is_ok) && (*site == me || !is_fixed) && is_told);
-        let requests = sites.iter().map(|to| (*to, Request::SetTimestamp { id, snapshot })).collect();
-        answers.extend(sites.into_iter().zip(fiber.ask_all(requests, PIN_US).await));
-        for (site, _) in answers.iter().filter(|(_, answer)| answer.is_err()) {
-            self.members.entry(*site).or_default().is_left_out = true;
+        let is_behind = |site: &&u64| is_told && (pinned.get(*site) != Some(&Ok(snapshot.at)) || **site == me);
+        let behind: Vec<u64> = pinned.keys().filter(is_behind).copied().collect();
+        let requests = behind.iter().map(|to| (*to, Request::SetTimestamp { id, snapshot })).collect();
+        for (site, answer) in behind.into_iter().zip(fiber.ask_all(requests, PIN_US).await) {
+            self.members.entry(site).or_default().is_left_out = answer.is_err();
         }
         self.snapshot = Some(snapshot);
-        if answers.get(&me).is_some_and(Result::is_ok) { Ok(()) } else { Err(lost_error()) }
     }
 
     fn accept(&mut self, from: u64, reply: Option<Reply>) -> Result<(Rows, Validity)> {
@@ -194,8 +204,9 @@ impl<'f> Transaction<'f> {
             all.extend(rows);
             common = common.intersection(validity);
         }
-        let is_trusted = sites.len() == 1 && self.fiber.has_defect(Defect::TrustsSingleSite);
-        Ok((is_trusted || !common.is_empty()).then_some(all))
+        let is_join = keys.iter().any(|key| is_global(*key)) && !self.fiber.has_defect(Defect::TrustsSingleSite);
+        let is_checked = sites.len() > 1 || is_join || common == Validity::NEVER;
+        Ok((!is_checked || !common.is_empty()).then_some(all))
     }
 
     /// Locks a sharded row, and appends to it if `is_write`. Returns the row as it was.
@@ -249,7 +260,10 @@ impl<'f> Transaction<'f> {
     }
 }
 
-fn latest_pin(answers: &BTreeMap<u64, Result<Answer>>) -> Timestamp {
-    let clock = |answer: &Result<Answer>| if let Ok(Answer::Pinned(at, _)) = answer { Some(*at) } else { None };
-    answers.values().filter_map(clock).max().unwrap_or_default()
+fn clock_of(answer: Result<Answer>) -> Result<Timestamp> {
+    if let Answer::Protocol(Response::Timestamp(at)) = answer? { Ok(at) } else { Err(unexpected_response()) }
+}
+
+fn latest_pin(answers: &PinAnswers) -> Timestamp {
+    answers.values().flatten().max().copied().unwrap_or_default()
 }

@@ -17,11 +17,16 @@ use model::{Code, Error, Result, Timestamp, TransactionId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use transactions::participant::{Horizon, ReadScope};
+use transactions::protocol::Home;
 use transactions::record::{Decision, restore_entry};
 use transactions::{Participants, Phase};
 
 pub struct PinnedSnapshot {
     pub view: ReadView,
+    /// Whether the view has its timestamp, and is told of each change.
+    pub is_attached: bool,
+    /// All changes since the pin.
+    pub changes: Vec<Change>,
     /// The keys that have been readable here ever since the pin.
     pub keys: Vec<Key>,
     pub has_lost_keys: bool,
@@ -119,7 +124,12 @@ impl InstanceState {
         let [old, new] =
             [old, RowVersion { length: old.length + 1, last: write }].map(|it| Some(tables::tuple(key, it)));
         let change = Change { table: tables.of_key(key).table.id, at, old, new };
-        self.snapshots.values_mut().for_each(|snapshot| snapshot.view.record_change(&change));
+        for snapshot in self.snapshots.values_mut() {
+            snapshot.changes.push(change.clone());
+            if snapshot.is_attached {
+                snapshot.view.record_change(&change);
+            }
+        }
     }
 
     pub fn holders_of(&self, keys: &[Key]) -> Vec<TransactionId> {
@@ -185,7 +195,8 @@ impl Process {
         let all = &mut self.transactions;
         for (id, (head, entries)) in &self.store.prepared {
             let (layout, participants) = (all.tables()?.sharded, all.participants.get_mut());
-            participants.join(*id, 0).is_partly_applied = true;
+            let participant = participants.join(*id, 0);
+            (participant.is_partly_applied, participant.is_decided_by_raft) = (true, head.home == Home::RaftLog);
             let mut reader = Reader::new(entries);
             while !reader.is_empty() {
                 restore_entry(&mut reader, (participants, *id), |_| Some((layout.clone(), 0)))?;
@@ -215,7 +226,7 @@ impl World {
         if std::mem::replace(&mut process.transactions.term, term) != term {
             let all = &mut process.transactions;
             all.forget_all();
-            all.last_changes[0] = all.clock;
+            all.last_changes = [all.clock; 2];
             all.committed_at = (0..KEY_COUNT).map(|key| (key, process.store.own_row_count())).collect();
             if term.is_some() && options.defect != Some(Defect::ForgetsPrepared) {
                 process.restore_transactions().map_err(error_text)?;

@@ -30,8 +30,6 @@ pub enum Call {
 pub enum Answer {
     Protocol(Response),
     Rows(Vec<(Key, RowVersion)>, Validity),
-    /// The clock at a pin, and whether the instance was serving as a master.
-    Pinned(Timestamp, bool),
 }
 
 pub const DONE: Answer = Answer::Protocol(Response::Done);

@@ -21,8 +21,11 @@ use std::sync::Arc;
 use transactions::commit::Holdings;
 use transactions::intents::{Attempt, CommittedRows, Interruption, serialization_error};
 use transactions::participant::{Horizon, ReadScope, lost_error};
-use transactions::protocol::{Context, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
+use transactions::protocol::{Context, Request, Response, SnapshotRef, unexpected_response};
 use transactions::{Participant, Phase};
+
+/// How long a snapshot that lacks a replicaset waits for prepared transactions.
+const IN_DOUBT_US: u64 = 50_000;
 
 /// The committed row of one key, as a request of a transaction uses it.
 struct CommittedRow<'a> {
@@ -93,7 +96,11 @@ impl InstanceState {
 
     fn set_timestamp(&mut self, id: TransactionId, snapshot: SnapshotRef) -> Result<()> {
         self.observe(snapshot.at);
-        self.snapshots.get_mut(&(id, snapshot.number)).ok_or_else(lost_error)?.view.set_timestamp(snapshot.at);
+        let pinned = self.snapshots.get_mut(&(id, snapshot.number)).ok_or_else(lost_error)?;
+        if !std::mem::replace(&mut pinned.is_attached, true) {
+            pinned.view.set_timestamp(snapshot.at);
+            pinned.changes.iter().for_each(|change| pinned.view.record_change(change));
+        }
         Ok(())
     }
 
@@ -122,6 +129,10 @@ impl InstanceState {
 
     /// The timestamps at which a read of a key's table would return the same rows as it does now.
     fn validity(&self, key: Key) -> Validity {
+        // The read has passed a commit that began after its arrival.
+        if self.awaited_commit(key, Horizon::Latest(Timestamp::MAX)).is_some() {
+            return Validity::NEVER;
+        }
         let from = self.last_changes[usize::from(is_global(key))];
         if is_global(key) {
             return Validity { from, until: Timestamp { index: self.applied, counter: u64::MAX } };
@@ -204,8 +215,9 @@ impl Fiber {
     async fn serve_request(&self, request: &Request, deadline_us: u64) -> Result<Answer> {
         let answer = |response| Ok(Answer::Protocol(response));
         match request {
-            Request::Pin { context, number, tables, is_last } => {
-                return self.pin((context.id, *number), (context, tables.as_deref(), *is_last), deadline_us).await;
+            Request::Pin { context, number, tables, as_master, is_partial } => {
+                let pin = self.pin((context.id, *number), tables.is_some(), (*as_master, *is_partial), deadline_us);
+                return answer(Response::Timestamp(pin.await?));
             }
             Request::SetTimestamp { id, snapshot } => self.state(|all| all.set_timestamp(*id, *snapshot))?,
             Request::Release { id } => self.release(*id).await?,
@@ -263,26 +275,31 @@ impl Fiber {
     async fn pin(
         &self,
         (id, number): (TransactionId, u32),
-        (context, awaited, is_last): (&Context, Option<&[TableId]>, bool),
+        is_of_statement: bool,
+        (as_master, is_partial): (bool, bool),
         deadline_us: u64,
-    ) -> Result<Answer> {
-        let arrival = Horizon::Latest(self.state(|all| all.clock));
-        for table in awaited.into_iter().flatten().filter(|_| !self.has_defect(Defect::PinsWithoutWaiting)) {
-            let awaited =
-                |all: &InstanceState| all.participants.borrow().awaited_commit(*table, ReadScope::Table, arrival);
-            self.wait_until(deadline_us, |process| awaited(&process.transactions).is_none()).await?;
+    ) -> Result<Timestamp> {
+        let (arrival, tables) = (Horizon::Latest(self.state(|all| all.clock)), self.state(|all| all.tables())?);
+        let (table, mut view) = (tables.sharded.table.id, ReadView::default());
+        let is_free = |process: &mut Process| {
+            process.transactions.participants.borrow().awaited_commit(table, ReadScope::Table, arrival).is_none()
+        };
+        if is_of_statement && !self.has_defect(Defect::PinsWithoutWaiting) {
+            self.wait_until(deadline_us, is_free).await?;
         }
-        let is_serving = self.check_serving().is_ok();
+        if is_partial && self.wait_until(self.now_us() + IN_DOUBT_US, is_free).await.is_err() {
+            view.invalidate_table(table, serialization_error("a commit was in doubt"));
+        }
+        if as_master {
+            self.check_serving()?;
+        }
         self.process(|process| {
             let (keys, all) = (process.readable_keys(), &mut process.transactions);
             all.participants.get_mut().active(id)?;
-            let mut view = ReadView::awaiting_timestamp(0, number == TRANSACTION_SNAPSHOT && context.is_serializable);
-            all.tables.iter().flat_map(|it| [&it.sharded, &it.global]).for_each(|layout| view.watch(layout.clone()));
-            if is_last {
-                view.set_timestamp(all.clock);
-            }
-            all.snapshots.insert((id, number), PinnedSnapshot { view, keys, has_lost_keys: false });
-            Ok(Answer::Pinned(all.clock, is_serving))
+            all.tables.iter().flat_map(|it| [&it.sharded, &it.global]).for_each(|layout| view.watch(layout));
+            let snapshot = PinnedSnapshot { view, is_attached: false, changes: Vec::new(), keys, has_lost_keys: false };
+            all.snapshots.insert((id, number), snapshot);
+            Ok(all.clock)
         })
     }
 

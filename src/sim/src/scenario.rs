@@ -141,6 +141,8 @@ pub enum Defect {
     ForgetsPrepared,
     /// The reads of a serializable transaction are not validated.
     SkipsValidation,
+    /// A request succeeds although its transaction has ended on that master while it waited for replicas.
+    AnswersAfterAbort,
 }
 
 /// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.

@@ -204,6 +204,10 @@ impl Fiber {
             Call::Read { context, keys, applied } => self.read(context.as_ref(), keys, *applied, deadline_us).await,
             Call::CatchUp(index) => self.await_entry(*index, deadline_us).await.map(|()| DONE),
         };
+        // The transaction may have ended while the request waited for replicas.
+        let current = context.filter(|_| !self.has_defect(Defect::AnswersAfterAbort));
+        let is_lost = current.is_some_and(|context| self.state(|all| all.phase(context.id)) != Some(Phase::Active));
+        let answer = if is_lost { answer.and(Err(lost_error())) } else { answer };
         let leave = |all: &mut InstanceState, id| {
             all.tracked.entry(id).and_modify(|tracked| tracked.requests = tracked.requests.saturating_sub(1));
             all.forget_if_empty(id);

@@ -116,7 +116,7 @@ impl World {
             node.identity.replaces.clone(),
         );
         let ProcessState::Joining(joining) = &mut node.run else { return };
-        if joining.call > 0 && now_us < joining.since_us + JOIN_US {
+        if joining.call > 0 && now_us < joining.since_us + if self.is_forming { JOIN_US / 10 } else { JOIN_US } {
             return;
         }
         // An instance may have been refused for its old build, so upgrade it before the retry.

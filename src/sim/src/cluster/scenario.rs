@@ -60,8 +60,8 @@ impl ClusterScenario {
         }
     }
 
-    /// Ensures several replicasets, and shortens the run, in which transactions add many events. The operator is busier,
-    /// so that it still has moves and schema changes.
+    /// Ensures several replicasets, and shortens the run, in which transactions add many events. The operator is
+    /// busier, so that it still has moves and schema changes.
     pub fn with_transactions(mut self, rng: &mut Rng) -> Self {
         let (factor, replicasets) = *rng.pick(&[(2, 2), (2, 2), (2, 3), (3, 2), (1, 3)]).unwrap_or(&(2, 2));
         (self.tier.replication_factor, self.nodes) = (factor, u64::from(factor) * replicasets);

@@ -188,6 +188,8 @@ pub struct World {
     pub written_since_heal: BTreeSet<Key>,
     pub healed: Option<Liveness>,
     pub tasks: super::tasks::Tasks,
+    /// Whether a run with transactions is waiting for its cluster to form.
+    pub is_forming: bool,
     /// The fibers that have not run yet.
     pub spawned: Vec<Job>,
     /// The time until which a machine receives no messages of a kind.
@@ -251,6 +253,7 @@ impl World {
             written_since_heal: BTreeSet::new(),
             healed: None,
             tasks: Default::default(),
+            is_forming: options.has_transactions,
             spawned: Vec::new(),
             lags: BTreeMap::new(),
         }
@@ -327,7 +330,7 @@ impl World {
             self.queue.schedule(self.now_us + FORMATION_CHECK_US, Event::Formation);
             return if is_complete { self.create_tables_of_transactions() } else { Ok(()) };
         }
-        self.network.quality = self.scenario.quality.clone();
+        (self.is_forming, self.network.quality) = (false, self.scenario.quality.clone());
         self.scenario.faulty_us += self.now_us;
         self.queue.schedule(self.now_us, Event::Transaction);
         self.begin_faults(self.now_us + 1_000_000);

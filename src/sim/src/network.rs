@@ -90,7 +90,7 @@ mod tests {
         assert!(network.is_cut(1, 2) && !network.is_cut(2, 1));
         network.partition(&[1, 2], &[3]);
         assert!(network.is_cut(3, 1) && network.is_cut(2, 3) && !network.is_cut(2, 1));
-        assert_eq!(network.arrivals(&mut Rng::new(1), 1, 2, 0), []);
+        assert!(network.arrivals(&mut Rng::new(1), 1, 2, 0).is_empty());
         network.heal();
         assert_eq!(network.arrivals(&mut Rng::new(1), 1, 2, 0).len(), 1);
     }

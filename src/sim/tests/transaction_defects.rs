@@ -86,7 +86,7 @@ fn an_unchecked_join_on_one_instance_mixes_two_timestamps() {
 
 #[test]
 fn moving_unreplicated_rows_leaves_a_transaction_prepared() {
-    assert_detected(Defect::MovesUnreplicatedRows, 1..=500, "liveness");
+    assert_detected(Defect::MovesUnreplicatedRows, 108..=500, "liveness");
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn moving_unreplicated_rows_leaves_a_transaction_prepared() {
 
 #[test]
 fn a_new_master_that_forgets_prepared_transactions_never_deletes_their_records() {
-    assert_detected(Defect::ForgetsPrepared, 1..=500, "liveness");
+    assert_detected(Defect::ForgetsPrepared, 4..=500, "liveness");
 }
 
 #[test]

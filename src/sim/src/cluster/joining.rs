@@ -81,6 +81,7 @@ impl World {
             acks: super::acks::Acks { durable: store.own_row_count(), ..Default::default() },
             moves: super::moves::Moves::default(),
             relocating: Default::default(),
+            transactions: Default::default(),
             singleton: Default::default(),
             last_reports: BTreeMap::new(),
             was_ready: false,
@@ -91,8 +92,9 @@ impl World {
             store,
         };
         process.acks.on_change((&process.name, process.store.number), &process.state, self.now_us);
-        let (applied, digest) = (process.raft.applied(), super::raft::digest(&process.state)?);
+        let (applied, digest) = (process.raft.applied(), super::raft::step_digest(&process.state, self.options)?);
         node.run = ProcessState::Member(Box::new(process));
+        self.on_entries_applied(number, applied);
         self.trace.log(self.now_us, || format!("i{number} starts at {applied} with Raft id {raft_id}"));
         if self.is_in_second_cluster(number) {
             return Ok(());
@@ -114,7 +116,7 @@ impl World {
             node.identity.replaces.clone(),
         );
         let ProcessState::Joining(joining) = &mut node.run else { return };
-        if joining.call > 0 && now_us < joining.since_us + JOIN_US {
+        if joining.call > 0 && now_us < joining.since_us + if self.is_forming { JOIN_US / 10 } else { JOIN_US } {
             return;
         }
         // An instance may have been refused for its old build, so upgrade it before the retry.

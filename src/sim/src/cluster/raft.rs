@@ -7,6 +7,7 @@ use super::node::{OnDurable, PersistedReady, ProposalOrigin};
 use super::world::{Event, World, error_text};
 use crate::disk::Transaction as RaftTransaction;
 use crate::invariants::CheckResult;
+use crate::scenario::Options;
 use catalog::{Entry, Outcome, State};
 use consensus::{CommittedEntry, EntryPayload, OutgoingMessage, Ready, Role, describe};
 use model::{Code, Error, Format, RaftId};
@@ -165,6 +166,7 @@ impl World {
         for context in written.reads {
             self.on_leadership_confirmed(number, context);
             self.on_lease_confirmed(number, context);
+            self.on_caught_up(number, context);
         }
         if has_changes {
             self.on_catalog_change(number)?;
@@ -174,13 +176,14 @@ impl World {
 
     fn load(&mut self, number: u64, index: u64, bytes: &[u8]) -> CheckResult {
         let state = State::from_bytes(bytes, self.reads(number)).map_err(unreadable)?;
-        let digest = digest(&state)?;
+        let digest = step_digest(&state, self.options)?;
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
         process.state = state;
         let lost = process.proposals.split_off(&(index + 1));
         let passed = std::mem::replace(&mut process.proposals, lost);
         self.report.snapshots += 1;
+        self.on_entries_applied(number, index);
         self.invariants.agreement.check_initial_state(raft_id, index, digest)?;
         // The outcome of these proposals is unknown; their callers find out from the catalog.
         drop(passed);
@@ -198,10 +201,14 @@ impl World {
         let mut applied = None;
         if let EntryPayload::Data { data, .. } = &entry.payload {
             let decoded = Entry::from_bytes(data, reads).map_err(unreadable)?;
-            applied =
-                matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. }).then_some(decoded.op);
+            let outcome = process.state.apply(position.index, &decoded);
+            self.on_transaction_entry(number, position.index, &decoded.op, &outcome);
+            applied = matches!(outcome, Outcome::Applied { .. }).then_some(decoded.op);
         }
-        let digest = digest(&process.state)?;
+        self.on_entries_applied(number, position.index);
+        let options = self.options;
+        let Some(process) = self.process(number) else { return Ok(()) };
+        let digest = step_digest(&process.state, options)?;
         let proposal = process.proposals.remove(&position.index);
         if !self.is_in_second_cluster(number) {
             self.invariants.agreement.check_apply(raft_id, position, digest)?;
@@ -265,6 +272,12 @@ fn command(entry: &CommittedEntry) -> Option<(u64, Vec<u8>)> {
 
 pub fn digest(state: &State) -> Result<u64, String> {
     Ok(state.digest().map_err(error_text)? ^ state.version.rotate_left(32))
+}
+
+/// The digest that instances compare after each entry. Runs with transactions have many entries, so they compare only
+/// versions, and whole catalogs at their end.
+pub fn step_digest(state: &State, options: Options) -> Result<u64, String> {
+    if options.has_transactions { Ok(state.version) } else { digest(state) }
 }
 
 /// Returns the violation for an instance that received data which its build cannot read.

@@ -6,12 +6,13 @@ use super::node::{Clock, Identity, Node, OnDurable, Process, ProcessState};
 use super::raft::RaftInput;
 use super::scenario::ClusterScenario;
 use super::store::Key;
+use super::transactions::{Job, Scheduler, Stream, TransactionCounts};
 use crate::invariants::{
     AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
     FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
-    RowsInAssignedTier,
+    RowsInAssignedTier, TransactionHistory,
 };
-use crate::network::Network;
+use crate::network::{LinkQuality, Network};
 use crate::queue::EventQueue;
 use crate::scenario::{Defect, Options};
 use crate::trace::Trace;
@@ -19,7 +20,9 @@ use crate::world::RunFailure;
 use consensus::Rng;
 use governor::Upstream;
 use model::Format;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The interval of each instance's periodic work.
 pub const PERIODIC_WORK_INTERVAL_US: u64 = 50_000;
@@ -29,6 +32,9 @@ const PROBE_US: u64 = 200_000;
 const STALL_US: u64 = 100_000;
 /// The mean interval between task transactions.
 const TASK_US: u64 = 10_000;
+/// How often, and for how long, a run with transactions checks whether its cluster has formed.
+const FORMATION_CHECK_US: u64 = 100_000;
+const FORMATION_MAX_US: u64 = 30_000_000;
 
 /// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +70,7 @@ pub struct ClusterReport {
     /// Data folders that were lost, and messages that were refused for their sender's identity.
     pub lost_folders: u64,
     pub refused_callers: u64,
+    pub transactions: TransactionCounts,
 }
 
 #[derive(Clone, Debug)]
@@ -98,21 +105,40 @@ pub enum Event {
     Start {
         number: u64,
     },
+    /// The pause of a fiber ends.
+    Wake {
+        number: u64,
+    },
+    Crash {
+        number: u64,
+    },
     Fault,
     Client,
     Operator,
     Task,
+    Formation,
+    Transaction,
     Heal,
     Probe,
 }
 
 impl Event {
+    /// False for frequent events that change nothing which fibers wait for.
+    fn may_end_waits(&self) -> bool {
+        use Message::{Report, RequestReport, Rows};
+        !matches!(
+            self,
+            Event::Tick { .. } | Event::Deliver { message: Report { .. } | RequestReport { .. } | Rows { .. }, .. }
+        )
+    }
+
     /// The machine whose process handles the event.
     fn number(&self) -> Option<u64> {
         match self {
             Event::Tick { number, .. }
             | Event::Beat { number, .. }
             | Event::Synced { number, .. }
+            | Event::Wake { number }
             | Event::Input { number, .. } => Some(*number),
             Event::Deliver { to, .. } => Some(*to),
             _ => None,
@@ -136,6 +162,7 @@ pub struct ClusterInvariants {
     pub in_tier: RowsInAssignedTier,
     pub copies: MaxRedundancy,
     pub quiescence: Quiescence,
+    pub history: TransactionHistory,
 }
 
 pub struct World {
@@ -161,15 +188,23 @@ pub struct World {
     pub written_since_heal: BTreeSet<Key>,
     pub healed: Option<Liveness>,
     pub tasks: super::tasks::Tasks,
+    /// Whether a run with transactions is waiting for its cluster to form.
+    pub is_forming: bool,
+    /// The fibers that have not run yet.
+    pub spawned: Vec<Job>,
+    /// The time until which a machine receives no messages of a kind.
+    pub lags: BTreeMap<(u64, Stream), u64>,
 }
 
 /// Runs a seed to its end. Errors: the first invariant violation.
 pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
-    let mut world = World::new(options);
-    world.run_events().map_err(|what| {
+    let world = Rc::new(RefCell::new(World::new(options)));
+    let result = run_events(&world);
+    let world = world.borrow();
+    result.map_err(|what| {
         Box::new(RunFailure { seed: options.seed, now_us: world.now_us, message: what, trace: world.trace.lines() })
     })?;
-    let mut report = world.report;
+    let mut report = world.report.clone();
     report.digest = world.trace.digest();
     report.virtual_us = world.now_us;
     report.entries = world.invariants.commit.last();
@@ -179,11 +214,26 @@ pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
     Ok(report)
 }
 
+/// Handles events until the run is over. After each one, the fibers of its process run until they all wait.
+fn run_events(world: &Rc<RefCell<World>>) -> CheckResult {
+    let mut scheduler = Scheduler::default();
+    world.borrow_mut().found_cluster()?;
+    loop {
+        let event = world.borrow_mut().next_event()?;
+        let number = event.number().filter(|_| event.may_end_waits());
+        if world.borrow_mut().handle_event(event)? {
+            return Ok(());
+        }
+        scheduler.run(world, number)?;
+    }
+}
+
 impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
         let terms = ClusterScenario::random(&mut rng);
         let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
+        let terms = if options.has_transactions { terms.with_transactions(&mut rng) } else { terms };
         Self {
             network: Network::new(terms.quality.clone()),
             trace: Trace::new(options.is_traced),
@@ -203,11 +253,14 @@ impl World {
             written_since_heal: BTreeSet::new(),
             healed: None,
             tasks: Default::default(),
+            is_forming: options.has_transactions,
+            spawned: Vec::new(),
+            lags: BTreeMap::new(),
         }
     }
 
-    fn run_events(&mut self) -> CheckResult {
-        self.found_cluster()?;
+    /// Takes the next event that is not for a frozen process.
+    fn next_event(&mut self) -> Result<Event, String> {
         while let Some((at_us, event)) = self.queue.next() {
             self.now_us = at_us;
             if let Some(until_us) = self.frozen_until(&event) {
@@ -215,15 +268,15 @@ impl World {
                 continue;
             }
             self.report.events += 1;
-            if self.handle_event(event)? {
-                return Ok(());
-            }
+            return Ok(event);
         }
         Err("the event queue is empty".into())
     }
 
     /// Creates and starts all machines. The first bootstraps the cluster, and the others ask to join.
     fn found_cluster(&mut self) -> CheckResult {
+        let Options { has_programs, has_tiers, loses_folder, has_transactions, .. } = self.options;
+        let is_newest = has_programs || has_tiers || loses_folder || has_transactions;
         for number in 1..=self.scenario.nodes {
             let clock =
                 Clock { ahead_us: self.rng.range(1, 1_000_000_000), rate_ppm: self.rng.range(985_000, 1_015_000) };
@@ -237,11 +290,7 @@ impl World {
                 disk: super::journal::Journal::default(),
                 run: ProcessState::Down,
                 starts: 0,
-                reads: if self.options.has_programs || self.options.has_tiers || self.options.loses_folder {
-                    Format::NEWEST
-                } else {
-                    Format::FIRST
-                },
+                reads: if is_newest { Format::NEWEST } else { Format::FIRST },
                 frozen_until_us: 0,
                 tick_us: self.rng.range(45_000, 55_000),
                 clock,
@@ -254,11 +303,37 @@ impl World {
         for number in 1..=self.scenario.nodes {
             self.start(number)?;
         }
-        self.queue.schedule(self.scenario.faulty_us, Event::Heal);
-        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(2_000_000, e));
-        if self.options.has_programs {
-            self.queue.schedule(2_000_000, Event::Task);
+        if has_transactions {
+            self.network.quality = LinkQuality::GOOD;
+            self.queue.schedule(FORMATION_CHECK_US, Event::Formation);
+        } else {
+            self.begin_faults(2_000_000);
         }
+        Ok(())
+    }
+
+    fn begin_faults(&mut self, begin_us: u64) {
+        self.queue.schedule(self.scenario.faulty_us, Event::Heal);
+        [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(begin_us, e));
+        if self.options.has_programs {
+            self.queue.schedule(begin_us, Event::Task);
+        }
+    }
+
+    /// Begins the transactions and the faults once the tables exist and all instances are online. Earlier faults would
+    /// often keep all rows on one replicaset.
+    fn await_formation(&mut self) -> CheckResult {
+        let is_online = |node: &Node| node.process().and_then(Process::catalog_entry).is_some_and(|it| it.is_online());
+        let is_complete = self.nodes.values().all(is_online);
+        let has_tables = self.process(1).is_some_and(|process| process.transactions.tables.is_some());
+        if !(is_complete && has_tables) && self.now_us < FORMATION_MAX_US {
+            self.queue.schedule(self.now_us + FORMATION_CHECK_US, Event::Formation);
+            return if is_complete { self.create_tables_of_transactions() } else { Ok(()) };
+        }
+        (self.is_forming, self.network.quality) = (false, self.scenario.quality.clone());
+        self.scenario.faulty_us += self.now_us;
+        self.queue.schedule(self.now_us, Event::Transaction);
+        self.begin_faults(self.now_us + 1_000_000);
         Ok(())
     }
 
@@ -268,10 +343,12 @@ impl World {
         self.queue.schedule(now_us + 1_000, Event::Beat { number, start });
     }
 
-    /// Returns the time until which an event must be postponed because its process is frozen.
+    /// Returns the time until which an event must be postponed because its process is frozen or lags.
     fn frozen_until(&self, event: &Event) -> Option<u64> {
         let node = self.nodes.get(&event.number()?)?;
-        Some(node.frozen_until_us).filter(|until_us| *until_us > self.now_us && node.is_up())
+        let lagging =
+            || if let Event::Deliver { to, message, .. } = event { self.lagging_until(*to, message) } else { None };
+        Some(node.frozen_until_us).filter(|until_us| *until_us > self.now_us && node.is_up()).or_else(lagging)
     }
 
     pub fn is_healed(&self) -> bool {
@@ -302,6 +379,11 @@ impl World {
                 }
             }
             Event::Start { number } => self.start(number)?,
+            Event::Wake { .. } => {}
+            Event::Crash { .. } if self.is_healed() => {}
+            Event::Crash { number } => self.crash(number)?,
+            Event::Formation => self.await_formation()?,
+            Event::Transaction => self.start_transaction_client()?,
             Event::Heal => {
                 self.healed = Some(Liveness::with_limit(self.now_us, self.recovery_max_us()));
                 self.heal()?;
@@ -340,6 +422,7 @@ impl World {
             Event::Fault => self.inject_fault(),
             Event::Client => self.run_client(),
             _ if self.options.has_tiers && self.rng.chance(3, 4) => self.change_placement(),
+            _ if self.options.has_transactions && self.rng.chance(1, 4) => self.change_tables_of_transactions(),
             _ if self.options.has_programs => self.run_operator().and_then(|()| self.deploy()),
             _ => self.run_operator(),
         }
@@ -364,6 +447,7 @@ impl World {
         self.retry_moves(number)?;
         self.relocate(number)?;
         self.check_masters()?;
+        self.check_transactions(number);
         if self.options.has_programs {
             self.run_role(number)?;
         }
@@ -534,6 +618,10 @@ impl World {
                 Ok(())
             }
             Message::RelocationAck { batch: parcel } => self.on_relocation_ack(to, parcel),
+            Message::Transaction(envelope) => {
+                self.on_transaction_message(to, from, *envelope);
+                Ok(())
+            }
             Message::Assigned { .. } | Message::Copied { .. } => Ok(()),
         }
     }

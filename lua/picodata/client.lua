@@ -70,6 +70,12 @@ function client.session(address)
     local connection = client.connect(address)
     -- The session id, which identifies this connection's statements in `picodata.queries`.
     local session_id = connection:call('picodata.queries').session
+    -- The transaction of the running statement, if it has one.
+    local handle
+    local function execute(text, params, options)
+        handle = options and options.transaction
+        return connection:call('picodata.sql', {text, params, options})
+    end
     local function cancel()
         local other = client.connect(address)
         local name = other:call('picodata.status').name
@@ -78,10 +84,12 @@ function client.session(address)
                 return other:call('picodata.cancel', {query.id})
             end
         end
+        -- A short statement is not listed, even while it waits for a lock.
+        if handle and other:call('picodata.cancel', {handle}) then return true end
         error('the statement cannot be cancelled', 0)
     end
     return {
-        execute = function(...) return connection:call('picodata.sql', {...}) end,
+        execute = execute,
         status = function() return client.status(connection) end,
         cancel = cancel,
     }

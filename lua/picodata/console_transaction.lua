@@ -98,7 +98,11 @@ function Transaction:finish(item, kind, options)
     if ok or code_of(result) == UNKNOWN then self.handle = nil end
     -- A statement with a syntax error has not ended the transaction on the server.
     self:discard()
-    if not ok then error(result, 0) end
+    if not ok then
+        -- The statements after AND CHAIN were meant for a transaction, and must not commit one by one.
+        if script.normalize(item.text):upper():find('AND%s+CHAIN') then self.state = 'lost' end
+        error(result, 0)
+    end
     -- AND CHAIN begins the next transaction.
     if result.transaction ~= nil and result.transaction ~= options.transaction then
         self.state, self.handle, self.has_lock_timeout = 'open', result.transaction, false

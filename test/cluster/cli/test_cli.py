@@ -16,6 +16,7 @@ import pytest
 from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, address, plain_environment, run
 from harness.errors import CODES
+from harness.transactions import Session, wait_blocked
 
 
 @pytest.fixture(scope="module")
@@ -358,6 +359,20 @@ class Prompt:
 def control_terminal():
     """Makes standard input the controlling terminal, so that Ctrl-C reaches this process."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+
+
+def test_ctrl_c_ends_the_wait_of_a_transaction_for_a_lock(shop, tmp_path):
+    holder, prompt = Session(shop[0]).begin(), Prompt(shop[0], tmp_path)
+    try:
+        holder.sql("SELECT * FROM t WHERE id = 1 FOR UPDATE")
+        prompt.shows("picodata> ")
+        prompt.type("BEGIN; DELETE FROM t WHERE id = 1;\n")
+        wait_blocked(shop[0])
+        prompt.type("\x03")
+        prompt.shows(f"ERROR {CODES['CANCELLED']}")
+    finally:
+        prompt.process.kill()
+        holder.sql("ROLLBACK")
 
 
 def test_the_prompt_survives_ctrl_c(shop, tmp_path):

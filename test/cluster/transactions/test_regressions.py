@@ -172,6 +172,16 @@ SCHEMA_CHANGES = {
         CONSTRAINT old FOREIGN KEY (r) REFERENCES p DEFERRABLE INITIALLY DEFERRED); INSERT INTO c VALUES (5, 1)
         | DELETE FROM p WHERE id = 1
         | ALTER TABLE c DROP CONSTRAINT old; ALTER TABLE c ADD FOREIGN KEY (r) REFERENCES p | {ORPHANS}""",
+    "a global parent is deleted while its foreign key is dropped": f"""
+        CREATE TABLE p (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY; INSERT INTO p VALUES (1);
+        CREATE TABLE c (id INT PRIMARY KEY, r INT, CONSTRAINT k FOREIGN KEY (r) REFERENCES p)
+        | INSERT INTO c VALUES (5, 1) | ALTER TABLE c DROP CONSTRAINT k; DELETE FROM p;
+        ALTER TABLE c ADD CONSTRAINT k FOREIGN KEY (r) REFERENCES p | {ORPHANS}""",
+    "the name of a deferred foreign key passes to a wider one": f"""{PLAIN} CREATE UNIQUE INDEX ON p (id, v);
+        CREATE TABLE c (id INT PRIMARY KEY, r INT, v INT,
+            CONSTRAINT k FOREIGN KEY (r) REFERENCES p DEFERRABLE INITIALLY DEFERRED); INSERT INTO c VALUES (5, 1, 1)
+        | DELETE FROM p WHERE id = 1 | ALTER TABLE c DROP CONSTRAINT k;
+        ALTER TABLE c ADD CONSTRAINT k FOREIGN KEY (r, v) REFERENCES p (id, v) | {ORPHANS}""",
     "a unique index and a new duplicate": f"""{PLAIN} | INSERT INTO p VALUES (23, 1) | CREATE UNIQUE INDEX ON p (v)
         | SELECT v FROM p GROUP BY v HAVING count(*) > 1""",
     "an index on a new column and rows without it": f"""{PLAIN} | UPDATE p SET v = 0
@@ -189,7 +199,7 @@ def test_an_open_write_cannot_break_a_new_constraint_or_index(db, connect, name)
     assert writer.sql(write) > 0
     for text in changes.split(";"):
         db.sql(text)
-    assert outcome(writer.sql, "COMMIT") in (0, "CONFLICT")
+    assert outcome(writer.sql, "COMMIT") in (0, "CONFLICT", "FOREIGN_KEY_VIOLATION")
     assert db.sql(violations) == []
 
 

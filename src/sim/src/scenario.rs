@@ -131,18 +131,12 @@ pub enum Defect {
     DeletesDecisionEarly,
     /// A write of a global table is answered as soon as its coordinator has applied it.
     AnswersGlobalWriteEarly,
-    /// A transaction's snapshot does not wait for prepared transactions whose home it has left out.
-    IgnoresMissingHomes,
-    /// A query that joins sharded and global rows on one instance does not check that they are of one timestamp.
-    TrustsSingleSite,
     /// A bucket moves with rows of a commit that the source's replicas lack.
     MovesUnreplicatedRows,
     /// A new master does not restore the prepared transactions of its replicaset.
     ForgetsPrepared,
     /// The reads of a serializable transaction are not validated.
     SkipsValidation,
-    /// A request succeeds although its transaction has ended on that master while it waited for replicas.
-    AnswersAfterAbort,
 }
 
 /// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.

@@ -73,18 +73,6 @@ fn a_global_write_that_is_answered_early_is_missed_by_other_instances() {
 }
 
 #[test]
-#[ignore = "needs a rare seed, and none is pinned"]
-fn a_snapshot_without_a_home_misses_its_acknowledged_commits() {
-    assert_detected(Defect::IgnoresMissingHomes, 1..=500, "fresh");
-}
-
-#[test]
-#[ignore = "needs a rare seed, and none is pinned"]
-fn an_unchecked_join_on_one_instance_mixes_two_timestamps() {
-    assert_detected(Defect::TrustsSingleSite, 1..=500, "snapshot");
-}
-
-#[test]
 fn moving_unreplicated_rows_leaves_a_transaction_prepared() {
     assert_detected(Defect::MovesUnreplicatedRows, 108..=500, "liveness");
 }
@@ -97,10 +85,4 @@ fn a_new_master_that_forgets_prepared_transactions_never_deletes_their_records()
 #[test]
 fn unvalidated_reads_are_not_serializable() {
     assert_detected(Defect::SkipsValidation, 3..=500, "isolated");
-}
-
-#[test]
-#[ignore = "needs a rare seed, and none is pinned"]
-fn a_request_that_succeeds_after_its_abort_hides_lost_locks() {
-    assert_detected(Defect::AnswersAfterAbort, 1..=500, "isolated");
 }

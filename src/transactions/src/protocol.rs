@@ -146,9 +146,11 @@ pub enum Request {
         command: u32,
         keeps_locks: bool,
     },
-    /// Ends a transaction that has not written anything here, or that the coordinator will not ask the home to commit.
+    /// Ends a transaction here. One that is prepared stays if it may have committed: the receiver may have become the
+    /// master of a participant since the coordinator last sent it something.
     Release {
         id: TransactionId,
+        may_have_committed: bool,
     },
     /// Stores the intents durably. Without a home, the receiver is the home and only marks them.
     Prepare {

@@ -95,6 +95,7 @@ impl Statement {
         let decided = send_step(&home.0, &Request::Decide { id, at, participants }, deadline).map(drop);
         // Once the home may have committed, only the home may end the prepared participants.
         if decided.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
+            self.transaction.may_have_committed.set(true);
             prepares.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = false));
             self.change_member(&home.0, |home| {
                 (home.needs_release, home.holdings.has_locks) = (decided.is_err(), false)

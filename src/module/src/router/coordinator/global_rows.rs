@@ -180,6 +180,7 @@ impl Statement {
         failpoint::trigger("commit.confirmed");
         let committed = self.propose_global_rows(prepared, deadline);
         if committed.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
+            self.transaction.may_have_committed.set(true);
             prepares.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = false));
         }
         let index = committed?;

@@ -64,6 +64,8 @@ pub struct Transaction {
     /// The reason why the transaction can only be rolled back as a whole.
     lost: RefCell<Option<Error>>,
     is_ended: Cell<bool>,
+    /// Whether its commit has succeeded, or has an unknown outcome.
+    may_have_committed: Cell<bool>,
     global_rows: global_rows::GlobalRows,
     checks: constraints::Checks,
 }
@@ -117,6 +119,7 @@ impl Transaction {
             failure: RefCell::default(),
             lost: RefCell::default(),
             is_ended: Cell::new(false),
+            may_have_committed: Cell::new(false),
             global_rows: global_rows::GlobalRows::default(),
             checks: constraints::Checks::default(),
         }))

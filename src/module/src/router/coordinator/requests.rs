@@ -69,9 +69,10 @@ impl Transaction {
         }
         let members = self.members.take().into_iter().filter(|(_, member)| member.needs_release);
         let (locking, others): (Vec<_>, Vec<_>) = members.partition(|(_, member)| waits && member.holdings.has_locks);
-        let id = self.id;
+        let (id, may_have_committed) = (self.id, self.may_have_committed.get());
         let release = move |members: Vec<(InstanceName, Member)>| {
-            let requests = members.into_iter().map(|(name, _)| (name, Request::Release { id })).collect();
+            let requests =
+                members.into_iter().map(|(name, _)| (name, Request::Release { id, may_have_committed })).collect();
             _ = messages::ask_all(requests, Deadline::after_ms(RELEASE_MS));
         };
         if !others.is_empty() {

@@ -130,7 +130,12 @@ impl Transactions {
             Request::RollbackTo { context, command, keeps_locks } => {
                 self.rollback_to(&context, command, keeps_locks, deadline).map(done)
             }
-            Request::Release { id } => self.release(id).map(done),
+            Request::Release { id, may_have_committed: true }
+                if matches!(self.phase(id), Some(Phase::Prepared { .. })) =>
+            {
+                Ok(Response::Done)
+            }
+            Request::Release { id, .. } => self.release(id).map(done),
             Request::Prepare { id, home } => self.prepare(id, home, deadline).map(Response::Timestamp),
             Request::Confirm { id, at, validates } => self.confirm(id, at, validates, deadline).map(done),
             Request::Decide { id, at, participants } => self.decide(id, at, participants, deadline).map(done),

@@ -43,6 +43,7 @@ pub struct Transaction<'f> {
     pub members: BTreeMap<u64, Member>,
     pub snapshot: Option<SnapshotRef>,
     snapshots_taken: u32,
+    pub may_have_committed: bool,
 }
 
 impl<'f> Transaction<'f> {
@@ -50,15 +51,26 @@ impl<'f> Transaction<'f> {
         let id = TransactionId { coordinator: fiber.process(|it| it.raft_id), number: fiber.world(World::next_call) };
         fiber.state(|all| all.open.insert(id));
         let started_us = fiber.now_us() as i64;
-        Self { fiber, id, started_us, isolation, members: BTreeMap::new(), snapshot: None, snapshots_taken: 0 }
+        Self {
+            fiber,
+            id,
+            started_us,
+            isolation,
+            members: BTreeMap::new(),
+            snapshot: None,
+            snapshots_taken: 0,
+            may_have_committed: false,
+        }
     }
 
     /// Ends the transaction on all instances that have not ended it themselves.
     pub async fn release(self) {
-        let id = self.id;
+        let (id, may_have_committed) = (self.id, self.may_have_committed);
         self.fiber.state(|all| all.open.remove(&id));
         let members = self.members.iter().filter(|(_, member)| member.needs_release);
-        self.fiber.ask_all(members.map(|(to, _)| (*to, Request::Release { id })).collect(), 0).await;
+        self.fiber
+            .ask_all(members.map(|(to, _)| (*to, Request::Release { id, may_have_committed })).collect(), 0)
+            .await;
     }
 
     fn context(&mut self, to: u64, snapshot: Option<SnapshotRef>) -> Context {
@@ -159,7 +171,7 @@ impl<'f> Transaction<'f> {
             let pinned = || answers.keys().filter_map(|site| self.members.get(site)?.replicaset.as_ref());
             targets.retain(|target| pinned().any(|replicaset| replicaset == target));
             // The others must now wait for their prepared transactions, whose home may be one that has not answered.
-            let is_repeated = targets.len() < count && !fiber.has_defect(Defect::IgnoresMissingHomes);
+            let is_repeated = targets.len() < count;
             if !is_repeated || std::mem::replace(&mut is_partial, true) {
                 break answers;
             }
@@ -204,7 +216,7 @@ impl<'f> Transaction<'f> {
             all.extend(rows);
             common = common.intersection(validity);
         }
-        let is_join = keys.iter().any(|key| is_global(*key)) && !self.fiber.has_defect(Defect::TrustsSingleSite);
+        let is_join = keys.iter().any(|key| is_global(*key));
         let is_checked = sites.len() > 1 || is_join || common == Validity::NEVER;
         Ok((!is_checked || !common.is_empty()).then_some(all))
     }
@@ -253,6 +265,7 @@ impl<'f> Transaction<'f> {
         let decided = fiber.ask(home, Request::Decide { id, at, participants }, CALL_US).await;
         // Once the home may have committed, only the home may end the prepared participants.
         if decided.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
+            self.may_have_committed = true;
             prepares.for_each(|site| self.members.entry(site).or_default().needs_release = false);
             self.members.entry(home).or_default().needs_release = decided.is_err();
         }

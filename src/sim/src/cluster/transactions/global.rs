@@ -203,6 +203,7 @@ impl Transaction<'_> {
             .await?;
         fiber.world(|world| world.before_global_commit(fiber.number));
         let (committed, mut participants) = (self.propose_global_row(row, prepared).await, Vec::new());
+        self.may_have_committed = committed.as_ref().err().is_none_or(|error| error.code == Code::Unknown);
         for member in self.members.values_mut().filter(|member| member.holdings.has_locks) {
             member.needs_release = committed.as_ref().is_err_and(|error| error.code != Code::Unknown);
             participants.extend(member.replicaset.clone());

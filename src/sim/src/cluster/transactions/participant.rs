@@ -205,8 +205,7 @@ impl Fiber {
             Call::CatchUp(index) => self.await_entry(*index, deadline_us).await.map(|()| DONE),
         };
         // The transaction may have ended while the request waited for replicas.
-        let current = context.filter(|_| !self.has_defect(Defect::AnswersAfterAbort));
-        let is_lost = current.is_some_and(|context| self.state(|all| all.phase(context.id)) != Some(Phase::Active));
+        let is_lost = context.is_some_and(|context| self.state(|all| all.phase(context.id)) != Some(Phase::Active));
         let answer = if is_lost { answer.and(Err(lost_error())) } else { answer };
         let leave = |all: &mut InstanceState, id| {
             all.tracked.entry(id).and_modify(|tracked| tracked.requests = tracked.requests.saturating_sub(1));
@@ -224,7 +223,9 @@ impl Fiber {
                 return answer(Response::Timestamp(pin.await?));
             }
             Request::SetTimestamp { id, snapshot } => self.state(|all| all.set_timestamp(*id, *snapshot))?,
-            Request::Release { id } => self.release(*id).await?,
+            Request::Release { id, may_have_committed: true }
+                if matches!(self.state(|all| all.phase(*id)), Some(Phase::Prepared { .. })) => {}
+            Request::Release { id, .. } => self.release(*id).await?,
             Request::Prepare { id, home } => self.prepare(*id, home.clone(), deadline_us).await?,
             Request::Confirm { id, at, validates } => self.confirm(*id, *at, *validates, deadline_us).await?,
             Request::Decide { id, at, participants } => {

@@ -10,10 +10,10 @@ pub struct Constraints {
     pub foreign_keys: Vec<ForeignKey>,
     /// The tables that have a foreign key to this one, in ascending order.
     pub referenced_by: Vec<TableId>,
-    /// The schema version that last added such a key, or 0 if there is none. A transaction that has changed this table
-    /// before has not checked that key.
+    /// The schema version that last added a foreign key from or to this table, or 0 if it has none. A transaction that
+    /// has changed the table before has not checked that key, even if it had checked an equal one that was dropped.
     #[serde(default)]
-    pub referenced_since: u64,
+    pub key_added_at: u64,
     pub global_unique: Vec<GlobalUnique>,
 }
 

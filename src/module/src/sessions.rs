@@ -9,7 +9,7 @@ pub mod streams;
 
 pub use binding::check_not_bound;
 
-use crate::host::{Deadline, Session, WorkSignal, fiber, guard, session};
+use crate::host::{Deadline, Session, WorkSignal, drain, fiber, guard, session};
 use crate::router::coordinator::{Statement, Transaction};
 use binding::Binding;
 use model::{Code, Error, Result, TransactionId, TransactionModes};
@@ -35,6 +35,8 @@ const EXPIRY_PAUSE_MS: u64 = 100;
 pub struct Interactive {
     transaction: Rc<Transaction>,
     connection: u64,
+    /// Whether it was opened over a connection, and the tracked work that opened it; see `on_stop`.
+    opened_by: (bool, Option<u64>),
     idle_timeout: Duration,
     /// When it ends unless another call comes; NEVER while a call runs.
     expires_at: Cell<Deadline>,
@@ -130,6 +132,14 @@ pub fn on_catalog_change(state: &catalog::State) {
             crate::host::inbox::post(move || abandon_all(&cause, |it| ids.binary_search(&it.transaction.id).is_ok()));
         }
     }
+}
+
+/// Rolls back the transactions that cannot commit any more, because a stopping instance refuses the calls of its clients.
+/// A program that is still running can finish the transaction that it has opened.
+pub fn on_stop() {
+    let running = drain::running_work();
+    let cause = transactions::intents::serialization_error("the transaction's instance is stopping");
+    abandon_all(&cause, |it| matches!(it.opened_by, (true, work) if work.is_none_or(|work| !running.contains(&work))));
 }
 
 /// Whether a call could belong to a transaction.
@@ -228,6 +238,7 @@ fn open_interactive(
     let interactive = Rc::new(Interactive {
         transaction,
         connection: session.origin().id,
+        opened_by: (session::is_connected(), drain::current_work()),
         idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
         expires_at: Cell::new(Deadline::NEVER),
         ends_at,

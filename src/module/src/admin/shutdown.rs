@@ -65,6 +65,7 @@ pub fn run() -> Result<()> {
     let deadline = Deadline::after_ms(drain_s as u64 * 1_000);
     log::info!("stopping: running work has {drain_s} s to finish");
     drain::set_phase(Phase::Draining);
+    crate::sessions::on_stop();
     tasks::wake();
     if let Some(computes) = tasks::compute::pool().filter(|pool| pool.is_busy(Deadline::after(STEP))) {
         // Step down before waiting for compute tasks: a process supervisor may kill the process before they finish.

@@ -6,7 +6,8 @@ pub(crate) mod tests;
 
 use crate::schema::Schema;
 use model::{
-    Alteration, Code, ColumnType, Durability, Error, ForeignKey, Index, ReferentialAction, Result, Table, TableId,
+    Alteration, Code, ColumnType, Constraints, Durability, Error, ForeignKey, Index, ReferentialAction, Result, Table,
+    TableId,
 };
 
 const DROP_IT_FIRST: &str = "drop the constraint first";
@@ -129,17 +130,22 @@ impl Schema {
         }
         let (old, new) = (&before.constraints.foreign_keys, after.unwrap_or_default());
         for changed in old.iter().chain(&new).filter(|key| old.contains(key) != new.contains(key)) {
+            let is_added = old.iter().all(|key| key.name != changed.name);
+            let stamp = |constraints: &mut Constraints| {
+                if constraints.foreign_keys.is_empty() && constraints.referenced_by.is_empty() {
+                    constraints.key_added_at = 0;
+                } else if is_added {
+                    constraints.key_added_at = version;
+                }
+            };
             self.edit_by_id(changed.parent, version, |parent| {
                 let children = &mut parent.constraints.referenced_by;
                 children.retain(|child| *child != before.id);
                 children.extend(new.iter().any(|key| key.parent == changed.parent).then_some(before.id));
                 children.sort_unstable();
-                if children.is_empty() {
-                    parent.constraints.referenced_since = 0;
-                } else if old.iter().all(|key| key.name != changed.name) {
-                    parent.constraints.referenced_since = version;
-                }
+                stamp(&mut parent.constraints);
             });
+            self.edit_by_id(before.id, version, |child| stamp(&mut child.constraints));
         }
     }
 

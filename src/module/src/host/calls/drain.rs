@@ -5,6 +5,7 @@ use crate::host::{Deadline, Event, fiber, session};
 use foldhash::HashMap;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 /// The kinds of work, in the order in which a stopping instance refuses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,16 @@ pub fn stopping_error() -> Error {
 /// The kind of work that the running fiber does, if it is tracked.
 pub fn current_work_kind() -> Option<WorkKind> {
     RUNNING.with_borrow(|running| running.get(&fiber::id()).map(|(work, _)| *work))
+}
+
+/// The serial number of the running fiber's work, if it is tracked.
+pub fn current_work() -> Option<u64> {
+    RUNNING.with_borrow(|running| running.get(&fiber::id()).map(|(_, number)| *number))
+}
+
+/// The serial numbers of all work that is running.
+pub fn running_work() -> BTreeSet<u64> {
+    RUNNING.with_borrow(|running| running.values().map(|(_, number)| *number).collect())
 }
 
 /// Keeps a fiber's work tracked until it is dropped.

@@ -46,6 +46,8 @@ type Setting = (u32, Option<Vec<String>>, bool);
 struct Reference {
     child: TableId,
     name: String,
+    /// The child's `Constraints::key_added_at`. After a change the name may be that of another key.
+    key_added_at: u64,
     values: Vec<Value>,
     /// Whether it was the parent that changed.
     is_of_parent: bool,
@@ -197,8 +199,9 @@ impl Statement {
             }
         }
         let mut refer = |relation: &Relation<'_>, values, is_of_parent| {
-            let reference =
-                Reference { child: relation.child.table.id, name: relation.key.name.clone(), values, is_of_parent };
+            let (child, name) = (&relation.child.table, relation.key.name.clone());
+            let key_added_at = child.constraints.key_added_at;
+            let reference = Reference { child: child.id, name, key_added_at, values, is_of_parent };
             match self.transaction.checks.is_deferred(relation.key) {
                 true => self.transaction.checks.deferred.borrow_mut().push((self.transaction.command.get(), reference)),
                 false => references.push(reference),
@@ -358,17 +361,21 @@ impl Statement {
 
     fn check_references(&self, references: Vec<Reference>, deadline: Deadline) -> Result<()> {
         let mut groups: BTreeMap<_, Vec<Vec<Value>>> = BTreeMap::new();
-        for Reference { child, name, values, is_of_parent } in references {
-            let group = groups.entry((child, name, is_of_parent)).or_default();
+        for Reference { child, name, key_added_at, values, is_of_parent } in references {
+            let group = groups.entry((child, name, key_added_at, is_of_parent)).or_default();
             if group.last() != Some(&values) {
                 group.push(values);
             }
         }
         let routes = router::get()?.snapshot();
-        for ((child, name, is_of_parent), all) in groups {
+        for ((child, name, key_added_at, is_of_parent), all) in groups {
             // A constraint that has been dropped needs no check.
             let Ok(child) = routes.table_by_id(child).map(|route| &route.layout) else { continue };
             let Some(key) = child.table.foreign_key(&name) else { continue };
+            if child.table.constraints.key_added_at != key_added_at {
+                let cause = format!("table \"{}\" has got a new foreign key", child.table.name);
+                return Err(self.fail(serialization_error(&cause)));
+            }
             let relation = Relation { key, child, parent: &routes.table_by_id(key.parent)?.layout };
             for values in all.chunks(ROWS_PER_CHUNK) {
                 self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;

@@ -168,6 +168,8 @@ impl Transactions {
     /// Writes the record, and checks that the rows will fit beside it: applying them must not fail. Those of a small
     /// transaction fit in the reserve.
     fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
+        // An obsolete record may lock the same rows, and a new master could not restore both.
+        recovery::delete_obsolete_records()?;
         records::write_prepared(self, id, home, at)?;
         let added_bytes = self.participants.borrow_mut().get(id)?.added_bytes;
         if Self::is_small(&self.intents(id)?) { Ok(()) } else { memory::check_rows_fit(added_bytes) }
@@ -378,14 +380,12 @@ impl Transactions {
         match self.phase(id) {
             Some(Phase::Active | Phase::Marked) => self.end(id),
             // A home that is prepared may have decided to commit.
-            Some(Phase::Prepared { home }) if records::read_decision(id)?.is_none() => {
+            Some(Phase::Prepared { .. }) if records::read_decision(id)?.is_none() => {
                 self.set_phase(id, Phase::Writing)?;
-                match self.in_epoch(|| {
-                    BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))
-                })? {
-                    Ok(()) => self.end(id),
-                    Err(error) => return self.set_prepared(id, home).and(Err(error)),
-                }
+                // The abort is final, so a full disk need not keep the rows locked.
+                recovery::add_obsolete_record(id);
+                _ = self.in_epoch(recovery::delete_obsolete_records)?;
+                self.end(id);
             }
             _ => {}
         }

@@ -12,8 +12,8 @@ use crate::storage::{self, BoxStore};
 use catalog::{InstanceState, Op};
 use model::msgpack::Reader;
 use model::{ReplicasetName, Result, TableId, Timestamp, TransactionId};
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use transactions::Phase;
 use transactions::protocol::{Home, Outcome, Request, Response};
 use transactions::record::{PreparedHead, restore_entry};
@@ -35,8 +35,22 @@ thread_local! {
     static NEXT_FULL_ROUND: Cell<Deadline> = Cell::new(Deadline::after_ms(0));
     /// The sum of the terms of all masters, which changes with any of them.
     static MASTER_TERMS: Cell<u64> = const { Cell::new(0) };
-    /// The transactions whose records were left unfinished by an earlier master.
-    static UNFINISHED: Cell<Vec<TransactionId>> = const { Cell::new(Vec::new()) };
+    /// The aborted transactions whose records are not deleted yet: an earlier master left them unfinished, or the
+    /// deletion has failed.
+    static OBSOLETE: RefCell<BTreeSet<TransactionId>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+pub(super) fn add_obsolete_record(id: TransactionId) {
+    OBSOLETE.with_borrow_mut(|ids| ids.insert(id));
+}
+
+/// Errors: any Tarantool error. The maintenance then tries again.
+pub(super) fn delete_obsolete_records() -> Result<()> {
+    while let Some(id) = OBSOLETE.with_borrow(|ids| ids.first().copied()) {
+        BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))?;
+        OBSOLETE.with_borrow_mut(|ids| ids.remove(&id));
+    }
+    Ok(())
 }
 
 /// Restores the state of two-phase commit on an instance that is about to become the master.
@@ -54,6 +68,7 @@ pub fn is_restored() -> bool {
 
 pub(super) fn require_restore() {
     IS_RESTORED.set(false);
+    OBSOLETE.take();
 }
 
 fn restore_records() -> Result<()> {
@@ -68,7 +83,7 @@ fn restore_records() -> Result<()> {
         return Ok(());
     }
     let all = super::get()?;
-    UNFINISHED.set(prepared.iter().filter(|(_, head)| head.is_none()).map(|(id, _)| *id).collect());
+    OBSOLETE.set(prepared.iter().filter(|(_, head)| head.is_none()).map(|(id, _)| *id).collect());
     for (id, head) in prepared {
         head.map_or(Ok(()), |head| all.restore_prepared(id, head))?;
     }
@@ -166,15 +181,17 @@ impl Transactions {
             super::history::trim();
             let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table));
             let is_watching = self.snapshots.unwatch_idle(has_locks);
-            IS_IDLE.set(!is_watching && self.participants.borrow().is_empty() && self.deliveries.is_empty());
+            let has_records = !self.deliveries.is_empty() || OBSOLETE.with_borrow(|ids| !ids.is_empty());
+            IS_IDLE.set(!is_watching && !has_records && self.participants.borrow().is_empty());
         }
     }
 
     fn check_transactions(&'static self) -> Result<()> {
         let mut by_coordinator: BTreeMap<_, Vec<TransactionId>> = BTreeMap::new();
+        let is_full_round = NEXT_FULL_ROUND.get().has_passed();
         let has_passed = |id: &TransactionId| self.tracked.borrow().get(id).is_some_and(|it| it.check_at.has_passed());
         // There may be very many open transactions, so most rounds look only at those that commit.
-        let mut due: Vec<TransactionId> = match NEXT_FULL_ROUND.get().has_passed() {
+        let mut due: Vec<TransactionId> = match is_full_round {
             true => {
                 NEXT_FULL_ROUND.set(Deadline::after_ms(FULL_ROUND_MS));
                 let now = Deadline::after_ms(0);
@@ -200,10 +217,8 @@ impl Transactions {
         if storage::get()?.check_serving().is_err() {
             return Ok(());
         }
-        for id in UNFINISHED.take() {
-            BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))?;
-        }
-        self.continue_deliveries()
+        self.continue_deliveries()?;
+        if is_full_round { delete_obsolete_records() } else { Ok(()) }
     }
 
     /// Runs a check on a fiber of its own, because an instance may hang. It returns the pause before the next one.

@@ -23,6 +23,7 @@ const LENGTH_BYTES: usize = 5;
 pub struct Connection {
     socket: Socket,
     greeting: [u8; GREETING_BYTES],
+    last_body_bytes: usize,
 }
 
 impl Connection {
@@ -30,7 +31,7 @@ impl Connection {
         let mut socket = Socket::open(address)?;
         loop {
             if let Some(&greeting) = socket.take(GREETING_BYTES).and_then(<[u8]>::first_chunk) {
-                return Ok(Self { socket, greeting });
+                return Ok(Self { socket, greeting, last_body_bytes: 0 });
             }
             socket.fill()?;
         }
@@ -40,6 +41,11 @@ impl Connection {
         let proof = wire::scramble::scramble(password, &wire::greeting::read(&self.greeting)?);
         wire::frame::write_auth(&mut self.socket.outgoing, 0, user, &proof);
         self.round_trip()
+    }
+
+    /// The body of the response that `next_response` has just returned.
+    pub fn last_body(&self) -> &[u8] {
+        self.socket.last_taken(self.last_body_bytes)
     }
 
     /// Buffers a request; `body` writes the body's map.
@@ -87,6 +93,7 @@ impl Pipeline for Connection {
                 _ => reader.skip()?,
             }
         }
+        self.last_body_bytes = reader.rest().len();
         if kind == 0 { Ok(Some(sync)) } else { Err(read_error(kind, reader)) }
     }
 }

@@ -6,6 +6,7 @@
 //!     picodata-bench load ADDRESS OPERATION in_flight=32 milliseconds=500 keys=1000 [table=kv] [space=512] [first=1]
 //!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]
 //!     picodata-bench sql picodata|postgresql ADDRESS[,ADDRESS...] text=SQL values=1000,+99 connections=8 [literals=1]
+//!     picodata-bench transaction picodata|postgresql ADDRESS[,ADDRESS...] text=SQL;SQL values=1000 connections=8
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond
 
 mod iproto;
@@ -16,6 +17,7 @@ mod postgres;
 mod socket;
 mod sql;
 mod statement;
+mod transaction;
 
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
@@ -36,9 +38,13 @@ fn run(words: &[String]) -> Result<()> {
             println!("{}", load::run(address, operation::Operation::new(operation, &settings)?, &settings)?);
         }
         ["sql", server, addresses, settings @ ..] => sql::run(server, addresses, &Settings::read(settings)?)?,
+        ["transaction", server, addresses, settings @ ..] => {
+            transaction::run(server, addresses, &Settings::read(settings)?)?;
+        }
         ["ping", address] => println!("{}", ping::run(address)?),
         _ => {
-            let usage = "load ADDRESS OPERATION name=value..., sql SERVER ADDRESSES name=value..., or ping ADDRESS";
+            let usage =
+                "load ADDRESS OPERATION name=value..., sql|transaction SERVER ADDRESSES name=value..., ping ADDRESS";
             return Err(usage_error(usage));
         }
     }

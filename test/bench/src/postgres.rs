@@ -10,8 +10,6 @@ use std::collections::VecDeque;
 const PROTOCOL_VERSION: u32 = 3 << 16;
 /// A message begins with its type and a 32-bit length, which counts itself but not the type.
 const HEADER_BYTES: usize = 5;
-/// The name of the one prepared statement.
-const STATEMENT: &str = "bench";
 
 pub struct Connection {
     socket: Socket,
@@ -30,10 +28,10 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Prepares the statement that `execute` runs. The server infers the types of its parameters.
-    pub fn prepare(&mut self, text: &str) -> Result<()> {
+    /// Prepares a statement under a number, for `execute`. The server infers the types of its parameters.
+    pub fn prepare(&mut self, statement: usize, text: &str) -> Result<()> {
         self.message(b'P', |out| {
-            write_string(out, STATEMENT);
+            write_string(out, &statement.to_string());
             write_string(out, text);
             out.extend(0u16.to_be_bytes());
         });
@@ -41,14 +39,14 @@ impl Connection {
         self.round_trip()
     }
 
-    /// Buffers Bind, Describe, Execute and Sync for the prepared statement. Values and results are in text format.
-    pub fn execute(&mut self, id: u64, values: &[u64]) {
+    /// Buffers Bind, Describe, Execute and Sync for a prepared statement. Values and results are in text format.
+    pub fn execute(&mut self, id: u64, statement: usize, values: &[u64]) {
         const PORTAL: &str = "";
         const ALL_AS_TEXT: [u8; 2] = [0; 2];
         const ALL_ROWS: [u8; 4] = [0; 4];
         self.message(b'B', |out| {
             write_string(out, PORTAL);
-            write_string(out, STATEMENT);
+            write_string(out, &statement.to_string());
             out.extend(ALL_AS_TEXT);
             out.extend((values.len() as u16).to_be_bytes());
             for digits in values.iter().map(u64::to_string) {

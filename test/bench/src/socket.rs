@@ -4,6 +4,7 @@ use crate::network_error;
 use model::{Code, Error, Result};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::fd::{AsRawFd, RawFd};
 
 /// The least free space that is offered to a read.
 const READ_BYTES: usize = 256 * 1024;
@@ -24,6 +25,15 @@ impl Socket {
         let stream = TcpStream::connect(address).map_err(network_error)?;
         stream.set_nodelay(true).map_err(network_error)?;
         Ok(Self { stream, outgoing: Vec::new(), incoming: Vec::new(), taken: 0, received: 0 })
+    }
+
+    pub fn descriptor(&self) -> RawFd {
+        self.stream.as_raw_fd()
+    }
+
+    /// The last `length` bytes that were consumed. Valid until the next `fill`.
+    pub fn last_taken(&self, length: usize) -> &[u8] {
+        &self.incoming[self.taken - length..self.taken]
     }
 
     pub fn flush(&mut self) -> Result<()> {

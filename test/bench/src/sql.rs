@@ -50,7 +50,7 @@ impl Session for postgres::Connection {
     fn start(address: &str, statement: &Statement, _: &Settings) -> Result<Self> {
         let mut connection = Self::open(address)?;
         if !statement.uses_literals {
-            connection.prepare(&statement.text)?;
+            connection.prepare(0, &statement.text)?;
         }
         Ok(connection)
     }
@@ -59,7 +59,7 @@ impl Session for postgres::Connection {
         if statement.uses_literals {
             self.query(id, &statement.with_literals(n));
         } else {
-            self.execute(id, &statement.values(n));
+            self.execute(id, 0, &statement.values(n));
         }
     }
 }
@@ -108,7 +108,7 @@ fn drive_all<S: Session>(sessions: &mut [S], statement: &Statement, limits: Limi
 }
 
 /// Prints a line, and waits until the caller has read the servers' CPU time.
-fn report(line: &str) {
+pub fn report(line: &str) {
     println!("{line}");
     // A read error means that no caller is waiting.
     let _ = std::io::stdin().read_line(&mut String::new());

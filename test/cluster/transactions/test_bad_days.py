@@ -183,3 +183,16 @@ def test_the_locks_of_a_coordinator_end_with_it(factory, end):
         assert written() == [[10]]
     assert db.sql("SELECT v FROM t WHERE id = ? FOR UPDATE", keys[1]) == [[0]]
     wait_no_locks(db)
+
+
+def test_a_stopping_coordinator_ends_a_wait_for_a_lock_with_an_error(factory):
+    (db, _, coordinator), keys = start_three(factory)
+    holder, waiter = Session(db).begin(), Session(coordinator).begin()
+    holder.sql("UPDATE t SET v = 1 WHERE id = ?", keys[0])
+    waiter.sql("UPDATE t SET v = 2 WHERE id = ?", keys[1])
+    waited = waiter.start(outcome, waiter.sql, "UPDATE t SET v = 2 WHERE id = ?", keys[0])
+    wait_blocked(db)
+    coordinator.stop()
+    assert waited() == "CONFLICT"
+    assert holder.sql("SELECT v FROM t WHERE id = ? FOR UPDATE NOWAIT", keys[1]) == [[0]]
+    holder.sql("COMMIT")

@@ -126,10 +126,6 @@ RACES = {
         b: INSERT INTO p VALUES (23, 8, 2) ON CONFLICT (u) DO UPDATE SET v = p.v + 10; a: COMMIT; b: COMMIT""",
     "DO NOTHING meets a row that is inserted meanwhile": f"""{LOCAL_UNIQUE} | a: INSERT INTO p VALUES (1, 3, 8)
         b: INSERT INTO p VALUES (1, 4, 8) ON CONFLICT DO NOTHING; a: COMMIT; b: COMMIT""",
-    "DO NOTHING waits for a deletion": f"""{UNIQUE} | a: DELETE FROM p WHERE u = 1
-        b: INSERT INTO p VALUES (23, 1, 2) ON CONFLICT (u) DO NOTHING; a: COMMIT; b: COMMIT""",
-    "the condition of DO UPDATE sees the newest row": f"""{PLAIN} | a: UPDATE p SET v = 9 WHERE id = 1
-        b: INSERT INTO p VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET v = 0 WHERE p.v > 5; a: COMMIT; b: COMMIT""",
     "a unique value is taken after it was found free": f"""{UNIQUE} | a: SELECT * FROM p WHERE u = 8
         b: SELECT * FROM p WHERE u = 8; a: INSERT INTO p VALUES (11, 8, 0); a: COMMIT
         b: INSERT INTO p VALUES (23, 8, 0); b: COMMIT""",
@@ -158,6 +154,26 @@ def test_a_race_matches_postgresql(cluster, server, reference, name, level):
         picodata.observer.close()
     assert found.steps == expected.steps
     assert found.tables == expected.tables
+
+
+@pytest.mark.parametrize(
+    ("change", "action", "expected"),
+    [
+        ("DELETE FROM p WHERE u = 1", "DO NOTHING", []),
+        ("UPDATE p SET v = 9 WHERE u = 1", "DO UPDATE SET v = 1 WHERE p.v > 5", [[1, 9]]),
+    ],
+)
+def test_an_upsert_that_changes_nothing_counts_as_before_an_open_change(db, connect, change, action, expected):
+    """PostgreSQL waits instead; docs/transactions.md lists the difference."""
+    upsert, query = f"INSERT INTO p VALUES (23, 1, 2) ON CONFLICT (u) {action}", "SELECT id, v FROM p WHERE u = 1"
+    *setup, change, upsert, query = with_own_tables(f"{UNIQUE} {change}; {upsert}; {query}").split(";")
+    for text in setup:
+        db.sql(text)
+    writer = connect().begin()
+    assert writer.sql(change) == 1
+    assert db.sql(upsert) == 0
+    writer.sql("COMMIT")
+    assert db.sql(query) == expected
 
 
 ORPHANS = "SELECT * FROM c WHERE r NOT IN (SELECT id FROM p)"

@@ -54,6 +54,22 @@ def started(build):
         yield Servers(cluster, server.start())
 
 
+@contextlib.contextmanager
+def running(command, turn):
+    """Warms up the load generator. Yields a function that starts its run, and one that waits for its summary. The
+    connections stay open until the block ends."""
+    command, pipe = [*command, f"first={turn * REQUESTS_PER_TURN_MAX}"], subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
+
+        def read_line():
+            if not (line := process.stdout.readline()):
+                raise RuntimeError(f"the load generator failed: {shlex.join(command)}")
+            return line
+
+        read_line()
+        yield lambda: print(file=process.stdin, flush=True), lambda: json.loads(read_line())
+
+
 class Servers:
     def __init__(self, cluster, server):
         self.cluster, self.server = cluster, server
@@ -110,20 +126,8 @@ class Servers:
         words = [f"{name}={value}" for name, value in settings.items()]
         return [generator(), "sql", run.server, ",".join(self.addresses[run.server]), *words]
 
-    @contextlib.contextmanager
     def _running(self, run, seconds, turn):
-        """Warms up a run. Yields a function that starts it, and one that waits for its summary. The connections stay
-        open until the block ends."""
-        command, pipe = [*self.command(run, seconds), f"first={turn * REQUESTS_PER_TURN_MAX}"], subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
-
-            def read_line():
-                if not (line := process.stdout.readline()):
-                    raise RuntimeError(f"the load generator failed: {shlex.join(command)}")
-                return line
-
-            read_line()
-            yield lambda: print(file=process.stdin, flush=True), lambda: json.loads(read_line())
+        return running(self.command(run, seconds), turn)
 
     def cpu_us(self, run, seconds, turn):
         """Returns the CPU microseconds that all processes of the run's server use for one statement."""

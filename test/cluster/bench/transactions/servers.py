@@ -15,7 +15,8 @@ import subprocess
 import tempfile
 from collections.abc import Callable
 
-from bench.short.servers import TIMEOUT_S, tree_cpu_s
+from bench.operations import generator
+from bench.short.servers import LOGIN, PICODATA, POSTGRESQL, TIMEOUT_S, running, tree_cpu_s
 from bench.transactions import sessions
 from harness import ROOT, Cluster, ports, postgres
 
@@ -30,6 +31,7 @@ class Picodata:
         self.replicasets = [replicaset["name"] for replicaset in cluster[0].status()["replicasets"]]
         self.masters = [cluster.master_of(name) for name in self.replicasets]
         self.connection = self.masters[0].connect(timeout_s=TIMEOUT_S)
+        self.target = [PICODATA, ",".join(master.address for master in self.masters)]
 
     def sql(self, text):
         result = self.connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]
@@ -47,6 +49,7 @@ class Picodata:
 class Postgres:
     def __init__(self, server):
         self.server, self.pids, self.connection = server, [server.process.pid], server.connect()
+        self.target = [POSTGRESQL, f"127.0.0.1:{server.port}"]
 
     def sql(self, text):
         return postgres.run(self.connection, text)
@@ -155,3 +158,26 @@ class Load:
 
     def median(self, figure):
         return statistics.median(self.turns[figure])
+
+
+class GeneratedLoad(Load):
+    """Transactions that the load generator sends, which unlike Python is faster than the servers. An error fails it."""
+
+    def __init__(self, name, database, statements, values):
+        super().__init__(name, database, [], None)
+        settings = [f"text={';'.join(statements)}", f"values={','.join(map(str, values))}", f"connections={CLIENTS}"]
+        self.command = [generator(), "transaction", *database.target, f"login={LOGIN}", *settings]
+        self.numbers = itertools.count()
+
+    def run(self, seconds):
+        """Returns the generator's summary, and the servers' CPU seconds."""
+        with running([*self.command, f"milliseconds={int(seconds * 1000)}"], next(self.numbers)) as (start, wait):
+            before_s = cpu_s(self.database)
+            start()
+            return wait(), cpu_s(self.database) - before_s
+
+    def measure(self, seconds):
+        summary, used_s = self.run(seconds)
+        self.turns["cpu_us"].append(used_s * 1e6 / summary["operations"])
+        self.turns["rate"].append(summary["operations"] / summary["seconds"])
+        self.turns["latency_us"].append(summary["p50_us"])

@@ -5,6 +5,13 @@ import dataclasses
 TELLERS_PER_BRANCH = 10
 BATCH_ROWS = 50_000
 SUMS = {"accounts": "abalance", "tellers": "tbalance", "branches": "bbalance", "history": "delta"}
+STATEMENTS = [
+    "UPDATE pgbench_accounts SET abalance = abalance + $4 WHERE aid = $1",
+    "SELECT abalance FROM pgbench_accounts WHERE aid = $1",
+    "UPDATE pgbench_tellers SET tbalance = tbalance + $4 WHERE tid = $2",
+    "UPDATE pgbench_branches SET bbalance = bbalance + $4 WHERE bid = $3",
+    "INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES ($2, $3, $1, $4, CURRENT_TIMESTAMP)",
+]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -15,20 +22,20 @@ class Workload:
     def setup(self):
         """Returns the statements that create and fill the tables."""
 
-        def series(first, last):
-            return f"FROM generate_series({first}, {last}) AS series(n)"
+        def series(first, end):
+            return f"FROM generate_series({first}, {end - 1}) AS series(n)"
 
-        branch = f"1 + n % {self.branches}"
+        branch = f"n % {self.branches}"
         return [
             "CREATE TABLE pgbench_branches (bid INT PRIMARY KEY, bbalance INT, filler TEXT)",
             "CREATE TABLE pgbench_tellers (tid INT PRIMARY KEY, bid INT, tbalance INT, filler TEXT)",
             "CREATE TABLE pgbench_accounts (aid INT PRIMARY KEY, bid INT, abalance INT, filler TEXT)",
             "CREATE TABLE pgbench_history (tid INT, bid INT, aid INT, delta INT, mtime TIMESTAMP, filler TEXT)",
-            f"INSERT INTO pgbench_branches (bid, bbalance) SELECT n, 0 {series(1, self.branches)}",
-            f"INSERT INTO pgbench_tellers (tid, bid, tbalance) SELECT n, {branch}, 0 {series(1, self.tellers())}",
+            f"INSERT INTO pgbench_branches (bid, bbalance) SELECT n, 0 {series(0, self.branches)}",
+            f"INSERT INTO pgbench_tellers (tid, bid, tbalance) SELECT n, {branch}, 0 {series(0, self.tellers())}",
             *(
                 f"INSERT INTO pgbench_accounts SELECT n, {branch}, 0, repeat(' ', 84)"
-                f" {series(first + 1, min(first + BATCH_ROWS, self.accounts))}"
+                f" {series(first, min(first + BATCH_ROWS, self.accounts))}"
                 for first in range(0, self.accounts, BATCH_ROWS)
             ),
         ]
@@ -36,17 +43,9 @@ class Workload:
     def tellers(self):
         return self.branches * TELLERS_PER_BRANCH
 
-    def transaction(self, rng):
-        account, teller, branch = (1 + int(rng.random() * n) for n in (self.accounts, self.tellers(), self.branches))
-        delta = rng.randint(-5000, 5000)
-        yield ("BEGIN",)
-        yield "UPDATE pgbench_accounts SET abalance = abalance + $1 WHERE aid = $2", delta, account
-        yield "SELECT abalance FROM pgbench_accounts WHERE aid = $1", account
-        yield "UPDATE pgbench_tellers SET tbalance = tbalance + $1 WHERE tid = $2", delta, teller
-        yield "UPDATE pgbench_branches SET bbalance = bbalance + $1 WHERE bid = $2", delta, branch
-        text = "INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES ($1, $2, $3, $4, CURRENT_TIMESTAMP)"
-        yield text, teller, branch, account, delta
-        yield ("COMMIT",)
+    def values(self):
+        """The parameters of `STATEMENTS` are random numbers below these."""
+        return self.accounts, self.tellers(), self.branches, 1000
 
 
 def check(database):

@@ -190,7 +190,7 @@ def test_a_stopping_coordinator_ends_a_wait_for_a_lock_with_an_error(factory):
     holder, waiter = Session(db).begin(), Session(coordinator).begin()
     holder.sql("UPDATE t SET v = 1 WHERE id = ?", keys[0])
     waiter.sql("UPDATE t SET v = 2 WHERE id = ?", keys[1])
-    waited = waiter.start(outcome, waiter.sql, "UPDATE t SET v = 2 WHERE id = ?", keys[0])
+    waited = waiter.start(waiter.sql, "UPDATE t SET v = 2 WHERE id = ?", keys[0])
     wait_blocked(db)
     coordinator.stop()
     assert waited() == "CONFLICT"

@@ -94,7 +94,7 @@ trampolines! {
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua
-    tasks task_end task_offer task_stop roles_applied role_call stopping transaction
+    tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
 }
 
 /// The entry point of `require('picodata')`, which loads the facade. The facade's Lua file cannot be named `picodata`

@@ -164,7 +164,8 @@ def test_status_reports_an_instance_that_lags_behind_the_raft_log(factory, tmp_p
         env=environment(), capture_output=True, text=True,
     )  # fmt: skip
     assert status.returncode == 3 and f"{stalled.name} does not follow the cluster's log, " in status.stdout, status
-    assert stalled.sql("SELECT count(*) FROM g") == [[ROWS]], "its own readers wait for the writes"
+    first_answer = wait_until(lambda: stalled.sql("SELECT count(*) FROM g"), "the instance to serve global tables")
+    assert first_answer == [[ROWS]], "it refuses its readers until it has the writes"
     wait_until(lambda: all(is_healthy(i) for i in cluster), "everybody to follow again")
 
 

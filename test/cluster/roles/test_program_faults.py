@@ -169,7 +169,8 @@ STEPS = {
     "rights": ("CREATE ROLE made", "SELECT count(*) FROM _pico_user WHERE name = 'made'"),
 }
 DEATHS = [(step, "migration.step_done") for step in STEPS]
-DEATHS += [("schema", "migration.step_begins"), ("schema", "schema.rows_prepared"), ("rows", "task.committed")]
+DEATHS += [("schema", "migration.step_begins"), ("schema", "schema.rows_prepared")]
+DEATHS += [("rows", "commit.prepared"), ("rows", "home.decided")]
 
 
 @pytest.mark.parametrize(("step", "point"), DEATHS)

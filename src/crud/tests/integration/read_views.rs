@@ -1,6 +1,6 @@
 //! Tests that a scan returns the rows of its read view despite concurrent writes.
 
-use crate::memory::{BUCKETS, MemoryCursor, USERS, change, int, pack, show, text, user, users};
+use crate::memory::{BUCKETS, MemoryCursor, change, int, pack, show, text, user, users};
 use crate::overlays::{merged, overlay_of};
 use crud::read_view::{BYTES_MAX, Change, ReadView, ReadViewScan};
 use crud::scan::{Direction, IndexCursor};

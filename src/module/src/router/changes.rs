@@ -53,7 +53,7 @@ impl Router {
         let is_whole = |change: &RowChange| {
             matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
         };
-        let are_whole = changes.iter().all(is_whole);
+        let are_whole = !logical_clock::is_shared() && changes.iter().all(is_whole);
         let ((encoded, rekeyed), table) = (encode_changes(&route, changes)?, &route.layout.table);
         let may_commit = !statement.is_open() && table.constraints.is_empty();
         if may_commit && route.tier.is_none() {

@@ -5,8 +5,8 @@
 //! cannot deadlock.
 
 use super::{Site, Statement, WorkOptions};
-use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
+use crate::host::{Deadline, fiber};
 use crate::router::changes::{EncodedChange, operation, read_count};
 use crate::router::{self, ReplicasetRoute, TableRoute};
 use crate::storage::transactions::messages::TARGETS_MAX;
@@ -23,6 +23,8 @@ use transactions::protocol::Work;
 /// The limits of one request, which a master runs without yielding.
 const CHUNK_ROWS: usize = 512;
 const CHUNK_BYTES: usize = 1 << 20;
+/// The number of changes that are sorted or freed between two yields.
+const CHANGES_PER_YIELD: usize = 32_768;
 
 /// The changes for one site, in their order.
 pub(super) struct Part {
@@ -41,6 +43,35 @@ pub(super) fn group_by_owner(route: &TableRoute, buckets: impl Iterator<Item = B
         parts.entry(target.map(|target| &target.replicaset)).or_insert_with(new).positions.push(position);
     }
     Ok(parts.into_values().collect())
+}
+
+/// Like `group_by_owner`. Many changes are also sorted by bucket, which keeps the order of those of one row. Locks and
+/// intents are sorted that way too, so a master then finds most of them in its processor's cache. Yields.
+fn group_changes(route: &TableRoute, changes: &[EncodedChange]) -> Result<Vec<Part>> {
+    if changes.len() <= CHANGES_PER_YIELD {
+        return group_by_owner(route, changes.iter().map(|(bucket, _)| *bucket));
+    }
+    let mut by_bucket: BTreeMap<BucketId, Vec<usize>> = BTreeMap::new();
+    for (position, (bucket, _)) in changes.iter().enumerate() {
+        by_bucket.entry(*bucket).or_default().push(position);
+        if (position + 1).is_multiple_of(CHANGES_PER_YIELD) {
+            fiber::sleep_zero();
+        }
+    }
+    let mut parts = group_by_owner(route, by_bucket.keys().copied())?;
+    let mut lists: Vec<Vec<usize>> = by_bucket.into_values().collect();
+    for part in &mut parts {
+        fiber::sleep_zero();
+        part.positions = part.positions.iter().flat_map(|at| std::mem::take(&mut lists[*at])).collect();
+    }
+    Ok(parts)
+}
+
+fn free_in_steps(mut changes: Vec<EncodedChange>) {
+    while changes.len() > CHANGES_PER_YIELD {
+        changes.truncate(changes.len() - CHANGES_PER_YIELD);
+        fiber::sleep_zero();
+    }
 }
 
 /// Splits positions into chunks for one request each.
@@ -125,11 +156,10 @@ impl Statement {
         deadline: Deadline,
     ) -> Result<u64> {
         self.check_writable()?;
-        let (router, changes) = (router::get()?, Rc::<[EncodedChange]>::from(changes));
-        router.with_retries(deadline, false, || {
+        let (router, changes) = (router::get()?, Rc::new(changes));
+        let count = router.with_retries(deadline, false, || {
             let route = router.route_for_encoded(table).map_err(AttemptFailure::NotSent)?;
-            let parts =
-                group_by_owner(&route, changes.iter().map(|(bucket, _)| *bucket)).map_err(AttemptFailure::NotSent)?;
+            let parts = group_changes(&route, &changes).map_err(AttemptFailure::NotSent)?;
             let parts: Vec<Rc<Part>> = parts.into_iter().map(Rc::new).collect();
             let command = self.transaction.next_command();
             let undo = |keeps_locks| self.rollback_to(command, keeps_locks, deadline).map_err(AttemptFailure::NotSent);
@@ -154,12 +184,14 @@ impl Statement {
                 self.transaction.checks.mark_rekeyed(command, &route.layout, new_tuples);
             }
             staged.map(|count| count - rekeyed as u64)
-        })
+        });
+        Rc::into_inner(changes).into_iter().for_each(free_in_steps);
+        count
     }
 
     fn stage_parts(
         &self,
-        (table, changes): (&Arc<Table>, &Rc<[EncodedChange]>),
+        (table, changes): (&Arc<Table>, &Rc<Vec<EncodedChange>>),
         parts: &[Rc<Part>],
         wait: LockWait,
         deadline: Deadline,

@@ -248,6 +248,8 @@ impl Transactions {
         if is_small {
             self.decide_with_rows(id, &intents, decision)
         } else {
+            // Intents are freed in steps only if nothing else refers to them.
+            drop(intents);
             self.decide_then_apply(id, decision, deadline)
         }
     }

@@ -54,7 +54,10 @@ fn functions(source: &Source, findings: &mut Vec<Finding>) {
     let lines: Vec<&str> = source.text.lines().collect();
     for (at, line) in lines.iter().enumerate() {
         let indent = line.len() - line.trim_start().len();
-        if !opens_function(line.trim_start()) {
+        // A method that a trait only declares has no body.
+        let is_declaration =
+            || lines[at..].iter().find(|l| l.ends_with(['{', '}', ';'])).is_some_and(|l| l.ends_with(';'));
+        if !opens_function(line.trim_start()) || is_declaration() {
             continue;
         }
         let closing = format!("{}}}", " ".repeat(indent));

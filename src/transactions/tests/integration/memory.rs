@@ -183,8 +183,8 @@ impl Master {
         let mut rows = self.rows.clone();
         if let Some(intents) = self.participants.borrow().find(id).and_then(|it| it.rows_of(ITEMS)) {
             for (_, version) in intents.borrow().after(&[]) {
-                let (key, row) = parse(&version.tuple);
-                apply(&mut rows, (key, version.exists.then_some(row)));
+                let [_, Some(shop), Some(id), ..] = unpack(&version.tuple)[..] else { panic!("no key: {version:?}") };
+                apply(&mut rows, ((shop, id), version.row().map(|tuple| parse(tuple).1)));
             }
         }
         rows

@@ -125,27 +125,23 @@ impl Schema {
         let after = self.table_by_id(before.id).map(|table| table.constraints.foreign_keys.clone());
         if after.is_none() {
             for child in &before.constraints.referenced_by {
-                self.edit_by_id(*child, version, |t| t.constraints.foreign_keys.retain(|key| key.parent != before.id));
+                self.edit_by_id(*child, version, |child| {
+                    child.constraints.foreign_keys.retain(|key| key.parent != before.id);
+                    note_key_change(&mut child.constraints, None);
+                });
             }
         }
         let (old, new) = (&before.constraints.foreign_keys, after.unwrap_or_default());
         for changed in old.iter().chain(&new).filter(|key| old.contains(key) != new.contains(key)) {
-            let is_added = old.iter().all(|key| key.name != changed.name);
-            let stamp = |constraints: &mut Constraints| {
-                if constraints.foreign_keys.is_empty() && constraints.referenced_by.is_empty() {
-                    constraints.key_added_at = 0;
-                } else if is_added {
-                    constraints.key_added_at = version;
-                }
-            };
+            let added_at = old.iter().all(|key| key.name != changed.name).then_some(version);
             self.edit_by_id(changed.parent, version, |parent| {
                 let children = &mut parent.constraints.referenced_by;
                 children.retain(|child| *child != before.id);
                 children.extend(new.iter().any(|key| key.parent == changed.parent).then_some(before.id));
                 children.sort_unstable();
-                stamp(&mut parent.constraints);
+                note_key_change(&mut parent.constraints, added_at);
             });
-            self.edit_by_id(before.id, version, |child| stamp(&mut child.constraints));
+            self.edit_by_id(before.id, version, |child| note_key_change(&mut child.constraints, added_at));
         }
     }
 
@@ -154,6 +150,12 @@ impl Schema {
             self.edit(&name, version, change);
         }
     }
+}
+
+/// Maintains `Constraints::key_added_at`. `added_at` is None for a foreign key that was changed or dropped.
+fn note_key_change(constraints: &mut Constraints, added_at: Option<u64>) {
+    let has_keys = !constraints.foreign_keys.is_empty() || !constraints.referenced_by.is_empty();
+    constraints.key_added_at = if has_keys { added_at.unwrap_or(constraints.key_added_at) } else { 0 };
 }
 
 /// Checks the constraints of a table that is being created, after its indexes have got their ids.

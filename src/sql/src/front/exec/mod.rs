@@ -6,8 +6,6 @@
 pub(crate) mod access;
 pub(crate) mod explain;
 mod locking;
-#[cfg(test)]
-mod locking_tests;
 mod placement;
 mod prepare;
 mod routine;

@@ -1,5 +1,7 @@
 //! Tests of the executor's calls to the engine and the cluster, using a mock engine with scripted results.
 
+mod locking;
+
 use crate::cluster::{Cluster, Schema};
 use crate::front::exec::{Executor, Limits, StatementContext};
 use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
@@ -20,7 +22,7 @@ type Rows = Vec<Vec<Value>>;
 
 /// A mock engine that records its queries and returns the scripted results in order.
 #[derive(Default)]
-pub(super) struct MockEngine {
+struct MockEngine {
     asked: Mutex<Vec<String>>,
     answers: Mutex<VecDeque<Result<Rows>>>,
 }
@@ -280,7 +282,7 @@ fn schema_statements_honour_if_exists() {
     assert_eq!(session.fails("CREATE INDEX by_n ON t (n)").code, Code::AlreadyExists);
     session.ok("CREATE INDEX IF NOT EXISTS by_n ON t (n)");
     assert_eq!(session.fails("CREATE INDEX i ON t (nn)").hint.as_deref(), Some("did you mean \"n\"?"));
-    assert_eq!(session.fails("CREATE UNIQUE INDEX i ON t (n)").code, Code::InvalidStatement);
+    assert_eq!(session.fails("CREATE UNIQUE INDEX by_n ON t (n)").code, Code::AlreadyExists);
     assert_eq!(session.fails("DROP INDEX by_m").code, Code::NoSuchIndex);
     session.ok("DROP INDEX IF EXISTS by_m");
     session.ok("DROP INDEX by_n");

@@ -1,6 +1,6 @@
 //! Tests of the rewriting of locking queries, and of their steps with scripted rows and locks.
 
-use super::tests::MockEngine;
+use super::MockEngine;
 use crate::cluster::{Cluster, RowLock};
 use crate::front::exec::{Executor, Limits, StatementContext};
 use crate::front::locking::{Locking, LockingText, Step};

@@ -32,7 +32,7 @@ fn check(replicasets: usize, executor: ExecutorChoice) {
                     wrong.push(format!("{name}:{}\n{}\n{difference}", record.line, record.sql));
                 }
             }
-            assert_eq!(session.cluster.scans_open(), 0, "{name}: scans were left open");
+            assert_eq!(session.cluster.leaked_scans(), 0, "{name}: scans were left open");
             wrong
         };
         // On a worker thread: planning needs a deeper stack than a test has.

@@ -19,9 +19,10 @@ use model::{
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Instant;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of buckets. It is small, so that small tables fill all buckets and pruning is visible.
 pub(super) const BUCKET_COUNT: u32 = 60;
 
@@ -42,9 +43,16 @@ pub(super) struct Shared {
 /// Counters of scans and fragments, for tests that check for leaks.
 #[derive(Default)]
 struct Counts {
-    scans_open: AtomicUsize,
+    scans_open: Mutex<usize>,
+    scan_closed: Condvar,
     scans: AtomicUsize,
     fragments: AtomicUsize,
+}
+
+impl Counts {
+    fn scans_open(&self) -> MutexGuard<'_, usize> {
+        self.scans_open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A cluster of `n` replicasets with one node each.
@@ -104,9 +112,12 @@ impl MemoryCluster {
         self.shared.write(&table, changes).expect("rows with keys of their own");
     }
 
-    /// Scans that are open now, on all nodes.
-    pub fn scans_open(&self) -> usize {
-        self.shared.counts.scans_open.load(Ordering::SeqCst)
+    /// Returns the number of scans that stay open, on all nodes. It waits for them to close, because the tasks of a
+    /// query with LIMIT stop shortly after its result.
+    pub fn leaked_scans(&self) -> usize {
+        let counts = &self.shared.counts;
+        let waited = counts.scan_closed.wait_timeout_while(counts.scans_open(), CLOSE_TIMEOUT, |open| *open > 0);
+        *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Scans that were ever opened.
@@ -307,7 +318,7 @@ impl DataReader for MemoryNode {
         }
         let slices = lock(&self.shared.stores[self.at]).scan(&request);
         self.shared.counts.scans.fetch_add(1, Ordering::SeqCst);
-        self.shared.counts.scans_open.fetch_add(1, Ordering::SeqCst);
+        *self.shared.counts.scans_open() += 1;
         Ok(Box::new(MemoryScan { slices: slices.into_iter(), shared: self.shared.clone() }))
     }
 
@@ -467,7 +478,8 @@ impl Scan for MemoryScan {
 
 impl Drop for MemoryScan {
     fn drop(&mut self) {
-        self.shared.counts.scans_open.fetch_sub(1, Ordering::SeqCst);
+        *self.shared.counts.scans_open() -= 1;
+        self.shared.counts.scan_closed.notify_all();
     }
 }
 

@@ -139,7 +139,7 @@ impl FaultyFixture {
     /// Waits until all fragments and scans are closed. Tasks stop shortly after their query.
     fn assert_closed(&self) {
         let deadline = Instant::now() + Duration::from_secs(20);
-        while self.open.load(Ordering::SeqCst) + self.fixture.cluster.scans_open() > 0 {
+        while self.open.load(Ordering::SeqCst) + self.fixture.cluster.leaked_scans() > 0 {
             assert!(Instant::now() < deadline, "a fragment or a scan is still open");
             std::thread::yield_now();
         }

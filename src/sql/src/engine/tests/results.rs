@@ -44,7 +44,7 @@ fn results_do_not_depend_on_sharding() {
                     break;
                 }
             }
-            assert_eq!(cluster.cluster.scans_open(), 0, "a scan is open after {sql}");
+            assert_eq!(cluster.cluster.leaked_scans(), 0, "a scan is open after {sql}");
         }
     }
     assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n\n"));

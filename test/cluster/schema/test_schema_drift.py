@@ -67,6 +67,8 @@ def test_a_table_that_lost_its_space_is_unusable_until_truncated(factory, kind):
     name, master, replica, other = cluster.pick()
     master.sql(f"CREATE TABLE gone (id INT PRIMARY KEY) {kind}")
     master.sql("INSERT INTO gone SELECT * FROM generate_series(1, 100)")
+    # A query waits until all replicasets have applied a commit, which `box.space` does not.
+    assert master.sql("SELECT count(*) FROM gone") == [[100]]
     [key] = master.eval("local key = box.space.gone.index[0]:min().id box.space.gone:drop() return key")
     wanted = sorted(f"{i.name}: table gone has lost its space, with its rows" for i in (master, replica))
     wait_until(lambda: other.status()["differs"] == wanted, "the loss to be told")

@@ -439,7 +439,7 @@ impl Storage {
     /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight and for the transactions
     /// with locks in them. With `aborts`, transactions that are not prepared are ended instead.
     ///
-    /// Errors: `Timeout`, with the buckets still closed.
+    /// Errors: `Timeout`, `NotReady`; the buckets are still closed then.
     pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
         self.closed.borrow_mut().insert(id, buckets);
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);

@@ -307,14 +307,22 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8]) -> Result<()> {
     })
 }
 
+/// Checks that this master knows all locks, before rows leave it. The catalog names a new master earlier.
+///
+/// Errors: `NotReady`.
+pub fn check_restored() -> Result<()> {
+    match storage::get()?.guard.borrow().is_master() {
+        true => Ok(()),
+        false => Err(Error::new(Code::NotReady, "this instance has not yet taken over as the master")),
+    }
+}
+
 /// Waits until no transaction has locks in these buckets, or could still decide a commit if they are the last ones
 /// here. With `aborts`, it first ends those that are not prepared.
 ///
 /// Errors: `Timeout`; `NotReady` on a new master that has not yet restored the locks of prepared transactions.
 pub fn await_unlocked(buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
-    if !storage::get()?.guard.borrow().is_master() {
-        return Err(Error::new(Code::NotReady, "this instance has not yet taken over as the master"));
-    }
+    check_restored()?;
     let Some(all) = existing() else { return Ok(()) };
     if aborts {
         let holders =

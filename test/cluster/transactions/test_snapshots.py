@@ -27,6 +27,8 @@ box.space.changes:drop()
 @pytest.fixture(scope="module")
 def cluster(shared_factory):
     cluster = shared_factory.cluster(2, memtx_memory=1 << 30).start().wait_balanced()
+    # Large rows would make the balancer move buckets, and a move ends the snapshots of its rows.
+    cluster[0].call("set_setting", "balance", False)
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     return cluster
 

@@ -32,7 +32,7 @@ pub struct Commit {
     pub depends_on: Vec<(u64, RowVersion)>,
     /// Its timestamp, once some instance has tried to commit it.
     pub at: Option<Timestamp>,
-    /// What its client was told; None for an unknown outcome.
+    /// The outcome that its client was told; None for an unknown outcome.
     pub is_committed: Option<bool>,
 }
 

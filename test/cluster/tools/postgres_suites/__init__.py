@@ -1,1 +1,1 @@
-"""What the drivers of PostgreSQL's own test suites need: tools/isolation_specs.py and tools/regression_files.py."""
+"""Shared code of tools/isolation_specs.py and tools/regression_files.py, which run test suites of PostgreSQL."""

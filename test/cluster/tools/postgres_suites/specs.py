@@ -47,7 +47,7 @@ OF_ONE_SPEC = {
     "multiple-row-versions": [Adaptation("10,000 rows instead of a million", r"\b(10|5)00000\b", r"\g<1>000")],
     "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],
 }
-# What picodata lacks. A permutation that uses one of these is left out.
+# The features that picodata lacks. A permutation that uses one of these is left out.
 MISSING = {
     "MERGE": r"\bMERGE INTO\b",
     "triggers": r"\bCREATE (CONSTRAINT )?TRIGGER\b",

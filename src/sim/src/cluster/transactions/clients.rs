@@ -19,7 +19,7 @@ use transactions::commit::Holdings;
 const CLIENT_US: u64 = 15_000;
 const CLIENTS_MAX: usize = 4;
 
-/// What the transactions of a run have done.
+/// Counts of the transactions of a run, by kind and outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionCounts {
     /// Acknowledged commits: all that wrote, those with a prepare, with a confirmation, and through the Raft log.

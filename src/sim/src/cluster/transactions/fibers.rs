@@ -17,7 +17,7 @@ type Body = Pin<Box<dyn Future<Output = ()>>>;
 /// A fiber that has not run yet, and its machine.
 pub struct Job(u64, Box<dyn FnOnce(Fiber) -> Body>);
 
-/// What all fibers tell the scheduler.
+/// The progress that fibers report to the scheduler.
 #[derive(Default)]
 struct Progress {
     /// Whether a wait has ended, so that the conditions of other fibers may have changed.

@@ -1,4 +1,4 @@
-//! What a process keeps in memory for transactions, and how that follows the catalog, moves and plain writes.
+//! The in-memory state of transactions on a process, and its updates after catalog changes, moves and plain writes.
 
 use super::global::GlobalState;
 use super::messages::Reply;
@@ -32,7 +32,7 @@ pub struct PinnedSnapshot {
     pub has_lost_keys: bool,
 }
 
-/// What the maintenance keeps for each transaction of a participant.
+/// The maintenance state of one transaction on a participant.
 #[derive(Default)]
 pub struct Tracked {
     pub requests: usize,

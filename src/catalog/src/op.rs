@@ -32,6 +32,8 @@ pub const FORMAT_7: Format = Format(7);
 pub const FORMAT_WITH_SQL_EXPRESSIONS: Format = Format(8);
 /// The first format with transactions across replicasets, foreign keys, and unique indexes without the sharding key.
 pub const FORMAT_WITH_TRANSACTIONS: Format = Format(9);
+/// The first format with backups of the cluster, and with the settings and messages for monitoring it.
+pub const FORMAT_WITH_OPERATIONS: Format = Format(10);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

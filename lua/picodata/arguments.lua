@@ -1,10 +1,22 @@
--- Parses a command line against the table in commands.lua, and generates the help from the same table.
+-- Parses a command line against the table in commands.lua.
 
 local fio = require('fio')
+local units = require('picodata.units')
 
 local arguments = {}
 
-local HELP_INDENT, HELP_WIDTH = 38, 120
+local FORMATS = {'table', 'csv', 'json'}
+
+local function parse_count(text)
+    return text:find('^%d+$') and #text <= 15 and tonumber(text) or nil
+end
+
+-- The values of `type` in commands.lua.
+local TYPES = {
+    size = {parse = units.parse_size, expected = 'a size, such as 512M or 1G'},
+    duration = {parse = units.parse_duration, expected = 'a number of seconds, or a time such as 500ms, 5m or 2h'},
+    count = {parse = parse_count, expected = 'a whole number'},
+}
 
 --- Raises a usage error, for which the program exits with status 2.
 function arguments.usage_error(message, ...)
@@ -36,9 +48,47 @@ local function field_of(flag)
     return flag.field or (flag[1]:gsub('^%-+', ''):gsub('%-', '_'))
 end
 
+--- Returns all flags of a command: its own, and those that commands have in common.
+function arguments.flags_of(command)
+    local flags, formats = {unpack(command.flags or {})}, command.formats or FORMATS
+    if #formats > 0 then
+        local help = ('how the result is printed; %s by default'):format(formats[1])
+        table.insert(flags, {'--format', value = table.concat(formats, '|'), choices = formats, help = help})
+    end
+    for _, format in ipairs(formats) do
+        if format ~= 'table' then table.insert(flags, {'--' .. format}) end
+    end
+    return flags
+end
+
+-- Checks the text of a flag or an argument against its `choices` or `type`, and returns its value.
+local function typed_value(definition, text)
+    local kind = TYPES[definition.type]
+    if kind then
+        return kind.parse(text)
+            or arguments.usage_error('%s takes %s, not %s', definition[1], kind.expected, quoted(text))
+    end
+    if not definition.choices then return text end
+    for _, choice in ipairs(definition.choices) do
+        if choice == text then return text end
+    end
+    arguments.usage_error('%s is not one of %s', quoted(text), table.concat(definition.choices, ', '))
+end
+
+local function choose_format(command, parsed)
+    for _, format in ipairs({'csv', 'json'}) do
+        if parsed[format] and (parsed.format or format) ~= format then
+            arguments.usage_error('%s prints either %s or %s', command.name, parsed.format, format)
+        end
+        parsed.format, parsed[format] = parsed[format] and format or parsed.format, nil
+    end
+    parsed.is_format_given = parsed.format ~= nil
+    parsed.format = parsed.format or (command.formats or FORMATS)[1]
+end
+
 local function find_flag(command, name)
     local names = {}
-    for i, flag in ipairs(command.flags or {}) do
+    for i, flag in ipairs(arguments.flags_of(command)) do
         if flag[1] == name then return flag end
         names[i] = flag[1]
     end
@@ -62,6 +112,7 @@ local function read_flag(command, words, at, parsed)
     end
     -- SQL may begin with a comment, but no other value looks like a flag.
     if not value or value:find('^%-%-[%w-]+$') then arguments.usage_error('%s needs %s', flag[1], flag.value) end
+    value = typed_value(flag, value)
     if flag.repeats then
         parsed[field] = parsed[field] or {}
         table.insert(parsed[field], value)
@@ -96,7 +147,7 @@ local function assign_arguments(command, words, parsed)
     end
     for at, slot in ipairs(slots) do
         if not words[at] and slot.needed then arguments.usage_error('%s needs %s', command.name, slot.needed) end
-        parsed[slot.field] = words[at] and slot.is_list and words[at]:split(',') or words[at]
+        parsed[slot.field] = words[at] and (slot.is_list and words[at]:split(',') or typed_value(slot, words[at]))
     end
 end
 
@@ -139,13 +190,13 @@ function arguments.parse(command, words)
         end
     end
     parsed.address = command.connects and take_address(command, positional) or nil
+    choose_format(command, parsed)
     assign_arguments(command, positional, parsed)
     return parsed
 end
 
--- Help ----------------------------------------------------------------------------------------------------------------
-
-local function flag_text(flag)
+--- Returns a flag as the help shows it.
+function arguments.flag_text(flag)
     return flag[1] .. (flag.value and ' ' .. flag.value or '')
 end
 
@@ -157,36 +208,8 @@ function arguments.synopsis(command)
     end
     if command.takes_assignments then table.insert(parts, '[NAME=VALUE ...]') end
     if command.connects then table.insert(parts, '[ADDRESS]') end
-    for _, flag in ipairs(command.flags or {}) do table.insert(parts, '[' .. flag_text(flag) .. ']') end
+    for _, flag in ipairs(command.flags or {}) do table.insert(parts, '[' .. arguments.flag_text(flag) .. ']') end
     return table.concat(parts, ' ')
-end
-
--- Formats a term with its description in a second column.
-local function entry(term, description)
-    local lines, line = {}, term
-    if #term >= HELP_INDENT - 1 then lines, line = {term}, '' end
-    line = line .. (' '):rep(HELP_INDENT - 1 - #line)
-    for word in description:gmatch('%S+') do
-        if #line + 1 + #word > HELP_WIDTH then
-            table.insert(lines, line)
-            line = (' '):rep(HELP_INDENT - 1)
-        end
-        line = line .. ' ' .. word
-    end
-    table.insert(lines, line)
-    return table.concat(lines, '\n')
-end
-
---- Returns the help for a list of commands; `with_flags` adds a line for each flag.
-function arguments.help(commands, with_flags)
-    local lines = {}
-    for _, command in ipairs(commands) do
-        table.insert(lines, entry(arguments.synopsis(command), command.summary))
-        for _, flag in ipairs(with_flags and command.flags or {}) do
-            table.insert(lines, entry('    ' .. flag_text(flag), flag.help))
-        end
-    end
-    return table.concat(lines, '\n')
 end
 
 return arguments

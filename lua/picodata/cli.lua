@@ -4,17 +4,16 @@
 
 local arguments = require('picodata.arguments')
 local COMMANDS = require('picodata.commands')
+local help = require('picodata.help')
 local output = require('picodata.output')
+local progress = require('picodata.progress')
 
 local cli = {}
-
-local FOOTER = [[
-ADDRESS is [USER:PASSWORD@]HOST:PORT, by default admin at 127.0.0.1:3301. The password can also be in the environment
-variable PICODATA_PASSWORD. `picodata help COMMAND` describes the options of a command.]]
 
 local HELP_WORDS = {help = true, ['--help'] = true, ['-h'] = true}
 
 local function fail(message, status)
+    progress.clear()
     io.stderr:write('picodata: ' .. message .. '\n')
     return status
 end
@@ -28,13 +27,9 @@ local function commands_with_prefix(words)
     return found
 end
 
-local function help(commands, with_flags)
-    return arguments.help(commands, with_flags) .. '\n\n' .. FOOTER
-end
-
 local function print_help(topic)
     local commands = commands_with_prefix(topic)
-    print(#commands > 0 and help(commands, true) or help(COMMANDS))
+    print(#commands > 0 and help.details(commands) or help.overview(COMMANDS))
     return 0
 end
 
@@ -43,7 +38,7 @@ local function handle_unknown_command(words)
     if HELP_WORDS[words[1]] then return print_help({unpack(words, 2)}) end
     local group = commands_with_prefix({words[1]})
     if #group > 0 and HELP_WORDS[words[2]] then return print_help({words[1]}) end
-    io.stderr:write(help(#group > 0 and group or COMMANDS) .. '\n')
+    io.stderr:write(help.overview(#group > 0 and group or COMMANDS) .. '\n')
     if #words == 0 then return 2 end
     if #group > 0 and #words == 1 then return fail(words[1] .. ' needs one of the subcommands above', 2) end
     local name = table.concat(words, ' ', 1, math.min(#words, #group > 0 and 2 or 1))

@@ -16,19 +16,15 @@ local function call(args, name, ...)
     return client.connect(args.address):call('picodata.' .. name, {...})
 end
 
--- Prints the result as JSON with `--json`, and with `print_text` otherwise.
-local function show(args, result, print_text)
-    if args.json then output.json(result) else print_text(result) end
-    return 0
+local function show(args, value, text, ...)
+    return output.show(args, {value = value, text = text:format(...)})
 end
 
-local function print_line(text, ...)
-    output.line(text:format(...))
-    return 0
-end
-
-local function print_plan(plan)
-    return print_line('%s', table.concat(plan.lines, '\n'))
+local function show_plan(args, plan)
+    local rows = {}
+    for i, move in ipairs(plan.moves) do rows[i] = {move.from, move.to, move.buckets, move.bytes} end
+    local columns = {'from', 'to', 'buckets', 'bytes'}
+    return output.show(args, {value = plan, rows = rows, columns = columns, text = table.concat(plan.lines, '\n')})
 end
 
 local function find(list, name)
@@ -37,8 +33,9 @@ local function find(list, name)
     end
 end
 
-function commands.version()
-    return print_line('picodata %s on Tarantool %s', require('picodata.version'), _TARANTOOL)
+function commands.version(args)
+    local version = require('picodata.version')
+    return show(args, {picodata = version, tarantool = _TARANTOOL}, 'picodata %s on Tarantool %s', version, _TARANTOOL)
 end
 
 --- Returns no exit status: the process keeps running as an instance.
@@ -47,73 +44,71 @@ function commands.run(args)
 end
 
 function commands.sql(args)
-    if args.csv and args.json then arguments.usage_error('sql takes either --csv or --json') end
     local session = client.session(args.address)
     session.force, session.dry_run = args.force, args.dry_run
-    session.format = args.csv and 'csv' or args.json and 'json' or nil
+    session.format = args.format ~= 'table' and args.format or nil
     if args.texts then return console.run_texts(args.texts, session) and 0 or 1 end
     return console.run(session) and 0 or 1
 end
 
 function commands.status(args)
     local status = client.status(client.connect(args.address))
-    show(args, status, report.print)
+    report.show(args, status)
     return report.is_healthy(status) and 0 or 3
 end
 
 function commands.queries(args)
-    return show(args, call(args, 'queries'), function(running)
-        local rows = {}
-        for i, query in ipairs(running.queries) do
-            local seconds = math.floor(query.seconds * 10) / 10
-            rows[i] = {query.id, query.user, seconds, (query.text:gsub('%s+', ' '))}
+    local running, rows = call(args, 'queries'), {}
+    for i, query in ipairs(running.queries) do
+        local text = args.format == 'table' and query.text:gsub('%s+', ' ') or query.text
+        rows[i] = {query.id, query.user, math.floor(query.seconds * 10) / 10, text}
+    end
+    output.show(args, {value = running, rows = rows, columns = {'id', 'user', 'seconds', 'text'}})
+    for _, instance in ipairs(running.instances) do
+        if instance.error then
+            output.note(args, ('The statements of %s are not listed: %s'):format(instance.name, instance.error))
         end
-        output.rows(rows, {'id', 'user', 'seconds', 'text'})
-        for _, instance in ipairs(running.instances) do
-            if instance.error then
-                print_line('The statements of %s are not listed: %s', instance.name, instance.error)
-            end
-        end
-    end)
+    end
+    return 0
 end
 
 function commands.cancel(args)
     if not call(args, 'cancel', args.id) then
         error(('no statement %s is running; `picodata queries` lists them'):format(args.id), 0)
     end
-    return print_line('%s is cancelled', args.id)
+    return show(args, {cancelled = args.id}, '%s is cancelled', args.id)
 end
 
 function commands.switchover(args)
     local master = call(args, 'switchover', args.replicaset, args.instance)
-    return print_line('%s is the master of %s', master, args.replicaset)
+    return show(args, {replicaset = args.replicaset, master = master}, '%s is the master of %s', master,
+        args.replicaset)
 end
 
 function commands.plan(args)
-    return show(args, call(args, 'plan'), print_plan)
+    return show_plan(args, call(args, 'plan'))
 end
 
 function commands.weight(args)
     local weight = tonumber(args.weight) or args.weight
     local plan = call(args, 'set_weight', args.replicaset, weight, args.dry_run and {dry_run = true})
-    return args.dry_run and print_plan(plan) or print_line('the weight of %s is %s', args.replicaset, args.weight)
+    if args.dry_run then return show_plan(args, plan) end
+    return show(args, {replicaset = args.replicaset, weight = weight}, 'the weight of %s is %s', args.replicaset,
+        args.weight)
 end
 
 function commands.balance(args)
-    local plan = call(args, 'balance', tonumber(args.speed) or args.speed, args.dry_run and {dry_run = true})
-    if args.dry_run then return print_plan(plan) end
+    local speed = tonumber(args.speed) or args.speed
+    local plan = call(args, 'balance', speed, args.dry_run and {dry_run = true})
+    if args.dry_run then return show_plan(args, plan) end
     local messages = {on = 'moves run at full speed', off = 'moves are paused'}
-    return print_line(messages[args.speed] or 'moves run at up to %s MiB a second', args.speed)
+    return show(args, {balance = speed}, messages[speed] or 'moves run at up to %s MiB a second', speed)
 end
 
 function commands.settings(args)
-    return show(args, call(args, 'settings'), function(settings)
-        local rows = {}
-        for i, setting in ipairs(settings) do
-            rows[i] = {setting.name, setting.value, setting.default, setting.meaning}
-        end
-        output.rows(rows, {'setting', 'value', 'default', 'meaning'})
-    end)
+    local settings, rows = call(args, 'settings'), {}
+    for i, setting in ipairs(settings) do rows[i] = {setting.name, setting.value, setting.default, setting.meaning} end
+    return output.show(args, {value = settings, rows = rows, columns = {'setting', 'value', 'default', 'meaning'}})
 end
 
 function commands.set(args)
@@ -121,12 +116,13 @@ function commands.set(args)
     local setting, word = find(connection:call('picodata.settings'), args.name), args.value:lower()
     if word == 'default' then
         connection:call('picodata.set_setting', {args.name, box.NULL})
-        return print_line('%s is %s, its default', args.name, setting.default)
+        return show(args, {name = args.name, value = setting.default}, '%s is %s, its default', args.name,
+            setting.default)
     end
     local value = BOOLEANS[word]
     if value == nil then value = tonumber(word) or args.value end
     connection:call('picodata.set_setting', {args.name, value})
-    return print_line('%s is %s', args.name, value)
+    return show(args, {name = args.name, value = value}, '%s is %s', args.name, value)
 end
 
 -- Describes how expelling an instance affects its replicaset's rows. `expelled` is the set of all names being expelled.
@@ -154,26 +150,29 @@ function commands.expel(args)
     local before = connection:call('picodata.status')
     local options = (args.cancel or args.dry_run) and {cancel = args.cancel, dry_run = args.dry_run}
     local plan = connection:call('picodata.expel', {#names > 1 and names or names[1], options})
-    if args.dry_run then return print_plan(plan) end
-    if args.cancel then return print_line('%s stays', table.concat(names, ' stays\n')) end
+    if args.dry_run then return show_plan(args, plan) end
+    local expelled, outcomes, lines, is_pending = {}, {}, {}, false
+    for _, name in ipairs(names) do expelled[name] = true end
+    for i, name in ipairs(names) do
+        local instance = find(before.instances, name)
+        local outcome = args.cancel and 'stays' or instance and describe_expel(before, instance, expelled)
+        outcomes[i] = {instance = name, outcome = outcome or 'is leaving'}
+        lines[i] = name .. ' ' .. outcomes[i].outcome
+        is_pending = is_pending or not args.cancel and (not instance or instance.state ~= 'Expelled')
+    end
     -- This call can fail: the connected instance may be the one that is expelled.
     local has_answered, after = pcall(connection.call, connection, 'picodata.status')
-    local expelled, is_pending = {}, false
-    for _, name in ipairs(names) do expelled[name] = true end
     for _, name in ipairs(names) do
-        local instance = find(before.instances, name)
-        print_line('%s %s', name, instance and describe_expel(before, instance, expelled) or 'is leaving')
-        is_pending = is_pending or not instance or instance.state ~= 'Expelled'
+        local work = is_pending and has_answered and find(after.work or {}, 'expel ' .. name)
+        if work and work.waits then table.insert(lines, name .. ' ' .. work.why) end
     end
-    for _, name in ipairs(names) do
-        local work = has_answered and find(after.work or {}, 'expel ' .. name)
-        if work and work.waits then print_line('%s %s', name, work.why) end
+    if is_pending then
+        table.insert(lines, 'it is removed when `picodata status` shows Expelled; its process then exits')
     end
-    if is_pending then print_line('it is removed when `picodata status` shows Expelled; its process then exits') end
-    return 0
+    return show(args, outcomes, '%s', table.concat(lines, '\n'))
 end
 
-local function print_labels(by_instance)
+local function show_labels(args, by_instance)
     local rows = {}
     for instance, labels in pairs(by_instance) do
         local words = {}
@@ -182,7 +181,7 @@ local function print_labels(by_instance)
         table.insert(rows, {instance, table.concat(words, ' ')})
     end
     table.sort(rows, function(one, other) return one[1] < other[1] end)
-    output.rows(rows, {'instance', 'labels'})
+    return output.show(args, {value = by_instance, rows = rows, columns = {'instance', 'labels'}})
 end
 
 function commands.labels(args)
@@ -204,26 +203,26 @@ function commands.labels(args)
         for name, value in pairs(args.assignments) do labels[name] = value ~= '' and value or nil end
         connection:call('picodata.set_labels', {args.instance, labels})
     end
-    return show(args, by_instance, print_labels)
+    return show_labels(args, by_instance)
 end
 
 function commands.backup(args)
-    return show(args, call(args, 'backup', args.folder), function(backup)
-        print_line('%s has %d bytes', backup.folder, tonumber(backup.bytes))
-    end)
+    local backup = call(args, 'backup', args.folder)
+    return show(args, backup, '%s has %d bytes', backup.folder, tonumber(backup.bytes))
 end
 
 function commands.recover(args)
     local connection = client.connect(args.address)
     local plan = connection:call('picodata.recover', {{lost = args.instances}})
-    print_line('%s', plan.summary)
-    if args.dry_run then return 0 end
-    io.stdout:write(('Type %q to continue: '):format(plan.confirm))
-    io.stdout:flush()
+    if args.dry_run then return show(args, plan, '%s', plan.summary) end
+    output.note(args, plan.summary)
+    local screen = args.format == 'table' and io.stdout or io.stderr
+    screen:write(('Type %q to continue: '):format(plan.confirm))
+    screen:flush()
     if io.stdin:read('*l') ~= plan.confirm then error('nothing was done', 0) end
     connection:call('picodata.recover', {{lost = args.instances, confirm = plan.confirm}})
-    return print_line('the lost instances are removed; if the majority was lost, this instance restarts'
-        .. ' and the others follow it')
+    return show(args, {removed = args.instances}, 'the lost instances are removed; if the majority was lost, this'
+        .. ' instance restarts and the others follow it')
 end
 
 return commands

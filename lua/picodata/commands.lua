@@ -4,6 +4,10 @@
 --   name, alias        the words that select the command
 --   arguments          in order: {'AS SHOWN', field =, needed = text for "needs ...", is_list =, is_never_numeric =}
 --   flags              {'--name', value = 'AS SHOWN', help =, repeats =, field =}; a flag without `value` is a switch
+--                      An argument or a flag may have `choices`, or a `type`: 'size' (bytes), 'duration' (seconds) or
+--                      'count'. `run` then receives the checked value.
+--   formats            the values of --format, the default first; table, csv and json if omitted. See output.show
+--   examples           command lines for the help; at least one, and none with a password
 --   takes_assignments  accepts NAME=VALUE words
 --   connects           accepts an ADDRESS; with `takes_host_alone` also a host without a port, as the last word
 --   reads_script       reads SQL from standard input; the usage error says so if a file is passed as an argument
@@ -12,9 +16,10 @@
 local cluster = require('picodata.cluster_cli')
 local role = require('picodata.role_cli')
 
-local JSON = {'--json', help = 'print the result as JSON'}
 local DRY_RUN = {'--dry-run', help = 'print the plan and change nothing'}
 local CONFIG = {'--config', value = 'FILE', help = 'read values from a YAML file; NAME=VALUE overrides them'}
+
+local JSON_FIRST = {'json', 'table', 'csv'}
 
 local FOLDER = {'FOLDER', field = 'folder', needed = 'a folder'}
 local ROLE = {'ROLE', field = 'role', needed = 'the name of a role'}
@@ -24,62 +29,75 @@ local INSTANCES = {'NAME,...', field = 'instances', needed = 'the names of insta
 
 -- The demo is loaded only when it runs.
 local function demo(action)
-    return function(args) return require('picodata.demo')[action](args.program) end
+    return function(args) return require('picodata.demo')[action](args) end
 end
 
 return {
     {
         name = 'run', summary = 'run an instance; the file holds the options of picodata.start',
-        arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, run = cluster.run,
+        examples = {'picodata run /etc/picodata/i1.yaml'},
+        arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, formats = {}, run = cluster.run,
     },
     {
         name = 'sql', summary = 'open an SQL prompt, or run TEXT or a script from standard input',
+        examples = {
+            'picodata sql app@db1:3301',
+            "picodata sql -c 'SELECT * FROM orders' --format csv > orders.csv",
+            'picodata sql < schema.sql',
+        },
         flags = {
             {'-c', value = 'TEXT', field = 'texts', repeats = true, help = 'run these statements; may be repeated'},
             {'--force', help = 'continue after an error'},
             {'--dry-run', help = 'explain each statement instead of running it'},
-            {'--csv', help = 'print rows as CSV with a header'},
-            {'--json', help = 'print the result of each statement as one line of JSON'},
         },
         connects = true, takes_host_alone = true, reads_script = true, run = cluster.sql,
     },
     {
         name = 'status', summary = 'show instances, replicasets and jobs; exits with 3 while the cluster is unhealthy',
-        flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.status,
+        examples = {'picodata status db1:3301', 'picodata status --format json'},
+        connects = true, takes_host_alone = true, run = cluster.status,
     },
     {
         name = 'queries', summary = 'list the statements that are running',
-        flags = {JSON}, connects = true, run = cluster.queries,
+        examples = {'picodata queries'},
+        connects = true, run = cluster.queries,
     },
     {
         name = 'cancel', summary = 'cancel a running statement',
+        examples = {'picodata cancel i1-17'},
         arguments = {{'ID', field = 'id', needed = 'the id that `picodata queries` shows'}},
         connects = true, run = cluster.cancel,
     },
     {
         name = 'switchover', summary = 'make another member of a replicaset its master',
+        examples = {'picodata switchover default_1', 'picodata switchover default_1 i2'},
         arguments = {REPLICASET, INSTANCE}, connects = true, takes_host_alone = true, run = cluster.switchover,
     },
     {
         name = 'plan', summary = 'show the next bucket moves, or why there are none',
-        flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.plan,
+        examples = {'picodata plan'},
+        connects = true, takes_host_alone = true, run = cluster.plan,
     },
     {
         name = 'weight', summary = "set the share of its tier's rows that a replicaset takes",
+        examples = {'picodata weight default_3 2 --dry-run', 'picodata weight default_3 auto'},
         arguments = {REPLICASET, {'NUMBER|auto', field = 'weight', needed = 'a number, or auto'}},
         flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.weight,
     },
     {
         name = 'balance', summary = 'resume or pause bucket moves, or limit their speed',
+        examples = {'picodata balance off', 'picodata balance 50'},
         arguments = {{'on|off|MIB_PER_S', field = 'speed', needed = 'on, off or MiB a second'}},
         flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.balance,
     },
     {
         name = 'settings', summary = 'show the settings of the cluster',
-        flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.settings,
+        examples = {'picodata settings --format csv'},
+        connects = true, takes_host_alone = true, run = cluster.settings,
     },
     {
         name = 'set', summary = 'change a setting; the value `default` resets it',
+        examples = {'picodata set min_in_sync 2', 'picodata set min_in_sync default'},
         arguments = {
             {'NAME', field = 'name', needed = 'the name of a setting and a value'},
             {'VALUE', field = 'value', needed = 'a value after the name of the setting'},
@@ -88,60 +106,76 @@ return {
     },
     {
         name = 'expel', summary = 'remove instances from the cluster permanently',
+        examples = {'picodata expel i3,i4 --dry-run', 'picodata expel i3 --cancel'},
         arguments = {INSTANCES}, flags = {{'--cancel', help = 'keep instances that have not left yet'}, DRY_RUN},
         connects = true, takes_host_alone = true, run = cluster.expel,
     },
     {
         name = 'labels', summary = 'show the labels of instances, or change those of one; NAME= removes a label',
-        arguments = {INSTANCE}, takes_assignments = true, flags = {JSON}, connects = true, run = cluster.labels,
+        examples = {'picodata labels', 'picodata labels i2 disk=ssd rack='},
+        arguments = {INSTANCE}, takes_assignments = true, connects = true, run = cluster.labels,
     },
     {
         name = 'backup', summary = "copy a running instance's data to a new folder on its machine",
-        arguments = {FOLDER}, flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.backup,
+        examples = {'picodata backup /backup/i1 db1:3301'},
+        arguments = {FOLDER}, connects = true, takes_host_alone = true, run = cluster.backup,
     },
     {
         name = 'recover', summary = 'continue without instances that are permanently lost; asks for confirmation',
+        examples = {'picodata recover i2,i3 --dry-run'},
         arguments = {INSTANCES}, flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.recover,
     },
     {
         name = 'role new', summary = 'create a working role from a template',
+        examples = {'picodata role new shop'},
         arguments = {FOLDER}, run = role.new,
     },
     {
         name = 'role test', summary = "run a role's tests on a temporary cluster",
+        examples = {'picodata role test shop greeting=Hi'},
         arguments = {FOLDER}, takes_assignments = true, flags = {CONFIG}, run = role.test,
     },
     {
         name = 'role deploy', summary = 'deploy a role to the cluster',
+        examples = {'picodata role deploy shop --config production.yaml', 'picodata role deploy shop --watch'},
         arguments = {FOLDER}, takes_assignments = true,
         flags = {
             CONFIG,
-            {'--settle', value = 'SECONDS', help = 'how long the new version must be healthy on each instance'},
+            {'--settle', value = 'SECONDS', type = 'duration',
+                help = 'how long the new version must be healthy on each instance'},
             {'--watch', help = 'deploy a draft whenever a file is saved'},
         },
         connects = true, run = role.deploy,
     },
     {
         name = 'role call', summary = 'call a function of a role, and print its result as JSON',
-        arguments = {{'FUNCTION', field = 'name', needed = 'the name of a function'}, {'JSON_ARRAY', field = 'json'}},
+        examples = {[=[picodata role call shop.hello '["Ann"]']=]},
+        arguments = {
+            {'FUNCTION', field = 'name', needed = 'the name of a function'}, {'JSON_ARRAY', field = 'values'},
+        },
         flags = {{'--on', value = 'any|all|INSTANCE', help = 'where the function runs'}},
-        connects = true, run = role.call,
+        formats = JSON_FIRST, connects = true, run = role.call,
     },
     {
         name = 'role status', summary = 'show versions and health; exits with 3 while a role is unhealthy',
-        arguments = {{'ROLE', field = 'role', is_never_numeric = true}}, flags = {JSON},
+        examples = {'picodata role status', 'picodata role status shop --format json'},
+        arguments = {{'ROLE', field = 'role', is_never_numeric = true}},
         connects = true, run = role.status,
     },
     {
         name = 'role configure', summary = "change a role's configuration; `default` resets an entry",
-        arguments = {ROLE}, takes_assignments = true, flags = {CONFIG}, connects = true, run = role.configure,
+        examples = {'picodata role configure shop greeting=Hi'},
+        arguments = {ROLE}, takes_assignments = true, flags = {CONFIG},
+        formats = JSON_FIRST, connects = true, run = role.configure,
     },
     {
         name = 'role rollback', summary = 'roll a role back to its previous version',
+        examples = {'picodata role rollback shop'},
         arguments = {ROLE}, flags = {{'--down', help = 'undo migrations too'}}, connects = true, run = role.rollback,
     },
     {
         name = 'role drop', summary = 'stop and remove a role; its tables stay',
+        examples = {'picodata role drop shop'},
         arguments = {ROLE},
         flags = {
             {'--force', help = 'drop the role even if it has waiting or running tasks'},
@@ -151,9 +185,22 @@ return {
     },
     {
         name = 'demo start', alias = 'demo', summary = 'start four instances with the nycflights13 data in ./.run',
-        run = demo('start'),
+        examples = {'picodata demo start'},
+        formats = {}, run = demo('start'),
     },
-    {name = 'demo sql', summary = 'open an SQL prompt on the demo cluster', run = demo('sql')},
-    {name = 'demo stop', summary = 'stop the demo cluster and keep its data', run = demo('stop')},
-    {name = '--version', alias = 'version', summary = 'print the version', run = cluster.version},
+    {
+        name = 'demo sql', summary = 'open an SQL prompt on the demo cluster',
+        examples = {'picodata demo sql'},
+        run = demo('sql'),
+    },
+    {
+        name = 'demo stop', summary = 'stop the demo cluster and keep its data',
+        examples = {'picodata demo stop'},
+        run = demo('stop'),
+    },
+    {
+        name = '--version', alias = 'version', summary = 'print the version',
+        examples = {'picodata --version'},
+        run = cluster.version,
+    },
 }

@@ -341,14 +341,17 @@ local function run_queries(connections)
     end
 end
 
-function demo.sql()
-    print(('\nThe cluster runs at %s to %s; user admin, password %s.'):format(address(1), address(INSTANCES), PASSWORD))
-    return console.run(client.session(login(1))) and 0 or 1
+function demo.sql(args)
+    output.note(args, ('\nThe cluster runs at %s to %s; user admin, password %s.'):format(address(1),
+        address(INSTANCES), PASSWORD))
+    local session = client.session(login(1))
+    session.format = args.format ~= 'table' and args.format or nil
+    return console.run(session) and 0 or 1
 end
 
 --- Starts the stopped instances, loads missing data, runs the queries, and opens a prompt if on a terminal.
-function demo.start(program)
-    local options = {program = program, dir = fio.abspath(DIR)}
+function demo.start(args)
+    local options = {program = args.program, dir = fio.abspath(DIR)}
     fio.mktree(options.dir)
     print(('Starting %d instances at %s to %s, with data and logs in %s'):format(INSTANCES, address(1),
         address(INSTANCES), options.dir))
@@ -368,7 +371,7 @@ function demo.start(program)
     load_all(options, connections)
     run_queries(connections)
     if terminal.is_terminal(0) then
-        demo.sql()
+        demo.sql({format = 'table'})
     end
     print(('\nThe cluster keeps running. SQL prompt: %s demo sql. To stop it: make stop, or %s demo stop.'):format(
         options.program, options.program))
@@ -376,7 +379,7 @@ function demo.start(program)
 end
 
 --- Stops the instances and keeps their data.
-function demo.stop()
+function demo.stop(args)
     local dir = fio.abspath(DIR)
     local SIGTERM, SIGKILL = 15, 9
     local stopped = 0
@@ -396,8 +399,8 @@ function demo.stop()
             fiber.sleep(0.05)
         end
     end
-    print(('%d instances stopped; their data stays in %s'):format(stopped, dir))
-    return 0
+    local text = ('%d instances stopped; their data stays in %s'):format(stopped, dir)
+    return output.show(args, {value = {stopped = stopped, folder = dir}, text = text})
 end
 
 return demo

@@ -4,20 +4,23 @@
 local errno = require('errno')
 local ffi = require('ffi')
 local json = require('picodata.json')
+local msgpack = require('msgpack')
+local progress = require('picodata.progress')
 local terminal = require('picodata.terminal')
+local utf8_text = require('picodata.text')
 
 local output = {}
 
 local TERMINAL_CELL_CHARS_MAX, TERMINAL_ROWS_MAX = 60, 1000
 --- A longer cell does not widen its column: one large value would otherwise add its length to every row.
 local COLUMN_CHARS_MAX = 200
-local ESCAPES = {['\n'] = '\\n', ['\r'] = '\\r', ['\t'] = '\\t'}
 
 --- The error for a closed pipe. The CLI does not print it, because `head` closes its input on purpose.
 output.PIPE_CLOSED = 'the output cannot be written: its pipe is closed'
 
 --- Prints a line. Raises on a write error, so that an export to a full disk fails.
 function output.line(text)
+    progress.clear()
     local is_written, reason, code = io.stdout:write(text, '\n')
     if is_written then is_written, reason, code = io.stdout:flush() end
     if code == errno.EPIPE then error(output.PIPE_CLOSED, 0) end
@@ -70,25 +73,6 @@ end
 
 -- Tables --------------------------------------------------------------------------------------------------------------
 
-local function utf8_length(text)
-    local _, continuation = text:gsub('[\128-\191]', '')
-    return #text - continuation
-end
-
-local function utf8_truncate(text, chars_max)
-    if utf8_length(text) <= chars_max then return text end
-    local cut, chars = 1, 0
-    while chars < chars_max - 1 do
-        cut = text:match('^.[\128-\191]*()', cut)
-        chars = chars + 1
-    end
-    return text:sub(1, cut - 1) .. '…'
-end
-
-local function escape(character)
-    return ESCAPES[character] or ('\\x%02X'):format(character:byte())
-end
-
 local function format_row_count(rows)
     return ('%d %s'):format(rows, rows == 1 and 'row' or 'rows')
 end
@@ -96,23 +80,23 @@ end
 local function table_text(metadata, rows, is_shortened)
     local widths, is_right_aligned, cells, names, rules = {}, {}, {}, {}, {}
     for i, column in ipairs(metadata) do
-        widths[i], is_right_aligned[i], names[i] = utf8_length(column.name), true, column.name
+        widths[i], is_right_aligned[i], names[i] = utf8_text.length(column.name), true, column.name
     end
     for r = 1, is_shortened and math.min(#rows, TERMINAL_ROWS_MAX) or #rows do
         cells[r] = {}
         for i, column in ipairs(metadata) do
             local value = rows[r][i]
-            local text = value == nil and 'NULL' or format_value(value, column.type):gsub('%c', escape)
-            if is_shortened and #metadata > 1 then text = utf8_truncate(text, TERMINAL_CELL_CHARS_MAX) end
+            local text = value == nil and 'NULL' or utf8_text.printable(format_value(value, column.type))
+            if is_shortened and #metadata > 1 then text = utf8_text.truncate(text, TERMINAL_CELL_CHARS_MAX) end
             cells[r][i] = text
-            widths[i] = math.max(widths[i], math.min(utf8_length(text), COLUMN_CHARS_MAX))
+            widths[i] = math.max(widths[i], math.min(utf8_text.length(text), COLUMN_CHARS_MAX))
             if value ~= nil and not is_number(value) then is_right_aligned[i] = false end
         end
     end
     local function line(texts)
         local padded = {}
         for i, text in ipairs(texts) do
-            local space = (' '):rep(widths[i] - utf8_length(text))
+            local space = (' '):rep(widths[i] - utf8_text.length(text))
             padded[i] = is_right_aligned[i] and space .. text or i < #texts and text .. space or text
         end
         local text = ' ' .. table.concat(padded, ' | ')
@@ -126,11 +110,20 @@ local function table_text(metadata, rows, is_shortened)
     return table.concat(out, '\n')
 end
 
---- Prints rows as a table under these column names, never shortened.
-function output.rows(rows, columns)
+local function metadata_of(columns)
     local metadata = {}
     for i, name in ipairs(columns) do metadata[i] = {name = name} end
-    output.line(table_text(metadata, rows, false))
+    return metadata
+end
+
+--- Returns rows as a table under these column names, never shortened.
+function output.table_text(rows, columns)
+    return table_text(metadata_of(columns), rows, false)
+end
+
+--- Prints rows as a table under these column names, never shortened.
+function output.rows(rows, columns)
+    output.line(output.table_text(rows, columns))
 end
 
 -- Results of statements -----------------------------------------------------------------------------------------------
@@ -189,6 +182,62 @@ function output.result(result, format)
         if inner.metadata then output.result(inner, format) end
     end
     PRINTERS[format or 'table'](result)
+end
+
+-- Results of commands -------------------------------------------------------------------------------------------------
+
+local function is_map(value)
+    return type(value) == 'table' and getmetatable(value).__serialize == 'map'
+end
+
+-- Returns a row for each record of a list, or one row for a single record, and the columns. By default these are all
+-- fields in alphabetical order. Anything that is not a record is shown in the column `value`.
+local function tabulate(value, columns)
+    -- The round trip through MessagePack marks which tables are maps.
+    value = msgpack.decode(msgpack.encode(value))
+    local records, fields, is_known = {}, {}, {}
+    for i, item in ipairs(type(value) == 'table' and not is_map(value) and value or {value}) do
+        records[i] = is_map(item) and item or {value = item}
+        for field in pairs(records[i]) do
+            if not is_known[field] then table.insert(fields, field) end
+            is_known[field] = true
+        end
+    end
+    table.sort(fields, function(one, other) return tostring(one) < tostring(other) end)
+    local rows, names = {}, {}
+    for r = 1, #records do rows[r] = {} end
+    for i, field in ipairs(columns or #fields > 0 and fields or {'value'}) do
+        names[i] = tostring(field)
+        for r, record in ipairs(records) do rows[r][i] = record[field] end
+    end
+    return rows, names
+end
+
+--- Prints the result of a command in `args.format`, and returns the exit status 0.
+--
+-- result.value    the result as JSON shows it: usually a record, or a list of records
+-- result.columns  the columns of a table and of CSV; by default all fields of the records
+-- result.rows     their rows as lists; by default one for each record
+-- result.text     a string or a printing function that replaces the table
+function output.show(args, result)
+    if args.format == 'json' then
+        output.json(result.value)
+    elseif args.format == 'table' and result.text then
+        if type(result.text) == 'function' then result.text(result.value) else output.line(result.text) end
+    else
+        local rows, columns = result.rows, result.columns
+        if not rows then rows, columns = tabulate(result.value, columns) end
+        if args.format == 'table' then output.rows(rows, columns) end
+        if args.format == 'csv' then print_csv({metadata = metadata_of(columns), rows = rows}) end
+    end
+    return 0
+end
+
+--- Prints a remark for people. It goes to standard error if standard output is CSV or JSON.
+function output.note(args, text)
+    if args.format == 'table' then return output.line(text) end
+    progress.clear()
+    io.stderr:write(text, '\n')
 end
 
 return output

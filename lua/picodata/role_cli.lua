@@ -62,7 +62,7 @@ end
 
 -- Commands ------------------------------------------------------------------------------------------------------------
 
-local function show(role)
+local function print_role(role)
     local next_version = role.next_version and ', to ' .. role.next_version or ''
     output.line(('%s %s: %s%s'):format(role.name, role.version or '-', role.state, next_version))
     local rows, failure = {}, role.failure
@@ -80,7 +80,22 @@ local function show(role)
         local files = table.concat(role.extra_migrations, ', ')
         output.line(('migrations of a version that does not run are still applied: %s'):format(files))
     end
-    return 0
+end
+
+-- Prints the status of one role or of a list of them. CSV has a row for each instance of a role.
+local function show(parsed, value)
+    local roles, rows = value.name and {value} or value, {}
+    for _, role in ipairs(roles) do
+        for _, instance in ipairs(#role.instances > 0 and role.instances or {{}}) do
+            table.insert(rows, {role.name, role.version, role.state, instance.name, instance.version, instance.state,
+                instance.step, instance.error})
+        end
+    end
+    local columns = {'role', 'version', 'state', 'instance', 'instance_version', 'instance_state', 'step', 'error'}
+    return output.show(parsed, {value = value, rows = rows, columns = columns, text = function()
+        if #roles == 0 then output.line('no role is deployed') end
+        for _, role in ipairs(roles) do print_role(role) end
+    end})
 end
 
 function commands.new(parsed)
@@ -93,66 +108,58 @@ function commands.new(parsed)
     end
     for file, text in pairs(require('picodata.role_template')) do files[file] = text:gsub('NAME', name) end
     folder.write(path, files)
-    print(('created %s; next: `picodata role test %s`, `picodata role deploy %s ADDRESS`'):format(path, path, path))
-    return 0
+    local text = ('created %s; next: `picodata role test %s`, `picodata role deploy %s ADDRESS`')
+    return output.show(parsed, {value = {role = name, folder = path}, text = text:format(path, path, path)})
 end
 
 function commands.test(parsed)
-    return require('picodata.role_test').run(parsed.program, parsed.folder, config_for_folder(parsed))
+    return require('picodata.role_test').run(parsed, config_for_folder(parsed))
 end
 
 function commands.deploy(parsed)
-    local settle = parsed.watch and 0
-    if parsed.settle then
-        settle = tonumber(parsed.settle) or arguments.usage_error('--settle takes a number of seconds')
-    end
+    if parsed.watch and parsed.format == 'csv' then arguments.usage_error('--watch prints a table or JSON, not CSV') end
+    local settle = parsed.settle or parsed.watch and 0
     local function deploy()
         local files = folder.read(parsed.folder)
         local options = {config = config_for_folder(parsed), settle = settle, draft = parsed.watch}
         return call(parsed, 'deploy', files, options)
     end
-    if not parsed.watch then return show(deploy()) end
+    if not parsed.watch then return show(parsed, deploy()) end
     folder.watch(parsed.folder, function()
         local is_done, role = pcall(deploy)
         if type(role) == 'table' and role.usage then error(role) end
-        print(is_done and ('%s %s is deployed'):format(role.name, role.version) or 'not deployed: ' .. tostring(role))
+        if not is_done then return output.note(parsed, 'not deployed: ' .. tostring(role)) end
+        local text = ('%s %s is deployed'):format(role.name, role.version)
+        output.show(parsed, {value = {role = role.name, version = role.version}, text = text})
     end)
 end
 
 function commands.configure(parsed)
     local config = read_config(parsed, function() return call(parsed, 'status', parsed.role).config_types or {} end)
-    output.json(call(parsed, 'configure', parsed.role, config).config)
-    return 0
+    return output.show(parsed, {value = call(parsed, 'configure', parsed.role, config).config})
 end
 
 function commands.rollback(parsed)
-    return show(call(parsed, 'rollback', parsed.role, {down = parsed.down}))
+    return show(parsed, call(parsed, 'rollback', parsed.role, {down = parsed.down}))
 end
 
 function commands.drop(parsed)
     call(parsed, 'drop', parsed.role, {force = parsed.force, forget_migrations = parsed.forget_migrations})
-    print(parsed.role .. ' is dropped; its tables stay')
-    return 0
+    return output.show(parsed, {value = {dropped = parsed.role}, text = parsed.role .. ' is dropped; its tables stay'})
 end
 
 function commands.call(parsed)
-    local is_json, args = pcall(json.decode, parsed.json or '[]')
-    if not is_json or not (parsed.json or '['):find('^%s*%[') then
+    local is_json, args = pcall(json.decode, parsed.values or '[]')
+    if not is_json or not (parsed.values or '['):find('^%s*%[') then
         error([[the arguments must be a JSON array, such as '["Ann", 17]']], 0)
     end
-    output.json(call(parsed, 'call', parsed.name, args, {on = parsed.on}))
-    return 0
+    return output.show(parsed, {value = call(parsed, 'call', parsed.name, args, {on = parsed.on})})
 end
 
 function commands.status(parsed)
     local result, status = call(parsed, 'status', parsed.role), 0
-    if parsed.json then
-        output.json(result)
-    elseif next(result) == nil then
-        print('no role is deployed')
-    end
+    show(parsed, result)
     for _, role in ipairs(parsed.role and {result} or result) do
-        if not parsed.json then show(role) end
         if UNHEALTHY[role.state] then status = 3 end
     end
     return status

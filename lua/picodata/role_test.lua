@@ -8,6 +8,7 @@ local socket = require('socket')
 local yaml = require('yaml')
 local client = require('picodata.client')
 local folder = require('picodata.folder')
+local output = require('picodata.output')
 local script = require('picodata.script')
 local yaml_file = require('picodata.yaml_file')
 
@@ -93,11 +94,12 @@ local function remote(connection, name)
 end
 
 --- Runs each file, and each function in the table that it returns. Returns whether all passed.
-local function run_files(paths)
-    local passed, failed = 0, 0
+local function run_files(args, paths)
+    local results, failed = {}, 0
     local function report(name, ok, reason)
-        print(ok and 'ok      ' .. name or ('FAILED  %s\n        %s'):format(name, reason))
-        passed, failed = passed + (ok and 1 or 0), failed + (ok and 0 or 1)
+        output.note(args, ok and 'ok      ' .. name or ('FAILED  %s\n        %s'):format(name, reason))
+        table.insert(results, {test = name, passed = ok, error = not ok and tostring(reason) or nil})
+        failed = failed + (ok and 0 or 1)
     end
     for _, path in ipairs(paths) do
         local file = 'test/' .. fio.basename(path)
@@ -110,25 +112,25 @@ local function run_files(paths)
         for _, name in ipairs(names) do report(file .. ': ' .. name, pcall(tests[name])) end
         if #names == 0 then report(file, ok, tests) end
     end
-    print(('%d passed, %d failed'):format(passed, failed))
+    local text = ('%d passed, %d failed'):format(#results - failed, failed)
+    output.show(args, {value = results, columns = {'test', 'passed', 'error'}, text = text})
     return failed == 0
 end
 
---- Runs the role's tests and returns the exit status. `program` is the executable that runs instances; `config` applies
---- to the tested role only.
-function role_test.run(program, path, config)
-    path = fio.abspath(path)
+--- Runs the tests of the role in `args.folder` and returns the exit status. `config` applies to the tested role only.
+function role_test.run(args, config)
+    local path = fio.abspath(args.folder)
     local roles, paths = with_dependencies(path, {}), fio.glob(path:gsub('[][*?\\]', '\\%0') .. '/test/*.lua')
     if #paths == 0 then error(('%s/test has no .lua files'):format(path), 0) end
     local dir, processes = fio.tempdir(), {}
     local has_run, outcome = pcall(function()
-        local picodata = remote(start(program, dir, processes, cluster_for(roles)), 'picodata')
+        local picodata = remote(start(args.program, dir, processes, cluster_for(roles)), 'picodata')
         for _, role in ipairs(roles) do
             picodata.role.deploy(folder.read(role), {config = role == path and config or nil})
         end
         rawset(_G, 'picodata', picodata)
         package.loaded.picodata, package.path = picodata, path .. '/?.lua;' .. package.path
-        return run_files(paths)
+        return run_files(args, paths)
     end)
     for i, process in ipairs(processes) do
         process:kill()
@@ -139,7 +141,7 @@ function role_test.run(program, path, config)
         fio.rmtree(dir)
         return 0
     end
-    print('the logs of the instances are in ' .. dir)
+    output.note(args, 'the logs of the instances are in ' .. dir)
     return has_run and 1 or error(outcome, 0)
 end
 

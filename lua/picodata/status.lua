@@ -1,6 +1,7 @@
 -- Prints the cluster status for `picodata status` and the prompt's `\s`, and decides whether the cluster is healthy.
 
 local output = require('picodata.output')
+local units = require('picodata.units')
 
 local report = {}
 
@@ -11,12 +12,6 @@ local function usage_text(part, whole)
     if not part or not whole or whole == 0 then return '-' end
     if whole >= 2 * GIB then return ('%.1f of %.1f GiB'):format(part / GIB, whole / GIB) end
     return (whole < 10 * MIB and '%.1f of %.1f MiB' or '%.0f of %.0f MiB'):format(part / MIB, whole / MIB)
-end
-
-local function duration(seconds)
-    if seconds == nil then return '-' end
-    if seconds < 120 then return ('%d s'):format(seconds) end
-    return seconds < 7200 and ('%.0f min'):format(seconds / 60) or ('%.0f h'):format(seconds / 3600)
 end
 
 -- Returns a line for each replicaset whose buckets are not served.
@@ -58,7 +53,8 @@ local function role_of(instance)
     return instance.master and 'master' or 'replica'
 end
 
-local function print_instances(status)
+-- Returns the rows and the columns of the table of instances.
+local function instances_of(status)
     local names = {'instance', 'state', 'role', 'voter', 'replicaset', 'tier', 'address', 'build'}
     local rows, has_domains = {}, false
     for _, i in ipairs(status.instances) do has_domains = has_domains or format_domain(i.failure_domain) ~= '' end
@@ -69,7 +65,7 @@ local function print_instances(status)
         table.insert(rows, {i.name, state_of(i, status), role_of(i), i.voter and 'yes' or 'no', replicaset, i.tier,
             i.address, build, has_domains and format_domain(i.failure_domain) or nil})
     end
-    output.rows(rows, names)
+    return rows, names
 end
 
 local function print_replicasets(status)
@@ -114,11 +110,11 @@ function report.print(status)
         output.line('The schema differs on ' .. what)
     end
     for _, warning in ipairs(status.warnings or {}) do output.line('Warning: ' .. warning) end
-    print_instances(status)
+    output.rows(instances_of(status))
     print_replicasets(status)
     local rows = {}
     for _, w in ipairs(status.work or {}) do
-        table.insert(rows, {w.name, usage_text(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
+        table.insert(rows, {w.name, usage_text(w.bytes_done, w.bytes_total), units.duration_text(w.ends_in_s), w.why})
     end
     if #rows > 0 then output.rows(rows, {'work', 'done', 'ends in', 'why'}) end
     rows = {}
@@ -129,9 +125,15 @@ function report.print(status)
     if #rows > 0 then output.rows(rows, {'move', 'from', 'to', 'buckets', 'phase', 'trouble'}) end
     rows = {}
     for _, t in ipairs(status.transactions_in_doubt or {}) do
-        table.insert(rows, {t.id, t.instance, t.home, duration(tonumber(t.seconds))})
+        table.insert(rows, {t.id, t.instance, t.home, units.duration_text(tonumber(t.seconds))})
     end
     if #rows > 0 then output.rows(rows, {'transaction in doubt', 'instance', 'home', 'for'}) end
+end
+
+--- Prints the result of `client.status` in the format of a command. CSV has the table of instances.
+function report.show(args, status)
+    local rows, columns = instances_of(status)
+    output.show(args, {value = status, rows = rows, columns = columns, text = report.print})
 end
 
 return report

@@ -22,6 +22,8 @@ ffi.cdef [[
     int tcsetattr(int fd, int when, const picodata_terminal *terminal);
 
     int isatty(int fd);
+    typedef struct { uint16_t rows, columns, unused[2]; } picodata_window;
+    int picodata_read_window(int fd, unsigned long request, picodata_window *window) asm("ioctl");
     ssize_t read(int fd, void *buffer, size_t size);
     typedef struct { uint64_t words[16]; } picodata_signals;
     int sigemptyset(picodata_signals *signals);
@@ -34,6 +36,7 @@ local SIGINT, SIG_BLOCK = 2, 0
 local SIGNAL_BYTES = 128
 local STDIN = 0
 local ECHO = 8
+local TIOCGWINSZ = 0x5413
 --- The maximum number of bytes in one read from standard input; a pipe returns fewer.
 local CHUNK_BYTES = 4 * 1024 * 1024
 
@@ -45,6 +48,13 @@ terminal.INTERRUPTED = {}
 --- Whether a file descriptor is a terminal.
 function terminal.is_terminal(fd)
     return ffi.C.isatty(fd) == 1
+end
+
+--- Returns the columns and rows of the terminal on a file descriptor; 80 and 24 if it does not report them.
+function terminal.size(fd)
+    local window = ffi.new('picodata_window')
+    ffi.C.picodata_read_window(fd, TIOCGWINSZ, window)
+    return window.columns > 0 and window.columns or 80, window.rows > 0 and window.rows or 24
 end
 
 --- Whether a file descriptor is a regular file.

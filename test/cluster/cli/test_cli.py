@@ -6,6 +6,7 @@ import io
 import json
 import os
 import pty
+import re
 import select
 import subprocess
 import termios
@@ -40,11 +41,11 @@ def test_usage_is_printed_for_help_and_unknown_commands(tmp_path):
 def listed_commands():
     """Returns the name of each command in the help, as a list of words."""
     lines = [line.split("  ")[0].split()[1:] for line in run("help")[1].splitlines() if line.startswith("picodata ")]
-    return [words[:2] if words[0] in ("role", "demo") else words[:1] for words in lines]
+    return [words[:2] if re.fullmatch("[a-z-]+", "".join(words[1:2])) else words[:1] for words in lines]
 
 
 def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
-    commands, page = listed_commands(), (ROOT / "docs/operating.md").read_text()
+    commands, page = listed_commands(), (ROOT / "docs/cli.md").read_text()
     assert ["role", "deploy"] in commands and ["set"] in commands
     for words in commands:
         name = " ".join(words)

@@ -33,6 +33,9 @@ LIBDIR ?= $(PREFIX)/lib/lua/5.1
 MANDIR ?= $(PREFIX)/share/man/man1
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 DATADIR ?= $(PREFIX)/share
+BASHDIR ?= $(DATADIR)/bash-completion/completions
+ZSHDIR ?= $(DATADIR)/zsh/site-functions
+FISHDIR ?= $(DATADIR)/fish/vendor_completions.d
 # The user that the systemd unit runs as.
 SERVICE_USER ?= tarantool
 FILL_IN = sed 's|@BINDIR@|$(BINDIR)|; s|@SERVICE_USER@|$(SERVICE_USER)|g'
@@ -113,6 +116,9 @@ install: install-module ## install the output of `make build` under PREFIX (/usr
 	install -D -m 644 $(ROOT)/share/instance.yaml "$(DESTDIR)$(DATADIR)/picodata/instance.yaml"
 	$(ROOT)/lua/bin/picodata --help | sed 's,\\,\\\\,g; s,-,\\-,g' \
 		| sed -e '/@COMMANDS@/{r /dev/stdin' -e 'd}' $(ROOT)/share/picodata.1 | $(INSTALL_TEXT) "$(DESTDIR)$(MANDIR)/picodata.1"
+	$(ROOT)/lua/bin/picodata completion bash | $(INSTALL_TEXT) "$(DESTDIR)$(BASHDIR)/picodata"
+	$(ROOT)/lua/bin/picodata completion zsh | $(INSTALL_TEXT) "$(DESTDIR)$(ZSHDIR)/_picodata"
+	$(ROOT)/lua/bin/picodata completion fish | $(INSTALL_TEXT) "$(DESTDIR)$(FISHDIR)/picodata.fish"
 
 install-strip: install ## install without symbols: a fifth smaller, but backtraces lack function names
 	strip -s "$(DESTDIR)$(LIBDIR)/picodata.so" "$(DESTDIR)$(LIBDIR)"/picodata/*.so
@@ -120,6 +126,7 @@ install-strip: install ## install without symbols: a fifth smaller, but backtrac
 uninstall: ## remove the files that `make install` installed
 	rm -f "$(DESTDIR)$(BINDIR)/picodata" "$(DESTDIR)$(LIBDIR)/picodata.so" "$(DESTDIR)$(MANDIR)/picodata.1" \
 		"$(DESTDIR)$(UNITDIR)/picodata@.service" "$(DESTDIR)$(DATADIR)"/picodata/{instance.yaml,logrotate.conf}
+	rm -f "$(DESTDIR)$(BASHDIR)/picodata" "$(DESTDIR)$(ZSHDIR)/_picodata" "$(DESTDIR)$(FISHDIR)/picodata.fish"
 	rm -rf "$(DESTDIR)$(LUADIR)/picodata" "$(DESTDIR)$(LIBDIR)/picodata"
 	test ! -d "$(DESTDIR)$(DATADIR)/picodata" || rmdir --ignore-fail-on-non-empty "$(DESTDIR)$(DATADIR)/picodata"
 

@@ -1,11 +1,14 @@
 -- Parses a command line against the table in commands.lua.
 
 local fio = require('fio')
+local json = require('json')
 local units = require('picodata.units')
 
 local arguments = {}
 
 local FORMATS = {'table', 'csv', 'json'}
+
+local PASSWORD_FILE = {'--password-file', value = 'FILE', help = 'read the password from the first line of this file'}
 
 local function parse_count(text)
     return text:find('^%d+$') and #text <= 15 and tonumber(text) or nil
@@ -32,9 +35,9 @@ local function is_flag(word)
     return word:find('^%-[%-%a]') ~= nil
 end
 
--- Whether a word is an address. Names contain neither a colon nor an @; JSON and paths may contain both. In an address
--- only the password can contain a slash.
-local function is_address(word)
+--- Whether a word is an address. Names contain neither a colon nor an @; JSON and paths may contain both. In an address
+--- only the password can contain a slash.
+function arguments.is_address(word)
     local is_path = word:find('^%.*/') or not word:find('@') and word:find('^[^:]*/') or fio.path.is_dir(word)
     return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not is_path
 end
@@ -56,8 +59,9 @@ function arguments.flags_of(command)
         table.insert(flags, {'--format', value = table.concat(formats, '|'), choices = formats, help = help})
     end
     for _, format in ipairs(formats) do
-        if format ~= 'table' then table.insert(flags, {'--' .. format}) end
+        if format == 'csv' or format == 'json' then table.insert(flags, {'--' .. format}) end
     end
+    if command.connects then table.insert(flags, PASSWORD_FILE) end
     return flags
 end
 
@@ -124,14 +128,30 @@ local function read_flag(command, words, at, parsed)
     return at + 1
 end
 
+-- Refuses a flag that would have no effect, as `needs` and `excludes` in commands.lua define it.
+local function check_combinations(command, parsed)
+    local is_given = {}
+    for _, flag in ipairs(command.flags or {}) do is_given[flag[1]] = parsed[field_of(flag)] ~= nil end
+    for _, flag in ipairs(command.flags or {}) do
+        if is_given[flag[1]] then
+            if flag.needs and not is_given[flag.needs] then
+                arguments.usage_error('%s needs %s', flag[1], flag.needs)
+            end
+            for _, name in ipairs(flag.excludes or {}) do
+                if is_given[name] then arguments.usage_error('%s cannot be combined with %s', flag[1], name) end
+            end
+        end
+    end
+end
+
 -- Removes the address from the positional words and returns it.
 local function take_address(command, words)
     local slots = command.arguments or {}
     for at = #words, 1, -1 do
-        if is_address(words[at]) then return table.remove(words, at) end
+        if arguments.is_address(words[at]) then return table.remove(words, at) end
     end
     local last, slot = words[#words], slots[#words]
-    local is_port = last and last:find('^%d+$') and (not slot or slot.is_never_numeric)
+    local is_port = last and last:find('^%d%d?%d?%d?%d?$') and (not slot or slot.is_never_numeric)
     local is_host = #words > #slots and command.takes_host_alone and not is_script(last)
     if is_port or is_host then return table.remove(words) end
 end
@@ -191,8 +211,18 @@ function arguments.parse(command, words)
     end
     parsed.address = command.connects and take_address(command, positional) or nil
     choose_format(command, parsed)
+    check_combinations(command, parsed)
     assign_arguments(command, positional, parsed)
     return parsed
+end
+
+--- Returns the arguments of a call that were written as a JSON array; none if `text` is nil.
+function arguments.json_array(text)
+    local is_json, values = pcall(json.decode, text or '[]')
+    if not is_json or not (text or '['):find('^%s*%[') then
+        error([[the arguments must be a JSON array, such as '["Ann", 17]']], 0)
+    end
+    return values
 end
 
 --- Returns a flag as the help shows it.

@@ -5,8 +5,10 @@
 local arguments = require('picodata.arguments')
 local COMMANDS = require('picodata.commands')
 local help = require('picodata.help')
+local login = require('picodata.login')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
+local terminal = require('picodata.terminal')
 
 local cli = {}
 
@@ -22,7 +24,7 @@ end
 local function commands_with_prefix(words)
     local prefix, found = table.concat(words, ' ') .. ' ', {}
     for _, command in ipairs(COMMANDS) do
-        if (command.name .. ' '):startswith(prefix) then table.insert(found, command) end
+        if (command.name .. ' '):startswith(prefix) and not command.is_hidden then table.insert(found, command) end
     end
     return found
 end
@@ -51,6 +53,10 @@ local function run(words, program)
     local parsed = arguments.parse(command, rest)
     if not parsed then return print_help({unpack(words, 1, #words - #rest)}) end
     parsed.program = program
+    if command.connects then
+        terminal.restore_default_signals()
+        login.use_password_file(parsed.password_file)
+    end
     return command.run(parsed)
 end
 
@@ -61,6 +67,7 @@ function cli.main(words, program)
     if ok then return result end
     if type(result) == 'table' and result.usage then return fail(result.usage, 2) end
     if result == output.PIPE_CLOSED then return 1 end
+    if result == terminal.INTERRUPTED then return terminal.INTERRUPTED_STATUS end
     if type(result) == 'cdata' then return fail(('error %d: %s'):format(result.code, result.message), 1) end
     return fail(tostring(result), 1)
 end

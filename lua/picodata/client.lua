@@ -1,26 +1,18 @@
 -- Connections from the CLI to a running instance.
 
+local clock = require('clock')
 local net_box = require('net.box')
+local login = require('picodata.login')
 
 local client = {}
 
 local CONNECT_TIMEOUT_S = 5
-local DEFAULT_HOST, DEFAULT_PORT = '127.0.0.1', '3301'
+--- A firewall may drop an idle connection without telling either end, so after this time it is checked before use.
+local IDLE_S_MAX = 60
+local PICODATA_ERROR_FIRST = 20000
 
---- Parses an address into `{host=, port=, user=, password=}`. The error for an invalid address omits the password.
-function client.address(text)
-    local userinfo, host_port = text:match('^(.*)@([^@]*)$')
-    host_port = host_port or text
-    local user, password = (userinfo or 'admin'):match('^([^:]*):?(.*)$')
-    if password == '' then password = os.getenv('PICODATA_PASSWORD') end
-    local host, port = host_port:match('^()(%d+)$')
-    if host then host = '' else host, port = host_port:match('^%[([%x:.]+)%]:?(%d*)$') end
-    if not host then host, port = host_port:match('^([^:]*):?(%d*)$') end
-    if not host then error(('"%s" is not an address; write HOST:PORT'):format(host_port), 0) end
-    return {
-        host = host ~= '' and host or DEFAULT_HOST, port = port ~= '' and port or DEFAULT_PORT,
-        user = user, password = password,
-    }
+local function is_login_refused(reason)
+    return reason:find('credentials') or reason:find('Incorrect password') or reason:find("^User '.*' is not found")
 end
 
 -- Returns the hint for a failed connection. The password can be at fault only if the instance sent its greeting.
@@ -28,31 +20,37 @@ local function hint(connection, address, reason)
     if not connection.peer_uuid and not reason:find('credentials') and not reason:find('[Uu]ser') then
         return '; check the address, and that the instance runs'
     elseif not address.password then
-        return '; no password was given: write USER:PASSWORD@HOST:PORT, or set PICODATA_PASSWORD'
+        return '; no password was given: set PICODATA_PASSWORD, or use --password-file'
     end
     return reason:find('credentials') and '; check the user and the password' or ''
 end
 
---- Connects to an instance. On failure raises an error that names the address.
-function client.connect(text)
-    local address = client.address(text or '')
+--- Connects to the result of `login.find`. Returns the connection; or nil, a message that names the address, and
+--- whether the instance refused the user or the password.
+function client.try_connect(address)
     local options = {user = address.user, password = address.password, connect_timeout = CONNECT_TIMEOUT_S}
     local connection = net_box.connect(address.host, address.port, options)
-    if not connection:is_connected() then
-        local reason = tostring(connection.error or 'no answer')
-        local advice = hint(connection, address, reason)
-        error(('no connection to %s:%s: %s%s'):format(address.host, address.port, reason, advice), 0)
-    end
-    return connection
+    if connection:is_connected() then return connection end
+    local reason = tostring(connection.error or 'no answer')
+    local advice = hint(connection, address, reason)
+    connection:close()
+    local message = ('no connection to %s:%s: %s%s'):format(address.host, address.port, reason, advice)
+    return nil, message, is_login_refused(reason) ~= nil
+end
+
+--- Connects to an address, or to the default one. On failure raises an error that names the address.
+function client.connect(text)
+    local connection, message = client.try_connect(login.find(text))
+    return connection or error(message, 0)
 end
 
 --- Returns the cluster status as the instance sees it. Without a leader the status is stale, so the field `silent` then
---- lists the instances that do not respond now.
-function client.status(connection)
-    local status = connection:call('picodata.status')
+--- lists the instances that do not respond now. `options` are those of `connection:call`.
+function client.status(connection, options)
+    local status = connection:call('picodata.status', {}, options)
     if status.leader == nil then
         local is_responding = {}
-        for _, instance in ipairs(connection:call('picodata.queries').instances) do
+        for _, instance in ipairs(connection:call('picodata.queries', {}, options).instances) do
             is_responding[instance.name] = not instance.error
         end
         status.silent = {}
@@ -65,33 +63,65 @@ function client.status(connection)
     return status
 end
 
+-- The error of a statement whose connection is lost. console_transaction.lua reads its fields.
+local ConnectionLost = {
+    __tostring = function(failure)
+        if not failure.was_sent then return 'the connection is lost; the statement was not sent' end
+        return 'the connection was lost while the statement ran; it may have taken effect, and is not repeated'
+    end,
+}
+
+local function raise_connection_lost(was_sent)
+    error(setmetatable({is_connection_lost = true, was_sent = was_sent}, ConnectionLost))
+end
+
+-- Cancels the statement of another connection, which `session_id` identifies in `picodata.queries`.
+local function cancel_statement(connection, session_id, handle)
+    local name = connection:call('picodata.status').name
+    for _, query in ipairs(connection:call('picodata.queries').queries) do
+        if query.instance == name and query.session == session_id then
+            return connection:call('picodata.cancel', {query.id})
+        end
+    end
+    -- A short statement is not listed, even while it waits for a lock.
+    if handle and connection:call('picodata.cancel', {handle}) then return true end
+    error('the statement cannot be cancelled', 0)
+end
+
 --- Returns the options that the console needs to run statements on the instance at an address.
 function client.session(address)
-    local connection = client.connect(address)
-    -- The session id, which identifies this connection's statements in `picodata.queries`.
-    local session_id = connection:call('picodata.queries').session
+    local connection, session_id, used_at
     -- The transaction of the running statement, if it has one.
     local handle
+    local function connect()
+        local opened = client.connect(address)
+        connection, session_id, used_at = opened, opened:call('picodata.queries').session, clock.monotonic()
+    end
     local function execute(text, params, options)
+        if not connection:is_connected() then raise_connection_lost(false) end
         handle = options and options.transaction
-        return connection:call('picodata.sql', {text, params, options})
+        local ok, result = pcall(connection.call, connection, 'picodata.sql', {text, params, options})
+        used_at = clock.monotonic()
+        if ok then return result end
+        local is_network_error = type(result) ~= 'cdata' or (result.code or 0) < PICODATA_ERROR_FIRST
+        if is_network_error and not connection:is_connected() then raise_connection_lost(true) end
+        error(result, 0)
     end
-    local function cancel()
-        local other = client.connect(address)
-        local name = other:call('picodata.status').name
-        for _, query in ipairs(other:call('picodata.queries').queries) do
-            if query.instance == name and query.session == session_id then
-                return other:call('picodata.cancel', {query.id})
-            end
+    local function reconnect()
+        local is_recent = clock.monotonic() - used_at < IDLE_S_MAX
+        if connection:is_connected() and (is_recent or connection:ping({timeout = CONNECT_TIMEOUT_S})) then
+            return false
         end
-        -- A short statement is not listed, even while it waits for a lock.
-        if handle and other:call('picodata.cancel', {handle}) then return true end
-        error('the statement cannot be cancelled', 0)
+        connection:close()
+        connect()
+        return true
     end
+    connect()
     return {
         execute = execute,
         status = function() return client.status(connection) end,
-        cancel = cancel,
+        cancel = function() return cancel_statement(client.connect(address), session_id, handle) end,
+        reconnect = reconnect,
     }
 end
 

@@ -4,12 +4,17 @@
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
 local console = require('picodata.console')
+local login = require('picodata.login')
 local output = require('picodata.output')
+local pending = require('picodata.pending')
 local report = require('picodata.status')
+local units = require('picodata.units')
+local watch = require('picodata.watch')
 local yaml_file = require('picodata.yaml_file')
 
 local commands = {}
 
+local MIB = 2 ^ 20
 local BOOLEANS = {['true'] = true, on = true, yes = true, ['false'] = false, off = false, no = false}
 
 local function call(args, name, ...)
@@ -51,14 +56,33 @@ function commands.sql(args)
     return console.run(session) and 0 or 1
 end
 
-function commands.status(args)
-    local status = client.status(client.connect(args.address))
-    report.show(args, status)
-    return report.is_healthy(status) and 0 or 3
+-- Prints the status when the cluster has settled, or the last one after the timeout.
+local function wait_for_status(args)
+    local status
+    local is_settled, why = watch.wait(args, function(connection)
+        status = nil
+        status = client.status(connection, watch.CALL_OPTIONS)
+        return pending.in_status(status)
+    end)
+    if status then report.show(args, status) end
+    if is_settled then return 0 end
+    io.stderr:write(('picodata: the cluster is not ready within the timeout: %s\n'):format(why))
+    return status and 3 or 1
 end
 
-function commands.queries(args)
-    local running, rows = call(args, 'queries'), {}
+function commands.status(args)
+    if args.wait then return wait_for_status(args) end
+    if args.watch then
+        local function ask(connection) return client.status(connection, watch.CALL_OPTIONS) end
+        return watch.forever(args, ask, function(status) report.show(args, status) end)
+    end
+    local status = client.status(client.connect(args.address))
+    report.show(args, status)
+    return report.problem(status) and 3 or 0
+end
+
+local function show_queries(args, running)
+    local rows = {}
     for i, query in ipairs(running.queries) do
         local text = args.format == 'table' and query.text:gsub('%s+', ' ') or query.text
         rows[i] = {query.id, query.user, math.floor(query.seconds * 10) / 10, text}
@@ -70,6 +94,12 @@ function commands.queries(args)
         end
     end
     return 0
+end
+
+function commands.queries(args)
+    if not args.watch then return show_queries(args, call(args, 'queries')) end
+    local function ask(connection) return connection:call('picodata.queries', {}, watch.CALL_OPTIONS) end
+    return watch.forever(args, ask, function(running) show_queries(args, running) end)
 end
 
 function commands.cancel(args)
@@ -93,14 +123,25 @@ function commands.weight(args)
     local weight = tonumber(args.weight) or args.weight
     local plan = call(args, 'set_weight', args.replicaset, weight, args.dry_run and {dry_run = true})
     if args.dry_run then return show_plan(args, plan) end
+    if args.wait then watch.wait_or_fail(args, 'the rebalancing', pending.balance) end
     return show(args, {replicaset = args.replicaset, weight = weight}, 'the weight of %s is %s', args.replicaset,
         args.weight)
 end
 
+-- Returns the MiB a second for a number or a size. The server checks any other word.
+local function parse_speed(word)
+    local bytes = not tonumber(word) and units.parse_size(word)
+    if bytes and bytes % MIB ~= 0 then arguments.usage_error('the speed must be a whole number of MiB, such as 50M') end
+    return bytes and bytes / MIB or tonumber(word) or word
+end
+
 function commands.balance(args)
-    local speed = tonumber(args.speed) or args.speed
+    local speed = parse_speed(args.speed)
     local plan = call(args, 'balance', speed, args.dry_run and {dry_run = true})
     if args.dry_run then return show_plan(args, plan) end
+    if args.wait then
+        watch.wait_or_fail(args, 'the rebalancing', speed == 'off' and pending.moves or pending.balance)
+    end
     local messages = {on = 'moves run at full speed', off = 'moves are paused'}
     return show(args, {balance = speed}, messages[speed] or 'moves run at up to %s MiB a second', speed)
 end
@@ -145,14 +186,41 @@ local function describe_expel(status, instance, expelled)
     return ('is leaving, and no spare can take its place: that leaves %s'):format(rest)
 end
 
+-- Returns the login for an instance that can report the end of an expulsion: the connected one, unless it is leaving.
+local function staying_login(args, status, expelled)
+    local own = login.find(args.address)
+    if not expelled[status.name] then return own end
+    for _, instance in ipairs(status.instances) do
+        if instance.state == 'Online' and not instance.leaving and not expelled[instance.name] then
+            local other = login.parse(instance.address)
+            other.user, other.password = own.user, own.password
+            if client.try_connect(other) then return other end
+        end
+    end
+    error(('--wait needs an instance that stays, and none can be reached; %s is not expelled'):format(status.name), 0)
+end
+
+local function wait_for_expulsion(args, observer, version)
+    local function check(connection) return pending.expulsion(connection, args.instances, version) end
+    watch.wait_or_fail(args, 'the expulsion', check, observer)
+    local outcomes, lines = {}, {}
+    for i, name in ipairs(args.instances) do
+        outcomes[i], lines[i] = {instance = name, outcome = 'is expelled'}, name .. ' is expelled'
+    end
+    return show(args, outcomes, '%s', table.concat(lines, '\n'))
+end
+
 function commands.expel(args)
     local connection, names = client.connect(args.address), args.instances
-    local before = connection:call('picodata.status')
-    local options = (args.cancel or args.dry_run) and {cancel = args.cancel, dry_run = args.dry_run}
-    local plan = connection:call('picodata.expel', {#names > 1 and names or names[1], options})
-    if args.dry_run then return show_plan(args, plan) end
-    local expelled, outcomes, lines, is_pending = {}, {}, {}, false
+    local before, expelled = connection:call('picodata.status'), {}
     for _, name in ipairs(names) do expelled[name] = true end
+    local observer = args.wait and staying_login(args, before, expelled)
+    local options = (args.cancel or args.dry_run) and {cancel = args.cancel, dry_run = args.dry_run}
+    -- The plan of a dry run, or the catalog version of the change.
+    local result = connection:call('picodata.expel', {#names > 1 and names or names[1], options})
+    if args.dry_run then return show_plan(args, result) end
+    if args.wait then return wait_for_expulsion(args, observer, result) end
+    local outcomes, lines, is_pending = {}, {}, false
     for i, name in ipairs(names) do
         local instance = find(before.instances, name)
         local outcome = args.cancel and 'stays' or instance and describe_expel(before, instance, expelled)

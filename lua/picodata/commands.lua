@@ -6,18 +6,31 @@
 --   flags              {'--name', value = 'AS SHOWN', help =, repeats =, field =}; a flag without `value` is a switch
 --                      An argument or a flag may have `choices`, or a `type`: 'size' (bytes), 'duration' (seconds) or
 --                      'count'. `run` then receives the checked value.
+--                      A flag may have `needs = '--other'` and `excludes = {'--other'}`.
 --   formats            the values of --format, the default first; table, csv and json if omitted. See output.show
 --   examples           command lines for the help; at least one, and none with a password
 --   takes_assignments  accepts NAME=VALUE words
 --   connects           accepts an ADDRESS; with `takes_host_alone` also a host without a port, as the last word
 --   reads_script       reads SQL from standard input; the usage error says so if a file is passed as an argument
+--   is_hidden          not listed in the help, and not completed
 --   run                receives the parsed command line, and returns the exit status or raises
 
 local cluster = require('picodata.cluster_cli')
+local output = require('picodata.output')
 local role = require('picodata.role_cli')
+local shell_completion = require('picodata.shell_completion')
+local task = require('picodata.task_cli')
 
 local DRY_RUN = {'--dry-run', help = 'print the plan and change nothing'}
 local CONFIG = {'--config', value = 'FILE', help = 'read values from a YAML file; NAME=VALUE overrides them'}
+
+local WATCH = {'--watch', help = 'print the result again and again, until Ctrl-C'}
+local INTERVAL = {'--interval', value = 'TIME', type = 'duration', needs = '--watch', help = 'how often; 2s by default'}
+local TIMEOUT = {'--timeout', value = 'TIME', type = 'duration', needs = '--wait', help = 'fail after this time'}
+
+local function wait_until(condition)
+    return {'--wait', help = 'show progress until ' .. condition, excludes = {'--dry-run', '--cancel', '--watch'}}
+end
 
 local JSON_FIRST = {'json', 'table', 'csv'}
 
@@ -26,6 +39,32 @@ local ROLE = {'ROLE', field = 'role', needed = 'the name of a role'}
 local REPLICASET = {'REPLICASET', field = 'replicaset', needed = 'the name of a replicaset'}
 local INSTANCE = {'INSTANCE', field = 'instance'}
 local INSTANCES = {'NAME,...', field = 'instances', needed = 'the names of instances', is_list = true}
+
+local TASK_ID = {'ID', field = 'id', needed = 'the id of a task'}
+local TASK_IDS = {'ID,...', field = 'ids', is_list = true, is_never_numeric = true}
+local QUEUE = {'QUEUE', field = 'name', needed = 'the name of a queue'}
+local SCHEDULE = {'SCHEDULE', field = 'name', needed = 'the name of a schedule'}
+
+-- Returns the flags that select tasks in one of these states, for a command that changes them.
+local function task_selection(states)
+    return {
+        {'--state', value = 'STATE', choices = states, help = 'all tasks in a state: ' .. table.concat(states, ', ')},
+        {'--task', value = 'NAME', needs = '--state', help = 'only those with this handler'},
+        {'--queue', value = 'NAME', needs = '--state', help = 'only those in this queue'},
+        {'--dry-run', needs = '--state', help = 'count the tasks and change nothing'},
+    }
+end
+
+local function print_completion_script(args)
+    output.line(shell_completion.SCRIPTS[args.shell])
+    return 0
+end
+
+local function print_completions()
+    local lines = shell_completion.answer(require('picodata.commands'), io.stdin:read('*a'))
+    if #lines > 0 then output.line(table.concat(lines, '\n')) end
+    return 0
+end
 
 -- The demo is loaded only when it runs.
 local function demo(action)
@@ -54,16 +93,18 @@ return {
     },
     {
         name = 'status', summary = 'show instances, replicasets and jobs; exits with 3 while the cluster is unhealthy',
-        examples = {'picodata status db1:3301', 'picodata status --format json'},
+        examples = {'picodata status db1:3301', 'picodata status --watch', 'picodata status --wait --timeout 5m'},
+        flags = {WATCH, INTERVAL, wait_until('the cluster is healthy and has no work left'), TIMEOUT},
         connects = true, takes_host_alone = true, run = cluster.status,
     },
     {
         name = 'queries', summary = 'list the statements that are running',
-        examples = {'picodata queries'},
+        examples = {'picodata queries', 'picodata queries --watch --interval 1s'},
+        flags = {WATCH, INTERVAL},
         connects = true, run = cluster.queries,
     },
     {
-        name = 'cancel', summary = 'cancel a running statement',
+        name = 'cancel', summary = 'cancel a running statement, or a transaction',
         examples = {'picodata cancel i1-17'},
         arguments = {{'ID', field = 'id', needed = 'the id that `picodata queries` shows'}},
         connects = true, run = cluster.cancel,
@@ -80,15 +121,17 @@ return {
     },
     {
         name = 'weight', summary = "set the share of its tier's rows that a replicaset takes",
-        examples = {'picodata weight default_3 2 --dry-run', 'picodata weight default_3 auto'},
+        examples = {'picodata weight default_3 2 --dry-run', 'picodata weight default_3 0 --wait'},
         arguments = {REPLICASET, {'NUMBER|auto', field = 'weight', needed = 'a number, or auto'}},
-        flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.weight,
+        flags = {DRY_RUN, wait_until('the buckets have moved'), TIMEOUT},
+        connects = true, takes_host_alone = true, run = cluster.weight,
     },
     {
         name = 'balance', summary = 'resume or pause bucket moves, or limit their speed',
-        examples = {'picodata balance off', 'picodata balance 50'},
+        examples = {'picodata balance off --wait', 'picodata balance 50M'},
         arguments = {{'on|off|MIB_PER_S', field = 'speed', needed = 'on, off or MiB a second'}},
-        flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.balance,
+        flags = {DRY_RUN, wait_until('the buckets have moved; with off, until no move runs'), TIMEOUT},
+        connects = true, takes_host_alone = true, run = cluster.balance,
     },
     {
         name = 'settings', summary = 'show the settings of the cluster',
@@ -106,8 +149,12 @@ return {
     },
     {
         name = 'expel', summary = 'remove instances from the cluster permanently',
-        examples = {'picodata expel i3,i4 --dry-run', 'picodata expel i3 --cancel'},
-        arguments = {INSTANCES}, flags = {{'--cancel', help = 'keep instances that have not left yet'}, DRY_RUN},
+        examples = {'picodata expel i3,i4 --dry-run', 'picodata expel i3 --wait', 'picodata expel i3 --cancel'},
+        arguments = {INSTANCES},
+        flags = {
+            {'--cancel', help = 'keep instances that have not left yet'}, DRY_RUN,
+            wait_until('the instances have left'), TIMEOUT,
+        },
         connects = true, takes_host_alone = true, run = cluster.expel,
     },
     {
@@ -182,6 +229,96 @@ return {
             {'--forget-migrations', help = 'let the next deploy run all migrations again'},
         },
         connects = true, run = role.drop,
+    },
+    {
+        name = 'task list', summary = 'list the newest tasks',
+        examples = {'picodata task list --state dead', 'picodata task list --queue video --limit 1000 --format csv'},
+        flags = {
+            {'--state', value = 'STATE', choices = task.STATES, help = table.concat(task.STATES, ', ')},
+            {'--task', value = 'NAME', help = 'only tasks with this handler'},
+            {'--queue', value = 'NAME', help = 'only tasks in this queue'},
+            {'--limit', value = 'COUNT', type = 'count', help = 'how many; 100 by default'},
+        },
+        connects = true, run = task.list,
+    },
+    {
+        name = 'task show', summary = 'show a task with its arguments, result and failed attempts',
+        examples = {'picodata task show 5f1c0e9a7b3d2c4800064a1b2c3d4e5f'},
+        arguments = {TASK_ID}, connects = true, run = task.show,
+    },
+    {
+        name = 'task submit', summary = 'submit a task',
+        examples = {"picodata task submit shop.charge '[17, 1250]' --table accounts --key ann --wait"},
+        arguments = {{'TASK', field = 'task', needed = 'the name of a handler'}, {'JSON_ARRAY', field = 'values'}},
+        flags = {
+            {'--table', value = 'NAME', needs = '--key', help = 'the table whose rows the task changes'},
+            {'--key', value = 'KEY', needs = '--table', help = 'the key in it: a word, an integer, or JSON'},
+            {'--queue', value = 'NAME', help = "the queue, instead of the handler's"},
+            {'--delay', value = 'TIME', type = 'duration', help = 'start the task after this time'},
+            {'--idempotency-key', value = 'TEXT', help = 'return the earlier task if it has this key'},
+            wait_until('the task has finished'), TIMEOUT,
+        },
+        connects = true, run = task.submit,
+    },
+    {
+        name = 'task wait', summary = 'wait until a task has finished; exits with 1 unless it is done',
+        examples = {'picodata task wait 5f1c0e9a7b3d2c4800064a1b2c3d4e5f --timeout 10m'},
+        arguments = {TASK_ID}, flags = {{'--timeout', value = 'TIME', type = 'duration', help = TIMEOUT.help}},
+        connects = true, run = task.wait,
+    },
+    {
+        name = 'task retry', summary = 'make failed or waiting tasks due now',
+        examples = {'picodata task retry --state dead --task shop.charge'},
+        arguments = {TASK_IDS}, flags = task_selection({'dead', 'lost', 'expired', 'cancelled', 'waiting'}),
+        connects = true, run = task.retry,
+    },
+    {
+        name = 'task cancel', summary = 'cancel tasks',
+        examples = {'picodata task cancel --state waiting --queue video --dry-run'},
+        arguments = {TASK_IDS}, flags = task_selection({'waiting', 'running', 'dead', 'lost'}),
+        connects = true, run = task.cancel,
+    },
+    {
+        name = 'task queues', summary = 'count the tasks of each queue by state',
+        examples = {'picodata task queues'}, connects = true, run = task.queues,
+    },
+    {
+        name = 'task pause', summary = 'stop starting the tasks of a queue',
+        examples = {'picodata task pause video'}, arguments = {QUEUE}, connects = true, run = task.pause,
+    },
+    {
+        name = 'task resume', summary = 'resume a paused queue',
+        examples = {'picodata task resume video'}, arguments = {QUEUE}, connects = true, run = task.resume,
+    },
+    {
+        name = 'schedule list', summary = 'list the schedules with their last and next runs',
+        examples = {'picodata schedule list'}, connects = true, run = task.list_schedules,
+    },
+    {
+        name = 'schedule run', summary = 'submit the task of a schedule now',
+        examples = {'picodata schedule run billing.close --wait'},
+        arguments = {SCHEDULE}, flags = {wait_until('the task has finished'), TIMEOUT},
+        connects = true, run = task.run_schedule,
+    },
+    {
+        name = 'schedule pause', summary = 'stop a schedule from submitting tasks',
+        examples = {'picodata schedule pause billing.close'},
+        arguments = {SCHEDULE}, connects = true, run = task.pause_schedule,
+    },
+    {
+        name = 'schedule resume', summary = 'resume a paused schedule',
+        examples = {'picodata schedule resume billing.close'},
+        arguments = {SCHEDULE}, connects = true, run = task.resume_schedule,
+    },
+    {
+        name = 'completion', summary = 'print the script that completes these commands in a shell',
+        examples = {'picodata completion bash > ~/.local/share/bash-completion/completions/picodata'},
+        arguments = {{'bash|zsh|fish', field = 'shell', needed = 'a shell', choices = {'bash', 'zsh', 'fish'}}},
+        formats = {}, run = print_completion_script,
+    },
+    {
+        name = '__complete', summary = 'answer a completion script', is_hidden = true,
+        formats = {}, run = print_completions,
     },
     {
         name = 'demo start', alias = 'demo', summary = 'start four instances with the nycflights13 data in ./.run',

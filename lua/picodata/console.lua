@@ -6,17 +6,16 @@
 local clock = require('clock')
 local console_transaction = require('picodata.console_transaction')
 local fio = require('fio')
+local line_editor = require('picodata.line_editor')
 local output = require('picodata.output')
 local password = require('picodata.password')
 local script = require('picodata.script')
 local session_parameters = require('picodata.session_parameters')
+local sql_completion = require('picodata.sql_completion')
 local status = require('picodata.status')
 local terminal = require('picodata.terminal')
 
 local console = {}
-
--- The exit status that shells report for a program stopped by Ctrl-C.
-local INTERRUPTED_STATUS = 130
 
 local HELP = [[
 End a statement with a semicolon; it may span lines.
@@ -24,7 +23,7 @@ End a statement with a semicolon; it may span lines.
   \s          status            \timing     turn timing on or off
   \i FILE     run a file        \password [USER]   set a password without showing it
   \q          quit (or Ctrl-D)
-Ctrl-C clears the input, or cancels the running statement.
+Tab completes keywords and names. Ctrl-C clears the input, or cancels the running statement.
 The prompt shows * within a transaction, and ! when it has failed and needs ROLLBACK.]]
 
 local TABLES = [[
@@ -59,9 +58,23 @@ Session.__index = Session
 
 local function new_session(options)
     local session = setmetatable({options = options, settings = {}}, Session)
-    session.transaction = console_transaction.new(options.execute, options.dry_run)
+    session.execute_text = function(...) return session:request(options.execute, ...) end
+    session.transaction = console_transaction.new(session.execute_text, options.dry_run)
     if options.cancel then terminal.on_interrupt(function() session:interrupt() end) end
     return session
+end
+
+-- At a prompt, replaces a lost connection and returns whether it did. A transaction keeps its connection, so that none
+-- of its statements runs outside it. A script stops instead, because nobody would check its last statement.
+function Session:reconnect()
+    if not self.is_interactive or not self.options.reconnect or self.transaction.handle then return false end
+    return self.options.reconnect()
+end
+
+-- Calls one of the functions in the options, once.
+function Session:request(send, ...)
+    if self:reconnect() then io.stderr:write('the connection was lost, and is open again\n') end
+    return send(...)
 end
 
 -- Handles Ctrl-C: cancels the running statement, or clears the input line. Exits if there is neither, or if the
@@ -75,7 +88,7 @@ function Session:interrupt()
     elseif self.interrupt_line and not self.is_running then
         self.interrupt_line()
     else
-        os.exit(INTERRUPTED_STATUS)
+        os.exit(terminal.INTERRUPTED_STATUS)
     end
 end
 
@@ -128,7 +141,7 @@ end
 
 -- Prints the columns of a table or a view, and the indexes of a table.
 local function describe(session, name)
-    local execute = session.options.execute
+    local execute = session.execute_text
     -- Raises if the table does not exist.
     local metadata = execute(('SELECT * FROM %s LIMIT 0'):format(name)).metadata
     local literal = (name:match('^"(.*)"$') or name:lower()):gsub('""', '"'):gsub("'", "''")
@@ -156,21 +169,21 @@ local function set_password(session, user)
     if first ~= second then error('the passwords do not match; nothing was changed', 0) end
     if first == '' then error('the password is empty; nothing was changed', 0) end
     local name = user ~= '' and user or 'CURRENT_USER'
-    session.options.execute(("ALTER USER %s PASSWORD '%s'"):format(name, password.verifier(first)))
+    session.execute_text(("ALTER USER %s PASSWORD '%s'"):format(name, password.verifier(first)))
     print('the password is set')
 end
 
 local COMMANDS = {
     ['\\q'] = function(session) session.finished = true end,
     ['\\?'] = function() print(HELP) end,
-    ['\\s'] = function(session) status.print(session.options.status()) end,
+    ['\\s'] = function(session) status.print(session:request(session.options.status)) end,
     ['\\timing'] = function(session)
         session.timing = not session.timing
         print('timing is ' .. (session.timing and 'on' or 'off'))
     end,
     ['\\d'] = function(session, name)
         if name ~= '' then return describe(session, name) end
-        output.rows(session.options.execute(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
+        output.rows(session.execute_text(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
     end,
     ['\\password'] = set_password,
     ['\\i'] = function(session, name) return session:run_text(script.read_file(name), name) end,
@@ -229,10 +242,18 @@ end
 -- Plain words that are accepted as commands, as in other SQL prompts.
 local COMMAND_ALIASES = {exit = '\\q', quit = '\\q', help = '\\?'}
 
+function Session:complete(before, after)
+    local function execute(...)
+        self:reconnect()
+        return self.options.execute(...)
+    end
+    return sql_completion.complete(before, after, execute, COMMANDS)
+end
+
 local function run_terminal(session)
     local history = fio.pathjoin(os.getenv('HOME') or '.', '.picodata_history')
-    local next_line, interrupt = terminal.lines(history)
-    session.interrupt_line = interrupt
+    local next_line, interrupt = line_editor.open(history, function(...) return session:complete(...) end)
+    session.interrupt_line, session.is_interactive = interrupt, true
     print('SQL ends with ;  commands: \\?  leave: \\q')
     local reader = script.reader(true)
     while not session.finished do
@@ -240,7 +261,7 @@ local function run_terminal(session)
         local prompt = ('picodata%s> '):format(session.transaction:mark())
         local line = next_line((is_gathering or reader:has_partial_statement()) and '      -> ' or prompt)
         if line == nil then break end
-        if line == terminal.INTERRUPTED then
+        if line == line_editor.INTERRUPTED then
             reader:clear()
             if is_gathering then session.transaction:discard() end
         else
@@ -257,12 +278,13 @@ end
 --- Reads and runs statements until the input ends. Returns whether all of them succeeded; always true on a terminal,
 --- where the user has seen the errors.
 --
--- options.execute  function(text, params, opts) -> the result of picodata.sql, or raises
--- options.status   function() -> the result of picodata.status
--- options.cancel   function() that cancels the running statement; optional, enables Ctrl-C handling
--- options.force    whether a script continues after an error
--- options.dry_run  whether statements are only explained
--- options.format   the output format: see output.result
+-- options.execute    function(text, params, opts) -> the result of picodata.sql, or raises
+-- options.status     function() -> the result of picodata.status
+-- options.cancel     function() that cancels the running statement; optional, enables Ctrl-C handling
+-- options.reconnect  function() -> whether it replaced a lost connection, or raises; optional
+-- options.force      whether a script continues after an error
+-- options.dry_run    whether statements are only explained
+-- options.format     the output format: see output.result
 function console.run(options)
     local session = new_session(options)
     if terminal.is_terminal(0) then

@@ -38,6 +38,11 @@ local function code_of(failure)
     return type(failure) == 'cdata' and failure.code or nil
 end
 
+-- Whether a failure is the loss of the connection (see client.lua), on which the server rolls the transaction back.
+local function is_connection_lost(failure)
+    return type(failure) == 'table' and failure.is_connection_lost
+end
+
 local Transaction = {}
 Transaction.__index = Transaction
 
@@ -53,10 +58,9 @@ end
 
 -- Rolls back what the server has, if anything, and enters a state without a handle.
 function Transaction:leave(state)
-    local handle = self.handle
-    self.state, self.handle = state, nil
     -- If this fails, the server ends the transaction with the connection.
-    if handle then pcall(self.execute, 'ROLLBACK', {}, {transaction = handle}) end
+    if self.handle then pcall(self.execute, 'ROLLBACK', {}, {transaction = self.handle}) end
+    self.state, self.handle = state, nil
 end
 
 --- Rolls back, and ends the transaction.
@@ -98,6 +102,9 @@ function Transaction:finish(item, kind, options)
     if ok or code_of(result) == UNKNOWN then self.handle = nil end
     -- A statement with a syntax error has not ended the transaction on the server.
     self:discard()
+    if not ok and is_connection_lost(result) and not result.was_sent then
+        result = 'the connection was lost, and the transaction was rolled back; nothing was committed'
+    end
     if not ok then
         -- The statements after AND CHAIN were meant for a transaction, and must not commit one by one.
         if script.normalize(item.text):upper():find('AND%s+CHAIN') then self.state = 'lost' end
@@ -126,7 +133,10 @@ function Transaction:send(item, kind, options)
     if kind == 'COMMIT' or kind == 'ROLLBACK' then return self:finish(item, kind, options) end
     local ok, result = pcall(self.execute, item.text, {}, options)
     self.state = ok and 'open' or 'failed'
-    if not ok then
+    if not ok and is_connection_lost(result) then
+        self.state, self.handle = 'lost', nil
+        error('the connection was lost, and the transaction was rolled back; statements are refused until ROLLBACK', 0)
+    elseif not ok then
         if code_of(result) == NO_SUCH_TRANSACTION then self.state, self.handle = 'lost', nil end
         error(result, 0)
     end

@@ -7,8 +7,8 @@ local help = {}
 local INDENT, WIDTH = 38, 120
 
 local ADDRESS = [[
-ADDRESS is [USER@]HOST:PORT, by default admin at 127.0.0.1:3301. The password can be in the environment variable
-PICODATA_PASSWORD.]]
+ADDRESS is [USER@]HOST:PORT; by default PICODATA_ADDRESS, or admin at 127.0.0.1:3301. The password is taken from
+--password-file FILE, PICODATA_PASSWORD, PICODATA_PASSWORD_FILE or ~/.picodata_logins, or asked for on a terminal.]]
 
 local FOOTER = [[
 --format table|csv|json chooses how a command prints its result; --csv and --json are short forms.
@@ -31,13 +31,21 @@ local function entry(term, description)
 end
 
 local function heading(command)
-    return entry(arguments.synopsis(command), command.summary)
+    -- A long synopsis is broken between its parts.
+    local lines = {''}
+    for part in arguments.synopsis(command):gsub(' %[', '\n['):gmatch('[^\n]+') do
+        if #lines[#lines] + 1 + #part > WIDTH then table.insert(lines, '       ') end
+        lines[#lines] = lines[#lines] == '' and part or lines[#lines] .. ' ' .. part
+    end
+    return entry(table.concat(lines, '\n'), command.summary)
 end
 
 --- Returns the synopsis and the summary of each command.
 function help.overview(commands)
     local lines = {}
-    for i, command in ipairs(commands) do lines[i] = heading(command) end
+    for _, command in ipairs(commands) do
+        if not command.is_hidden then table.insert(lines, heading(command)) end
+    end
     return table.concat({table.concat(lines, '\n'), ADDRESS, FOOTER}, '\n\n')
 end
 

@@ -18,13 +18,27 @@ local COLUMN_CHARS_MAX = 200
 --- The error for a closed pipe. The CLI does not print it, because `head` closes its input on purpose.
 output.PIPE_CLOSED = 'the output cannot be written: its pipe is closed'
 
+-- The lines that `output.capture` is collecting.
+local captured
+
 --- Prints a line. Raises on a write error, so that an export to a full disk fails.
 function output.line(text)
+    if captured then return table.insert(captured, text) end
     progress.clear()
     local is_written, reason, code = io.stdout:write(text, '\n')
     if is_written then is_written, reason, code = io.stdout:flush() end
     if code == errno.EPIPE then error(output.PIPE_CLOSED, 0) end
     if not is_written then error('the output cannot be written: ' .. reason, 0) end
+end
+
+--- Calls a function, and returns the lines that it prints instead of printing them.
+function output.capture(print_lines)
+    local texts = {}
+    captured = texts
+    local ok, failure = pcall(print_lines)
+    captured = nil
+    if not ok then error(failure, 0) end
+    return table.concat(texts, '\n'):split('\n')
 end
 
 --- Prints a value as one line of JSON.
@@ -116,14 +130,9 @@ local function metadata_of(columns)
     return metadata
 end
 
---- Returns rows as a table under these column names, never shortened.
-function output.table_text(rows, columns)
-    return table_text(metadata_of(columns), rows, false)
-end
-
 --- Prints rows as a table under these column names, never shortened.
 function output.rows(rows, columns)
-    output.line(output.table_text(rows, columns))
+    output.line(table_text(metadata_of(columns), rows, false))
 end
 
 -- Results of statements -----------------------------------------------------------------------------------------------

@@ -2,7 +2,6 @@
 -- or raises.
 
 local fio = require('fio')
-local json = require('json')
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
 local folder = require('picodata.folder')
@@ -149,10 +148,7 @@ function commands.drop(parsed)
 end
 
 function commands.call(parsed)
-    local is_json, args = pcall(json.decode, parsed.values or '[]')
-    if not is_json or not (parsed.values or '['):find('^%s*%[') then
-        error([[the arguments must be a JSON array, such as '["Ann", 17]']], 0)
-    end
+    local args = arguments.json_array(parsed.values)
     return output.show(parsed, {value = call(parsed, 'call', parsed.name, args, {on = parsed.on})})
 end
 

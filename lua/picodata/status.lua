@@ -78,12 +78,14 @@ local function print_replicasets(status)
     output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'weight', 'buckets'})
 end
 
---- Whether `picodata status` exits with 0.
-function report.is_healthy(status)
+--- Returns the first reason why `picodata status` exits with 3, or nil if the cluster is healthy.
+function report.problem(status)
+    if status.leader == nil then return 'There is no leader' end
     for _, instance in ipairs(status.instances) do
-        if instance.raft_error ~= nil then return false end
+        if instance.raft_error ~= nil then return ('%s is blocked: %s'):format(instance.name, instance.raft_error) end
     end
-    return status.leader ~= nil and #(status.differs or {}) == 0 and #unserved(status) == 0
+    local difference = (status.differs or {})[1]
+    return unserved(status)[1] or difference and 'The schema differs on ' .. difference
 end
 
 --- Prints the result of `client.status`.

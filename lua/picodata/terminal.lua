@@ -1,4 +1,4 @@
--- Terminal input for the SQL prompt: line editing, history and Ctrl-C. Other fibers run while it waits for input.
+-- The terminal and signals of the CLI: sizes, input, hidden input and Ctrl-C. Other fibers run while it waits.
 
 local bit = require('bit')
 local ffi = require('ffi')
@@ -7,17 +7,7 @@ local fio = require('fio')
 local socket = require('socket')
 
 ffi.cdef [[
-    typedef void picodata_line_handler(char *line);
-    void rl_callback_handler_install(const char *prompt, picodata_line_handler *handler);
-    void rl_callback_read_char(void);
-    void rl_callback_handler_remove(void);
-    void rl_callback_sigcleanup(void);
-    void rl_free_line_state(void);
-    void add_history(const char *line);
-    int read_history(const char *file);
-    int write_history(const char *file);
-    void free(void *pointer);
-    typedef struct { uint32_t input, output, control, other; uint8_t rest[64]; } picodata_terminal;
+    typedef struct { uint32_t input, output, control, other; uint8_t discipline, keys[63]; } picodata_terminal;
     int tcgetattr(int fd, picodata_terminal *terminal);
     int tcsetattr(int fd, int when, const picodata_terminal *terminal);
 
@@ -29,21 +19,25 @@ ffi.cdef [[
     int sigemptyset(picodata_signals *signals);
     int sigaddset(picodata_signals *signals, int signal);
     int sigprocmask(int how, const picodata_signals *signals, picodata_signals *before);
+    void *picodata_set_signal(int signal, void *handler) asm("signal");
     int signalfd(int fd, const picodata_signals *signals, int flags);
 ]]
 
-local SIGINT, SIG_BLOCK = 2, 0
+local SIGINT, SIGTERM, SIG_BLOCK = 2, 15, 0
 local SIGNAL_BYTES = 128
 local STDIN = 0
-local ECHO = 8
+local ISIG, ECHO, VEOL = 1, 8, 11
+local CTRL_C = '\3'
 local TIOCGWINSZ = 0x5413
 --- The maximum number of bytes in one read from standard input; a pipe returns fewer.
 local CHUNK_BYTES = 4 * 1024 * 1024
 
 local terminal = {}
 
---- The value that `lines` returns instead of a line when Ctrl-C was pressed.
-terminal.INTERRUPTED = {}
+--- The exit status that shells report for a program stopped by Ctrl-C.
+terminal.INTERRUPTED_STATUS = 130
+--- The error for Ctrl-C at a password prompt.
+terminal.INTERRUPTED = 'interrupted'
 
 --- Whether a file descriptor is a terminal.
 function terminal.is_terminal(fd)
@@ -63,6 +57,12 @@ function terminal.is_file(fd)
     return stat ~= nil and stat:is_reg()
 end
 
+--- Lets SIGINT and SIGTERM kill the process. Tarantool would exit with status 0, which a script takes for success.
+function terminal.restore_default_signals()
+    ffi.C.picodata_set_signal(SIGINT, nil)
+    ffi.C.picodata_set_signal(SIGTERM, nil)
+end
+
 --- Calls a function in a separate fiber on each Ctrl-C, instead of letting Tarantool exit. Use it only in a client
 --- process: in an instance another thread would receive the signal.
 function terminal.on_interrupt(callback)
@@ -80,85 +80,49 @@ function terminal.on_interrupt(callback)
     end)
 end
 
---- Returns the next bytes from a pipe or terminal on standard input, or nil at its end.
-function terminal.read()
-    local buffer = ffi.new('char[?]', CHUNK_BYTES)
+local function read(fd, bytes_max)
+    local buffer = ffi.new('char[?]', bytes_max)
     -- Wait without blocking other fibers, including the Ctrl-C handler.
-    socket.iowait(STDIN, 'R')
-    local count = tonumber(ffi.C.read(STDIN, buffer, CHUNK_BYTES))
+    socket.iowait(fd, 'R')
+    local count = tonumber(ffi.C.read(fd, buffer, bytes_max))
     if count < 0 then error('standard input cannot be read', 0) end
     return count > 0 and ffi.string(buffer, count) or nil
 end
 
---- Reads a line with echo turned off.
+--- Returns the next bytes from a pipe or terminal on standard input, or nil at its end.
+function terminal.read(bytes_max)
+    return read(STDIN, bytes_max or CHUNK_BYTES)
+end
+
+-- The controlling terminal, once it is opened.
+local keyboard
+
+-- Returns the descriptor on which the user types, also if standard input is a script or data; nil if there is none.
+local function keyboard_fd()
+    if terminal.is_terminal(STDIN) then return STDIN end
+    keyboard = keyboard or fio.open('/dev/tty', {'O_RDONLY'})
+    return keyboard and keyboard.fh
+end
+
+--- Whether a person would see the prompt of `read_secret`, and can answer it.
+function terminal.can_ask()
+    return terminal.is_terminal(2) and keyboard_fd() ~= nil
+end
+
+--- Reads a line from the terminal with echo turned off. Raises INTERRUPTED for Ctrl-C.
 function terminal.read_secret(prompt)
-    local before, hidden = ffi.new('picodata_terminal'), ffi.new('picodata_terminal')
-    ffi.C.tcgetattr(STDIN, before)
+    local fd, before, hidden = keyboard_fd(), ffi.new('picodata_terminal'), ffi.new('picodata_terminal')
+    ffi.C.tcgetattr(fd, before)
     ffi.copy(hidden, before, ffi.sizeof(before))
-    hidden.other = bit.band(hidden.other, bit.bnot(ECHO))
-    io.write(prompt)
-    io.flush()
-    ffi.C.tcsetattr(STDIN, 0, hidden)
-    local line = terminal.read()
-    ffi.C.tcsetattr(STDIN, 0, before)
-    io.write('\n')
-    return line and line:gsub('[\r\n]+$', '') or ''
-end
-
--- Readline calls back into Lua, which is not allowed from JIT-compiled code.
-local function read_character()
-    ffi.C.rl_callback_read_char()
-end
-jit.off(read_character)
-
---- Returns two functions. The first shows a prompt and returns a line, nil at the end of the input, or INTERRUPTED. The
---- second interrupts the first.
-function terminal.lines(history)
-    ffi.C.read_history(history)
-    local line, is_read, is_interrupted, reading
-    local handler = ffi.cast('picodata_line_handler *', function(text)
-        ffi.C.rl_callback_handler_remove()
-        is_read, line = true, nil
-        if text ~= nil then
-            line = ffi.string(text)
-            ffi.C.free(text)
-        end
-    end)
-    -- The lines typed so far of the current statement.
-    local typed = ''
-    local function is_secret(text)
-        text = text:lower()
-        return text:find('password') and (text:find('create') or text:find('alter'))
-    end
-    local function next_line(prompt)
-        is_read, is_interrupted, reading = false, false, fiber.self()
-        ffi.C.rl_callback_handler_install(prompt, handler)
-        repeat
-            local events = socket.iowait(STDIN, 'R')
-            if is_interrupted then
-                ffi.C.rl_free_line_state()
-                ffi.C.rl_callback_sigcleanup()
-                ffi.C.rl_callback_handler_remove()
-                io.write('^C\n')
-                reading, typed = nil, ''
-                return terminal.INTERRUPTED
-            end
-            if events ~= '' then read_character() end
-        until is_read
-        reading = nil
-        typed = typed .. '\n' .. (line or '')
-        if line and line:match('%S') and not is_secret(typed) then
-            ffi.C.add_history(line)
-            ffi.C.write_history(history)
-        end
-        if not line or line:match(';%s*$') or line:match('^\\') then typed = '' end
-        return line
-    end
-    local function interrupt()
-        is_interrupted = true
-        if reading then reading:wakeup() end
-    end
-    return next_line, interrupt
+    -- Ctrl-C ends the line instead of the process, which would leave the echo off.
+    hidden.other, hidden.keys[VEOL] = bit.band(hidden.other, bit.bnot(ECHO + ISIG)), CTRL_C:byte()
+    ffi.C.tcsetattr(fd, 0, hidden)
+    io.stderr:write(prompt)
+    local line = read(fd, CHUNK_BYTES) or ''
+    ffi.C.tcsetattr(fd, 0, before)
+    io.stderr:write('\n')
+    if line:endswith(CTRL_C) then error(terminal.INTERRUPTED, 0) end
+    return (line:gsub('[\r\n]+$', ''))
 end
 
 return terminal

@@ -3,8 +3,8 @@
 --
 --     tarantool scripts.lua SECONDS FOLDER SEED-FILE...
 
-local client = require('picodata.client')
 local clock = require('clock')
+local login = require('picodata.login')
 local migration = require('picodata.migration')
 local script = require('picodata.script')
 
@@ -62,7 +62,7 @@ local function run(bytes)
         if a ~= b then error(('in one piece:\n%s\nin several:\n%s'):format(a, b), 0) end
     end
     attempt(function() return migration.read(script.decode(bytes)) end)
-    attempt(client.address, bytes)
+    attempt(login.parse, bytes)
 end
 
 -- Runs an input and returns whether it reached new code. Raises any failure.

@@ -1,21 +1,17 @@
 """The `picodata` command."""
 
 import csv
-import fcntl
 import io
 import json
 import os
-import pty
 import re
-import select
 import subprocess
-import termios
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import PASSWORD, ROOT, environment, wait_until
-from harness.cli import PROGRAM, address, plain_environment, run
+from harness.cli import PROGRAM, address, plain_environment, run, sql_prompt
 from harness.errors import CODES
 from harness.transactions import Session, wait_blocked
 
@@ -73,6 +69,17 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
         ("role delpoy .", "not a command"),
         ("role", "needs one of the subcommands"),
         ("sql DB ./schema.sql", "< FILE"),
+        ("status DB --format xml", "not one of table, csv, json"),
+        ("status DB --format table --json", "either"),
+        ("status DB --watch --csv", "not CSV"),
+        ("status DB --watch --interval 0", "at least"),
+        ("status DB --timeout 5", "--timeout needs --wait"),
+        ("status DB --wait --timeout soon", "5m"),
+        ("weight default_1 2 DB --wait --dry-run", "cannot be combined"),
+        ("balance 512K DB", "whole number of MiB"),
+        ("task retry DB", "either the ids of tasks or --state"),
+        ("task cancel DB --queue video", "--queue needs --state"),
+        ("run i1.yaml --json", "no option --json"),
         ("demo strat", 'does not take "strat"'),
     ],
 )
@@ -333,52 +340,22 @@ def test_a_script_with_invalid_utf8_runs_no_statement(shop, tmp_path):
     assert run("sql", address(shop[0]), "-c", "SELECT * FROM city")[0] == 1
 
 
-class Prompt:
-    """The prompt of `picodata sql` on a terminal."""
-
-    def __init__(self, instance, folder):
-        words = [PROGRAM, "sql", address(instance)]
-        self.terminal, inner = pty.openpty()
-        env = {**environment(), "HOME": str(folder), "TERM": "dumb"}
-        self.process = subprocess.Popen(
-            words, stdin=inner, stdout=inner, stderr=inner, env=env, start_new_session=True, preexec_fn=control_terminal
-        )
-        os.close(inner)
-
-    def type(self, text):
-        os.write(self.terminal, text.encode())
-
-    def shows(self, text):
-        """Waits until the terminal shows the text, and returns the output read so far."""
-        shown = ""
-        while text not in shown:
-            assert select.select([self.terminal], [], [], 30)[0], f"waited for {text!r}, and it shows {shown!r}"
-            shown += os.read(self.terminal, 4096).decode()
-        return shown
-
-
-def control_terminal():
-    """Makes standard input the controlling terminal, so that Ctrl-C reaches this process."""
-    fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-
-
 def test_ctrl_c_ends_the_wait_of_a_transaction_for_a_lock(shop, tmp_path):
-    holder, prompt = Session(shop[0]).begin(), Prompt(shop[0], tmp_path)
+    holder = Session(shop[0]).begin()
     try:
         holder.sql("SELECT * FROM t WHERE id = 1 FOR UPDATE")
-        prompt.shows("picodata> ")
-        prompt.type("BEGIN; DELETE FROM t WHERE id = 1;\n")
-        wait_blocked(shop[0])
-        prompt.type("\x03")
-        prompt.shows(f"ERROR {CODES['CANCELLED']}")
+        with sql_prompt(shop[0], tmp_path) as prompt:
+            prompt.shows("picodata> ")
+            prompt.type("BEGIN; DELETE FROM t WHERE id = 1;\n")
+            wait_blocked(shop[0])
+            prompt.type("\x03")
+            prompt.shows(f"ERROR {CODES['CANCELLED']}")
     finally:
-        prompt.process.kill()
         holder.sql("ROLLBACK")
 
 
 def test_the_prompt_survives_ctrl_c(shop, tmp_path):
-    prompt = Prompt(shop[0], tmp_path)
-    try:
+    with sql_prompt(shop[0], tmp_path) as prompt:
         prompt.shows("picodata> ")
         prompt.type("SELECT 1,\n")
         prompt.shows("-> ")
@@ -394,16 +371,11 @@ def test_the_prompt_survives_ctrl_c(shop, tmp_path):
         wait_until(lambda: not running(), "the end of the statement")
         prompt.type("exit\n")
         assert prompt.process.wait(30) == 0, "who sits there has seen the errors"
-    finally:
-        prompt.process.kill()
-        prompt.process.wait()
-        os.close(prompt.terminal)
 
 
 def test_the_prompt_shows_the_state_of_its_transaction(shop, tmp_path):
     shop[0].sql("CREATE TABLE typed (id INT PRIMARY KEY)")
-    prompt = Prompt(shop[0], tmp_path)
-    try:
+    with sql_prompt(shop[0], tmp_path) as prompt:
         prompt.shows("picodata> ")
         for text, shown in [
             ("BEGIN", "picodata*> "),
@@ -418,10 +390,6 @@ def test_the_prompt_shows_the_state_of_its_transaction(shop, tmp_path):
         prompt.type("COMMIT;\n")
         prompt.shows("picodata> ")
         assert shop[0].sql("SELECT id FROM typed") == [[1]]
-    finally:
-        prompt.process.kill()
-        prompt.process.wait()
-        os.close(prompt.terminal)
 
 
 def test_schema_changes_between_begin_and_commit_are_atomic(shop):
@@ -456,6 +424,31 @@ def test_admin_commands_work_from_the_cli(shop):
     assert run("switchover", "default_1", at)[1] == "", "there is no other member"
     status, _, err = run("switchover", "default_1", "i2", at)
     assert status == 1 and "error 20002" in err
+
+
+@pytest.mark.parametrize(
+    "line, column",
+    [
+        ("status DB", "instance"),
+        ("queries DB", "seconds"),
+        ("plan DB", "buckets"),
+        ("settings DB", "meaning"),
+        ("set sql_rows_max default DB", "value"),
+        ("weight default_1 1 DB --dry-run", "bytes"),
+        ("balance on DB", "balance"),
+        ("labels DB", "labels"),
+        ("role status DB", "instance_state"),
+        ("task queues DB", "dead"),
+        ("schedule list DB", "next_run_at"),
+        ("version", "tarantool"),
+    ],
+)
+def test_commands_print_only_csv_or_json_when_asked_to(shop, line, column):
+    words = line.replace("DB", address(shop[0])).split()
+    status, out, err = run(*words, "--format", "csv")
+    header, *rows = csv.reader(io.StringIO(out))
+    assert status == 0 and column in header and all(len(row) == len(header) for row in rows), out + err
+    assert isinstance(json.loads(run(*words, "--format=json")[1]), (dict, list))
 
 
 def test_labels_can_be_set_and_removed_individually(shop):

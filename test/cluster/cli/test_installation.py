@@ -82,6 +82,12 @@ def test_make_install_produces_a_working_installation(factory, tmp_path):
 def test_make_uninstall_removes_exactly_what_make_install_installed(tmp_path):
     stage = tmp_path / "a stage"
     make("install", f"DESTDIR={stage}")
+    completions = [
+        "bash-completion/completions/picodata",
+        "zsh/site-functions/_picodata",
+        "fish/vendor_completions.d/picodata.fish",
+    ]
+    assert all("__complete" in (stage / "usr/local/share" / path).read_text() for path in completions)
     (stage / "usr/local/bin/other").touch()
     for _ in range(2):
         make("uninstall", f"DESTDIR={stage}")

@@ -1,8 +1,13 @@
 """Runs the `picodata` command, and the examples of the documentation."""
 
+import codecs
+import fcntl
 import os
+import pty
 import re
+import select
 import subprocess
+import termios
 
 from harness import PASSWORD, ROOT, environment
 
@@ -27,10 +32,62 @@ def address(instance):
     return f"admin:{PASSWORD}@{instance.address}"
 
 
+class Terminal:
+    """A program on a terminal of its own, with `home` as its home and working folder. It is killed at the end of a
+    `with` block."""
+
+    def __init__(self, words, home, stdin=None, **variables):
+        self.fd, inner = pty.openpty()
+        self.unread, self.decoder = "", codecs.getincrementaldecoder("utf-8")()
+        self.process = subprocess.Popen(
+            words,
+            stdin=stdin or inner,
+            stdout=inner,
+            stderr=inner,
+            env={**environment(), "HOME": str(home), "TERM": "dumb", **variables},
+            cwd=home,
+            start_new_session=True,
+            # As the controlling terminal it delivers Ctrl-C.
+            preexec_fn=lambda: fcntl.ioctl(1, termios.TIOCSCTTY, 0),
+        )
+        os.close(inner)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+        os.close(self.fd)
+
+    def type(self, text):
+        os.write(self.fd, text.encode())
+
+    def shows(self, text):
+        """Waits until the terminal shows the text, and returns the output from the previous wait up to there."""
+        while text not in self.unread:
+            try:
+                more = select.select([self.fd], [], [], 30)[0] and os.read(self.fd, 4096)
+            except OSError:  # The program has ended.
+                more = None
+            assert more, f"waited for {text!r}, and it shows {self.unread!r}"
+            self.unread += self.decoder.decode(more)
+        shown, _, self.unread = self.unread.partition(text)
+        return shown + text
+
+    def echoes(self):
+        return bool(termios.tcgetattr(self.fd)[3] & termios.ECHO)
+
+
+def sql_prompt(instance, home):
+    """Returns the terminal of `picodata sql`."""
+    return Terminal([PROGRAM, "sql", instance.address], home, PICODATA_PASSWORD=PASSWORD)
+
+
 def run_examples(text, db, folder):
     """Runs the examples of a page: writes each file, named in its first line, and runs each command. In the expected
     output `...` matches anything."""
-    env = {**environment(), "DB": address(db)}
+    env = {**environment(), "DB": db.address, "PICODATA_PASSWORD": PASSWORD}
     env["PATH"] = f"{PROGRAM.parent}:{env['PATH']}"
     blocks = re.findall(r"```(\w+)\n(.*?)```", text, re.DOTALL)
     assert blocks

@@ -1,0 +1,81 @@
+"""`--watch` and `--wait`."""
+
+import contextlib
+import json
+import signal
+import subprocess
+
+import pytest
+
+from harness import PASSWORD, environment, wait_until
+from harness.cli import PROGRAM, Terminal, address, run
+
+
+@contextlib.contextmanager
+def started(*words):
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen([PROGRAM, *words], env=environment(), text=True, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module")
+def db(shared_factory):
+    """The first of two instances. `status --wait` is running before they start."""
+    cluster = shared_factory.cluster(2)
+    with started("status", address(cluster[0]), "--wait", "--json") as waiting:
+        for instance in cluster:
+            instance.start()
+        out, err = waiting.communicate(timeout=90)
+    assert waiting.returncode == 0, err
+    assert [instance["state"] for instance in json.loads(out)["instances"]] == ["Online", "Online"]
+    return cluster[0]
+
+
+def test_weight_and_balance_wait_for_the_buckets(db):
+    at = address(db)
+    assert run("balance", "off", at, "--wait")[0] == 0 and not db.status()["moves"]
+    owner = max(db.status()["replicasets"], key=lambda replicaset: replicaset["buckets"])["name"]
+    status, out, err = run("weight", owner, "0", at, "--wait", "--timeout", "0")
+    assert (status, out) == (1, "") and "has not finished within the timeout" in err
+    with started("weight", owner, "0", at, "--wait") as waiting:
+        assert any("moves are paused" in line for line in waiting.stderr)
+        status, out, err = run("status", at, "--wait", "--timeout", "0")
+        assert status == 3 and "Online" in out and "not ready within the timeout" in err
+        assert run("balance", "1G", at, "--wait")[:2] == (0, "moves run at up to 1024 MiB a second\n")
+        assert db.replicaset(owner)["buckets"] == 0 and waiting.wait(60) == 0
+    db.call("set_weight", owner, "auto")
+
+
+def test_a_wait_ends_at_a_wrong_password(db):
+    status, _, err = run("status", f"admin:wrong@{db.address}", "--wait")
+    assert status == 1 and "password" in err
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupted_command_does_not_report_success(db, number):
+    with started("queries", address(db), "--watch", "--json") as watching:
+        assert json.loads(watching.stdout.readline())["queries"] == []
+        watching.send_signal(number)
+        assert watching.wait(30) == -number
+
+
+def test_watch_redraws_a_terminal_and_outlasts_a_restart(factory, tmp_path):
+    db = factory.cluster(1).start()[0]
+    words = [PROGRAM, "status", db.address, "--watch", "--interval", "200ms"]
+    with Terminal(words, tmp_path, TERM="xterm", PICODATA_PASSWORD=PASSWORD) as terminal:
+        terminal.shows("\x1b[H")
+        assert "Online" in terminal.shows("\x1b[H")
+        db.kill()
+        terminal.shows("no connection")
+        db.start()
+        terminal.shows("Online")
+
+
+def test_expel_waits_for_the_instance_that_it_is_connected_to(factory):
+    staying, leaving = factory.cluster(2).start()
+    wait_until(lambda: leaving.replicaset("default_2")["buckets"], "i2 to own buckets")
+    assert run("expel", "i2", address(leaving), "--wait")[:2] == (0, "i2 is expelled\n")
+    assert staying.state_of(leaving) == "Expelled" and staying.replicaset("default_1")["buckets"] == 3000

@@ -104,7 +104,7 @@ end
 
 function commands.cancel(args)
     if not call(args, 'cancel', args.id) then
-        error(('no statement %s is running; `picodata queries` lists them'):format(args.id), 0)
+        error(('%s is not running; `picodata queries` lists the statements that are'):format(args.id), 0)
     end
     return show(args, {cancelled = args.id}, '%s is cancelled', args.id)
 end

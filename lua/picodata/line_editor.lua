@@ -44,16 +44,16 @@ local function process_input()
 end
 jit.off(process_input)
 
--- The completions for the key that is being processed, and the word that they replace.
-local candidates, completed_word, next_candidate = {}, '', 1
+-- The completions for the key that is being processed, and the word that they replace; nil if a tab is only inserted.
+local candidates, completed_word, next_candidate
 
 local generate_match = ffi.cast('picodata_match_generator *', function(word, index)
-    next_candidate = index == 0 and 1 or next_candidate + 1
-    local candidate = candidates[next_candidate]
+    word, next_candidate = ffi.string(word), index == 0 and 1 or next_candidate + 1
+    local candidate = (candidates or {word .. '\t'})[next_candidate]
     if not candidate then return nil end
-    ffi.C.rl_completion_suppress_append = candidate:endswith('/') and 1 or 0
+    ffi.C.rl_completion_suppress_append = candidate:find('[/\t]$') and 1 or 0
     -- Readline replaces only the last part of a path, or of a quoted name that has spaces.
-    return ffi.C.strdup(candidate:sub(math.max(#completed_word - #ffi.string(word), 0) + 1))
+    return ffi.C.strdup(candidate:sub(candidates and math.max(#completed_word - #word, 0) + 1 or 1))
 end)
 
 -- Tarantool's own console sets these variables too, each time it reads a line.
@@ -65,10 +65,12 @@ end
 -- Passes one key to Readline. `complete` runs before that, because it yields, which a callback must not do.
 local function read_key(complete)
     local key = terminal.read(1)
-    candidates = {}
-    if key == '\t' then
+    candidates = nil
+    -- A tab that more input follows at once is part of pasted text.
+    if key == '\t' and not terminal.has_input() then
         local line, cursor = ffi.string(ffi.C.rl_line_buffer), ffi.C.rl_point
-        candidates, completed_word = complete(line:sub(1, cursor), line:sub(cursor + 1))
+        local before = line:sub(1, cursor)
+        if before:find('%S') then candidates, completed_word = complete(before, line:sub(cursor + 1)) end
     end
     -- At the end of the input Readline's own read reports it.
     if key then ffi.C.rl_stuff_char(key:byte()) end
@@ -99,8 +101,6 @@ function line_editor.open(history, complete)
     -- The lines typed so far of the current statement.
     local typed = ''
     local function complete_statement(before, after)
-        -- A tab that indents a line, as in pasted text, completes nothing.
-        if not before:find('%S') then return {}, '' end
         return complete(typed .. '\n' .. before, after)
     end
     local function next_line(prompt)

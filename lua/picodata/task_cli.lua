@@ -135,7 +135,12 @@ end
 local function parse_key(word)
     if not (word:find('^[["]') or word:find('^%-?[1-9]%d*$') or word == '0') then return word end
     local is_json, key = pcall(json.decode, word)
-    return is_json and key or arguments.usage_error([[--key is not valid JSON; write 17, ann or '["eu", 17]']])
+    if not is_json then arguments.usage_error([[--key is not valid JSON; write 17, ann or '["eu", 17]']]) end
+    -- The decoder replaces an integer that it cannot represent with the nearest one, which is another key.
+    if word:find('^%-?%d') and type(key) == 'cdata' and tostring(key):match('^%-?%d+') ~= word then
+        arguments.usage_error('--key is too large for an integer')
+    end
+    return key
 end
 
 function commands.submit(args)
@@ -182,7 +187,11 @@ local function change_tasks(args, action, done)
         bar:update(first - 1)
         local batch = {unpack(ids, first, math.min(first + BATCH_TASKS - 1, #ids))}
         for _, result in ipairs(connection:call('picodata.task.' .. action, {batch, BATCH_OPTIONS})) do
-            if result.code then
+            -- `task.cancel` returns a finished task as it is.
+            if action == 'cancel' and not result.code and result.state ~= 'cancelled' then
+                result.message = 'the task is already ' .. result.state
+            end
+            if result.message then
                 failed = failed + 1
                 bar:note(text.printable(('%s: %s'):format(result.id, result.message)))
             end

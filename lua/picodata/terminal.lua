@@ -14,6 +14,7 @@ ffi.cdef [[
     int isatty(int fd);
     typedef struct { uint16_t rows, columns, unused[2]; } picodata_window;
     int picodata_read_window(int fd, unsigned long request, picodata_window *window) asm("ioctl");
+    int picodata_count_input(int fd, unsigned long request, int *bytes) asm("ioctl");
     ssize_t read(int fd, void *buffer, size_t size);
     typedef struct { uint64_t words[16]; } picodata_signals;
     int sigemptyset(picodata_signals *signals);
@@ -28,7 +29,7 @@ local SIGNAL_BYTES = 128
 local STDIN = 0
 local ISIG, ECHO, VEOL = 1, 8, 11
 local CTRL_C = '\3'
-local TIOCGWINSZ = 0x5413
+local TIOCGWINSZ, FIONREAD = 0x5413, 0x541B
 --- The maximum number of bytes in one read from standard input; a pipe returns fewer.
 local CHUNK_BYTES = 4 * 1024 * 1024
 
@@ -92,6 +93,12 @@ end
 --- Returns the next bytes from a pipe or terminal on standard input, or nil at its end.
 function terminal.read(bytes_max)
     return read(STDIN, bytes_max or CHUNK_BYTES)
+end
+
+--- Whether bytes are waiting on standard input.
+function terminal.has_input()
+    local bytes = ffi.new('int[1]')
+    return ffi.C.picodata_count_input(STDIN, FIONREAD, bytes) == 0 and bytes[0] > 0
 end
 
 -- The controlling terminal, once it is opened.

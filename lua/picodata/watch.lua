@@ -39,9 +39,9 @@ local function poller(address, ask)
         if ok then return true, result end
         local code = type(result) == 'cdata' and result.code
         if IS_TRANSIENT[code] then return false, result.message end
-        -- While an instance starts, its functions may not exist yet.
-        local is_unanswered = code == box.error.TIMEOUT or code == box.error.NO_SUCH_PROC
-            or type(result) == 'cdata' and result.type == 'TimedOut' or not connection:is_connected()
+        -- A timeout of net.box has a code on Tarantool 2.6, and a type of its own later.
+        local is_unanswered = code and (code == box.error.TIMEOUT or result.type == 'TimedOut')
+            or not connection:is_connected()
         if not is_unanswered then error(result, 0) end
         connection:close()
         return false, ('%s:%s does not answer: %s'):format(address.host, address.port, result)

@@ -79,6 +79,7 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
         ("balance 512K DB", "whole number of MiB"),
         ("task retry DB", "either the ids of tasks or --state"),
         ("task cancel DB --queue video", "--queue needs --state"),
+        ("task submit a DB --table t --key -99999999999999999999", "too large"),
         ("run i1.yaml --json", "no option --json"),
         ("demo strat", 'does not take "strat"'),
     ],

@@ -8,7 +8,7 @@ from harness.transactions import wait_blocked
 
 # A password with every character that means something in an address or in the login file.
 APP_PASSWORD = "a:b@c #d/e"
-WHO = ["sql", "--csv", "-c", "SELECT current_user AS who"]
+WHO = ["sql", "--csv", "-c", "SELECT upper(current_user)"]
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +25,7 @@ def db(shared_factory):
 def logged_in(home, *words, **variables):
     """Returns the name of the user that the command logs in as, or its error."""
     status, out, err = run(*WHO, *words, env={**environment(), "HOME": str(home), **variables})
-    return out.split()[1] if status == 0 else err
+    return out.split()[1].lower() if status == 0 else err
 
 
 def test_the_address_and_the_password_come_from_the_environment_or_a_file(db, tmp_path):
@@ -109,21 +109,45 @@ def test_tab_completes_at_the_prompt(db, tmp_path):
     (tmp_path / "my scripts").mkdir()
     (tmp_path / "my scripts/first.sql").write_text("SELECT 'from a ' || 'file';")
     with sql_prompt(db, tmp_path) as prompt:
-        for typed, shown in [
-            ('sel\t* from "Order L\t;', "| colour"),
-            ("CREATE TABLE just_made (ünï INT PRIMARY KEY);", " ms"),
-            ("SELECT * FROM just\tORDER BY ü\t;", "(0 rows)"),
-            ("\\i my s\tfi\t", "from a file"),
-        ]:
-            prompt.shows("picodata> ")
-            prompt.type(f"{typed}\n")
+
+        def complete(typed, completed):
+            prompt.type(typed)
+            prompt.shows(typed)
+            prompt.type("\t")
+            prompt.shows(completed)
+
+        def enter(text, shown):
+            prompt.type(f"{text}\n")
             prompt.shows(shown)
+            prompt.shows("picodata> ")
+
+        prompt.shows("picodata> ")
+        complete("sel", "ect ")
+        complete('* from "Order L', 'ines" ')
+        enter(";", "| colour")
+        enter("CREATE TABLE just_made (ünï INT PRIMARY KEY);", " ms")
+        complete("SELECT * FROM just", "_made ")
+        complete("ORDER BY ü", 'nï" ')
+        enter(";", "(0 rows)")
+        complete("\\i my s", "cripts/")
+        complete("fi", "rst.sql ")
+        enter("", "from a file")
+        # Tabs in pasted text stay tabs.
+        enter("\tSELECT\t\tcount(*) || '\tc\t' FROM\t\tjust_made;", "0\\tc\\t")
 
 
-def restart(db):
-    db.kill()
-    db.start()
-    wait_until(lambda: db.sql("SELECT count(*) FROM orders"), "the instance to serve again")
+def test_a_commit_without_an_answer_is_not_reported_as_rolled_back():
+    code = """local lost = setmetatable({is_connection_lost = true, was_sent = true}, {__tostring = function()
+            return 'the outcome is unknown'
+        end})
+        local function execute(text)
+            print(text)
+            return text == 'BEGIN' and {row_count = 0, transaction = 'tx-1'} or error(lost)
+        end
+        require('picodata.console').run_texts({'BEGIN; COMMIT'}, {execute = execute, format = 'csv'})
+        os.exit(0)"""
+    _, out, err = run("-e", code, program="tarantool")
+    assert out.count("COMMIT") == 1 and err == "ERROR: the outcome is unknown\n"
 
 
 def test_the_prompt_reconnects_but_repeats_no_statement_and_continues_no_transaction(db, tmp_path):
@@ -147,7 +171,8 @@ def test_the_prompt_reconnects_but_repeats_no_statement_and_continues_no_transac
         running.shows("may have taken effect, and is not repeated")
         idle.type("SELECT 1;\n")
         idle.shows("ERROR")
-        restart(db)
+        db.start()
+        wait_until(lambda: db.sql("SELECT count(*) FROM orders"), "the instance to serve again")
 
         in_transaction.type(f"{add.strip()} {add.strip()} COMMIT;\n")
         for message in ["the connection was lost", "refused until ROLLBACK", "nothing was committed"]:

@@ -10,7 +10,11 @@ from harness import programs, wait_until
 from harness.cli import address, run
 
 CODE = """function role.tasks.echo(tx, ...) return {key = tx.key, args = {...}} end
-function role.tasks.flaky(tx) if tx.attempt == 1 then tx.give_up('no "luck"\\n\\27[2J') end end"""
+local runs = 0
+function role.tasks.flaky(tx)
+    runs = runs + 1
+    if runs == 1 then tx.give_up('no "luck"\\n\\27[2J') end
+end"""
 
 
 @pytest.fixture(scope="module")

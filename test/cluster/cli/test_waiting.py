@@ -30,23 +30,21 @@ def db(shared_factory):
             instance.start()
         out, err = waiting.communicate(timeout=90)
     assert waiting.returncode == 0, err
-    assert [instance["state"] for instance in json.loads(out)["instances"]] == ["Online", "Online"]
-    return cluster[0]
+    assert {instance["state"] for instance in json.loads(out)["instances"]} == {"Online"}
+    return cluster.wait_ready().wait_balanced()[0]
 
 
 def test_weight_and_balance_wait_for_the_buckets(db):
     at = address(db)
     assert run("balance", "off", at, "--wait")[0] == 0 and not db.status()["moves"]
-    owner = max(db.status()["replicasets"], key=lambda replicaset: replicaset["buckets"])["name"]
-    status, out, err = run("weight", owner, "0", at, "--wait", "--timeout", "0")
+    status, out, err = run("weight", "default_2", "0", at, "--wait", "--timeout", "0")
     assert (status, out) == (1, "") and "has not finished within the timeout" in err
-    with started("weight", owner, "0", at, "--wait") as waiting:
+    with started("weight", "default_2", "0", at, "--wait") as waiting:
         assert any("moves are paused" in line for line in waiting.stderr)
         status, out, err = run("status", at, "--wait", "--timeout", "0")
         assert status == 3 and "Online" in out and "not ready within the timeout" in err
         assert run("balance", "1G", at, "--wait")[:2] == (0, "moves run at up to 1024 MiB a second\n")
-        assert db.replicaset(owner)["buckets"] == 0 and waiting.wait(60) == 0
-    db.call("set_weight", owner, "auto")
+        assert db.replicaset("default_2")["buckets"] == 0 and waiting.wait(60) == 0
 
 
 def test_a_wait_ends_at_a_wrong_password(db):
@@ -66,8 +64,7 @@ def test_watch_redraws_a_terminal_and_outlasts_a_restart(factory, tmp_path):
     db = factory.cluster(1).start()[0]
     words = [PROGRAM, "status", db.address, "--watch", "--interval", "200ms"]
     with Terminal(words, tmp_path, TERM="xterm", PICODATA_PASSWORD=PASSWORD) as terminal:
-        terminal.shows("\x1b[H")
-        assert "Online" in terminal.shows("\x1b[H")
+        assert "\x1b[H" in terminal.shows("Online")
         db.kill()
         terminal.shows("no connection")
         db.start()

@@ -44,7 +44,7 @@ class Terminal:
             stdin=stdin or inner,
             stdout=inner,
             stderr=inner,
-            env={**environment(), "HOME": str(home), "TERM": "dumb", **variables},
+            env={**environment(), "HOME": str(home), "TERM": "dumb", "LC_ALL": "C.UTF-8", **variables},
             cwd=home,
             start_new_session=True,
             # As the controlling terminal it delivers Ctrl-C.

@@ -1,11 +1,14 @@
 """Fixtures: clusters that are destroyed after their test, and whose logs are added to the report of a failure."""
 
 import functools
+import os
 import shutil
+import subprocess
 
 import pytest
 
 from harness import postgres
+from harness.disk import SmallDisk
 from harness.factory import ClusterFactory
 from harness.instance import Instance
 
@@ -40,6 +43,15 @@ def cluster(shared_factory):
     cluster = shared_factory.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
+
+
+@pytest.fixture
+def disk(tmp_path):
+    if os.geteuid() != 0:
+        pytest.skip("only root can make a small file system to fill")
+    disk = SmallDisk(tmp_path / "disk")
+    yield disk
+    subprocess.run(["umount", "--lazy", disk.path], check=True)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 //! Every key's type, default and limits are defined here. `picodata.help('start')` prints the table `KEYS`.
 
 use crate::address::Address;
+use crate::http::HttpConfig;
 use crate::yaml;
 use model::error::closest_name;
 use model::msgpack::Reader;
@@ -18,6 +19,7 @@ pub struct Config {
     pub listen: Address,
     pub advertise: Address,
     pub peers: Vec<Address>,
+    pub http: Option<HttpConfig>,
     pub tier: String,
     pub failure_domain: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
@@ -76,6 +78,11 @@ pub const KEYS: &[OptionInfo] = &[
         name: "peers",
         takes: "one address, or a list of them, to find the cluster by",
         default: "{advertise}",
+    },
+    OptionInfo {
+        name: "http",
+        takes: "a table such as {listen='127.0.0.1:8081'}, also with certificate and key, or tls=false, and metrics",
+        default: "none: no HTTP server",
     },
     OptionInfo { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
     OptionInfo { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
@@ -178,6 +185,7 @@ impl Config {
             listen,
             advertise,
             peers,
+            http: table.optional_map("http").map(HttpConfig::read).transpose()?,
             tier,
             failure_domain: table.map("failure_domain")?,
             labels: table.map("labels")?,
@@ -260,7 +268,8 @@ impl RawOptions {
             };
             let item = match known.name {
                 "peers" => read_strings(&mut reader),
-                "failure_domain" | "labels" => read_map(key, &mut reader),
+                "http" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
+                "failure_domain" | "labels" | "http" => read_map(key, &mut reader),
                 _ => reader.value().map(RawOption::Scalar),
             };
             let item = item.map_err(|error| match error.code {
@@ -353,9 +362,13 @@ impl RawOptions {
     }
 
     fn map(&mut self, key: &str) -> Result<BTreeMap<String, String>> {
-        match self.values.remove(key) {
-            Some(RawOption::Map(map)) => Ok(map),
-            _ => Ok(BTreeMap::new()),
+        Ok(self.optional_map(key).unwrap_or_default())
+    }
+
+    fn optional_map(&mut self, key: &str) -> Option<BTreeMap<String, String>> {
+        match self.values.remove(key)? {
+            RawOption::Map(map) => Some(map),
+            _ => None,
         }
     }
 
@@ -458,6 +471,7 @@ mod tests {
             ("listen", text("0.0.0.0:3301")),
             ("advertise", text("db1:3301")),
             ("peers", Value::Array(vec![text("db1:3301"), text("db2:3301"), text("db1:3301")])),
+            ("http", Value::Null),
             ("tier", text("hot")),
             ("replication_factor", Value::Integer(3)),
             ("bucket_count", Value::Double(100.0)),
@@ -493,6 +507,8 @@ mod tests {
         assert!(with("bucket_count", Value::Double(1.5)).contains("must be an integer"));
         assert!(with("peers", Value::Integer(3301)).contains("wrong type"));
         assert!(with("peers", Value::Array(vec![])).contains("1 to 1000 addresses"));
+        assert!(with("http", text("localhost:8081")).contains("http takes a table"));
+        assert!(with("http", Value::Array(vec![])).contains("http.listen is missing"));
         assert!(with("wal_mode", text("none")).contains("neither"));
         assert!(with("data_dir", text("~/pico")).contains("home folder in full"));
         assert!(with("log", text("~/pico.log")).contains("home folder in full"));

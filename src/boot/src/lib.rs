@@ -10,6 +10,7 @@ pub mod address;
 pub mod config;
 pub mod discovery;
 pub mod followed;
+pub mod http;
 pub mod identity;
 pub mod log_file;
 pub mod member;

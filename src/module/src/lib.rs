@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `functions` | the functions that users and other instances call |
 //! | `start` | from options to a running member: discovery, joining (both sides), component setup |
+//! | `http` | the HTTP server's access to this instance: health, metrics, logins and calls |
 //! | `governor` | on the Raft leader: collects reports, plans and runs steps; this instance's own report |
 //! | `mastership` | makes this instance a master or a replica, following the catalog |
 //! | `admin` | status, settings, expel, switchover, recover, DDL without SQL, graceful shutdown |
@@ -35,6 +36,7 @@ mod crud;
 mod functions;
 mod governor;
 mod host;
+mod http;
 mod local;
 mod mastership;
 mod moving;
@@ -98,6 +100,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"supervise", roles::fibers::supervise),
                 (c"group_state", roles::fibers::group_state),
                 (c"caller", roles::fibers::caller),
+                (c"role_metrics", roles::monitoring::role_metrics),
                 (c"check_login", access::logins::check_login),
                 (c"note_login", access::logins::note_login),
                 (c"read_yaml", start::functions::read_yaml),

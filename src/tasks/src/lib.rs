@@ -35,7 +35,7 @@ pub use queue::{DEFAULT_QUEUE, QUEUES_MAX, Queue, QueueChange};
 pub use schedule::Schedule;
 pub use submission::{HashedShardingKey, Submission, TaskPolicy};
 pub use task::{Task, TaskState, Worker};
-pub use task_index::TaskIndex;
+pub use task_index::{QueueLoad, TaskIndex};
 
 pub const MILLISECOND_US: i64 = 1_000;
 pub const SECOND_US: i64 = 1_000 * MILLISECOND_US;

@@ -34,6 +34,10 @@ impl RunnableTask {
         RunnableTask { rank: urgency << 56 | task.at_us.max(task.created_us) as u64, id: task.id() }
     }
 
+    fn due_us(self) -> i64 {
+        (self.rank % (1 << 56)) as i64
+    }
+
     /// Whether the entry still matches the task's row.
     pub fn matches(self, task: &Task) -> bool {
         task.state == TaskState::Waiting && self == RunnableTask::of(task)
@@ -132,6 +136,15 @@ pub enum WaitReason {
     /// An earlier task with the same key is unfinished. The blocked task becomes runnable again when it is the oldest
     /// of its key.
     Earlier(TaskId),
+}
+
+/// The unfinished tasks of a queue on one master.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueLoad {
+    pub waiting: usize,
+    pub running: usize,
+    /// The earliest due time among the tasks that are next for their handlers.
+    pub due_since_us: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -486,6 +499,18 @@ impl TaskIndex {
     /// Whether the token of a task may have been issued by another master.
     pub fn may_have_old_master_token(&self, id: TaskId) -> bool {
         self.inherited_tokens.contains(&id) || !self.is_loaded(id)
+    }
+
+    pub fn queue_names(&self) -> impl Iterator<Item = &str> {
+        self.queues.keys().map(String::as_str)
+    }
+
+    pub fn queue_load(&self, queue: &str) -> QueueLoad {
+        let Some(backlog) = self.queues.get(queue) else { return QueueLoad::default() };
+        let next = backlog.handler_queues.iter().filter_map(|handler_queue| handler_queue.offers.peek());
+        let waiting = backlog.waiting.total;
+        let due_since_us = next.map(|offer| offer.0.due_us()).min().filter(|_| waiting > 0);
+        QueueLoad { waiting, running: backlog.running.len(), due_since_us }
     }
 
     /// The approximate memory used by all rows.

@@ -37,7 +37,7 @@ def _as_user():
     return {"user": USER, "group": pwd.getpwnam(USER).pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
 
 
-def _die_with_parent():
+def die_with_parent():
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
@@ -64,7 +64,7 @@ class Server:
             [programs / "postgres", "-D", data, *words],
             stdout=open(self.folder / "log", "ab"),  # noqa: SIM115 (the server's own, until it ends)
             stderr=subprocess.STDOUT,
-            preexec_fn=_die_with_parent,
+            preexec_fn=die_with_parent,
             **options,
         )
         ready = [programs / "pg_isready", "-h", self.folder, "-p", str(self.port), "-U", USER, "-t", "1"]

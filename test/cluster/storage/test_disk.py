@@ -1,8 +1,5 @@
 """On a full disk writes fail with the reason and reads continue; writes resume automatically once space is freed."""
 
-import contextlib
-import os
-import subprocess
 import time
 
 import pytest
@@ -12,48 +9,8 @@ from harness import wait_until
 from harness.errors import expect_error
 
 STORAGE = 20400
-DISK_MB = 48
 # How often a replica restarts replication before it rejoins without data, unless the cause is a lack of space.
 REPAIRS_MAX = 5
-
-# Writes until even the smallest row fails, because Tarantool preallocates disk space.
-FILL = """
-    local digest = require('digest')
-    if not box.space.filler then
-        box.schema.space.create('filler', {id = 600, is_local = true}):create_index('primary')
-    end
-    for _, size in ipairs({10000, 1000, 100, 1}) do
-        local n = 0
-        repeat n = n + 1 until not pcall(box.space.filler.replace, box.space.filler, {n, digest.urandom(size)})
-    end
-"""
-
-
-class SmallDisk:
-    """A small tmpfs that a test can fill."""
-
-    def __init__(self, path):
-        self.path = path
-        path.mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MB}m", "tmpfs", path], check=True)
-
-    def fill(self, instance):
-        with open(self.path / "filler", "wb", buffering=0) as filler, contextlib.suppress(OSError):
-            while filler.write(bytes(1 << 16)):
-                pass
-        instance.eval(FILL)
-
-    def free(self):
-        (self.path / "filler").unlink()
-
-
-@pytest.fixture
-def disk(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("only root can make a small file system to fill")
-    disk = SmallDisk(tmp_path / "disk")
-    yield disk
-    subprocess.run(["umount", "--lazy", disk.path], check=True)
 
 
 def expect_disk_full(instance, function, *args):

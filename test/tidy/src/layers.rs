@@ -23,6 +23,7 @@ const LAYERS: [Layers; 4] = [
         order: &[
             "functions",
             "start",
+            "http",
             "governor",
             "mastership",
             "admin",

@@ -4,8 +4,8 @@
 //! against the catalog, so an old password stops working everywhere at once.
 
 use crate::access::latest;
-use crate::host::lua::bytes_arg;
 use crate::host::lua::script::Script;
+use crate::host::lua::{bytes_arg, internal};
 use crate::host::{Deadline, WorkSignal, audit, endpoint, fiber, session, space};
 use crate::node::{self, Node};
 use catalog::State;
@@ -13,11 +13,13 @@ use catalog::access::LOGINS_MAX;
 use catalog::op::{FORMAT_7, FORMAT_WITH_USERS};
 use model::access::{ADMIN, ROLE_ID_FIRST};
 use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
-use model::{AccessChange, Code, Error, Format, Result};
+use model::{AccessChange, Code, Error, Format, Result, RoleId};
+use serde::Deserialize;
 use std::cell::{Cell, OnceCell};
 use std::ffi::c_int;
+use std::net::SocketAddr;
 use tlua::ffi::lua_State;
-use wire::message::decode;
+use wire::message::{decode, encode};
 
 static LUA: Script = Script { name: c"=picodata.internal.logins", source: include_str!("logins.lua"), uses: &[] };
 
@@ -201,6 +203,28 @@ fn has_master(node: &Node, state: &State) -> bool {
     master.and_then(|master| state.topology.instances.get(master)).is_some_and(|master| master.is_online())
 }
 
+/// Logs in a client of another protocol than IPROTO, with the same rules, delays and audit. `hash` is the chap-sha1
+/// hash of the password that it has sent. Returns the user's id. Yields.
+///
+/// Errors: `AccessDenied`.
+pub fn log_in(name: &str, hash: &str, peer: SocketAddr) -> Result<RoleId> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Outcome {
+        Id(RoleId),
+        Refusal(String),
+    }
+    match decode(&internal::AUTHENTICATION.call_msgpack("log_in", &encode(&(name, hash, peer.to_string()))?)?)? {
+        Outcome::Id(id) => Ok(id),
+        Outcome::Refusal(reason) => Err(Error::new(Code::AccessDenied, reason)),
+    }
+}
+
+/// Whether a user whom `log_in` has accepted with this hash could still log in with it.
+pub fn is_still_valid(state: &State, user: RoleId, hash: &str) -> bool {
+    state.access.roles.get(&user).is_some_and(|role| !is_managed(role) || check_role(state, role, hash).is_ok())
+}
+
 /// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom
 /// Tarantool has just authenticated with this hash.
 ///
@@ -242,17 +266,19 @@ fn check(name: &str, hash: &str) -> Result<()> {
     }
     let state = latest::access_view()?.state;
     let role = state.access.role(name).ok().filter(|role| role.id >= ROLE_ID_FIRST || role.id == ADMIN);
-    let is_managed = |role: &catalog::access::Role| role.id != ADMIN || role.verifier.is_some();
-    match role.filter(|role| is_managed(role)) {
-        None => Ok(()),
-        Some(role) => {
-            let known = role.verifier.as_ref().and_then(|verifier| verifier.chap_sha1.as_deref());
-            let refusal = match role.can_log_in && known == Some(hash) {
-                true if state.access.may_connect(role.id) => return Ok(()),
-                true => format!("user \"{name}\" has no CONNECT privilege on the database"),
-                false => "the password was changed, or the user may not log in any more".into(),
-            };
-            Err(Error::new(Code::AccessDenied, refusal))
-        }
-    }
+    role.filter(|role| is_managed(role)).map_or(Ok(()), |role| check_role(&state, role, hash))
+}
+
+/// Whether the catalog has the user's password. Until it has that of `admin`, Tarantool alone decides.
+fn is_managed(role: &catalog::access::Role) -> bool {
+    role.id != ADMIN || role.verifier.is_some()
+}
+
+fn check_role(state: &State, role: &catalog::access::Role, hash: &str) -> Result<()> {
+    let refusal = match role.can_log_in && hash_of(role).is_some_and(|known| known == hash) {
+        true if state.access.may_connect(role.id) => return Ok(()),
+        true => format!("user \"{}\" has no CONNECT privilege on the database", role.name),
+        false => "the password was changed, or the user may not log in any more".into(),
+    };
+    Err(Error::new(Code::AccessDenied, refusal))
 }

@@ -52,12 +52,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
         found.map(|what| format!("{}: {what}", instance.name))
     });
     texts(out, "differs", &differs.collect::<Vec<_>>());
-    let unserved: Vec<(u32, String)> =
-        topology.replicasets.values().filter_map(|replicaset| unserved(node, state, replicaset)).collect();
-    let (counts, reasons): (Vec<u32>, Vec<String>) = unserved.into_iter().unzip();
-    let undistributed =
-        topology.tiers.values().filter(|tier| tier.is_initial() && state.placement.map(&tier.name).is_none());
-    let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
+    let (count, reasons) = unserved_buckets(node, state);
     number(out, "unserved_buckets", count);
     texts(out, "unserved", &reasons);
     let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
@@ -84,6 +79,18 @@ fn write_in_doubt(node: &Node, state: &State, out: &mut Vec<u8>) {
         write_str(out, "seconds");
         model::msgpack::write_double(out, transaction.waited_ms as f64 / 1e3);
     }
+}
+
+/// Returns the number of the cluster's buckets that cannot be read now, and the reasons.
+pub fn unserved_buckets(node: &Node, state: &State) -> (u64, Vec<String>) {
+    let topology = &state.topology;
+    let unserved: Vec<(u32, String)> =
+        topology.replicasets.values().filter_map(|replicaset| unserved(node, state, replicaset)).collect();
+    let (counts, reasons): (Vec<u32>, Vec<String>) = unserved.into_iter().unzip();
+    let undistributed =
+        topology.tiers.values().filter(|tier| tier.is_initial() && state.placement.map(&tier.name).is_none());
+    let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
+    (count, reasons)
 }
 
 /// Returns the number of a replicaset's buckets that cannot be read now, and the reason; None when all can.

@@ -83,7 +83,7 @@ fn start() -> Result<Runtime> {
 }
 
 /// Leaves the process's signals to the tx thread, where Tarantool expects them.
-fn block_signals() {
+pub fn block_signals() {
     // SAFETY: fills a set on this stack and changes the mask of this thread only.
     unsafe {
         let mut all: libc::sigset_t = std::mem::zeroed();

@@ -198,6 +198,13 @@ impl Client {
         Self(bytes.into())
     }
 
+    pub fn new(user: &str, address: &str) -> Self {
+        let mut fields = Vec::new();
+        append_field(&mut fields, "user", user);
+        append_field(&mut fields, "address", address);
+        Self(fields.into())
+    }
+
     /// A user whose address is not known.
     pub fn of_user(name: &str) -> Self {
         let mut fields = Vec::new();
@@ -220,11 +227,7 @@ pub fn client() -> Option<Client> {
         let mut reader = Reader::new(&answer);
         let has_client = reader.array_len().ok()? == 2;
         has_client.then_some(())?;
-        let mut fields = Vec::new();
-        for key in ["user", "address"] {
-            append_field(&mut fields, key, reader.str().ok()?);
-        }
-        let client = Client(fields.into());
+        let client = Client::new(reader.str().ok()?, reader.str().ok()?);
         CONNECTED.with_borrow_mut(|clients| {
             // Disconnects are not reported, so the whole cache is cleared when it is full.
             if clients.len() >= CONNECTED_MAX {

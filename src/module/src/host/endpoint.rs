@@ -5,12 +5,14 @@
 //! arrive through `lua::call`.
 
 use super::audit;
+use super::clock;
 use super::drain::{self, WorkKind};
 use super::error;
 use super::guard;
 use super::reassembly::{self, Reassembly};
 use super::session::{self, Session};
 use super::txn;
+use metrics::requests::Operation;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -45,12 +47,20 @@ pub struct Endpoint {
     is_for_peers: bool,
     /// How a graceful shutdown treats its calls; None when it neither refuses them nor waits for them.
     work: Cell<Option<WorkKind>>,
+    /// The operation under which the metrics count its calls; None when they are not measured.
+    operation: Cell<Option<Operation>>,
 }
 
 impl Endpoint {
     /// Runs the function for a caller in this process and returns the encoded reply.
     pub fn run(&self, args: &[u8]) -> Result<Vec<u8>> {
         self.run_with(self.handler.get(), args)
+    }
+
+    /// Like `run`, for a client that has no IPROTO connection. A graceful shutdown treats it as if it had one.
+    pub fn run_for_client(&self, args: &[u8]) -> Result<Vec<u8>> {
+        let _tracked = self.work.get().map(drain::admit_remote).transpose()?;
+        self.run(args)
     }
 
     /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
@@ -70,10 +80,15 @@ impl Endpoint {
 impl Endpoint {
     #[inline]
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
-        match WRAPPER.get().filter(|_| self.access_check.is_some()) {
+        let measured = self.operation.get().map(|operation| (operation, time_s(operation)));
+        let result = match WRAPPER.get().filter(|_| self.access_check.is_some()) {
             Some(wrapper) => wrapper(call, &|call| self.check_and_run(handler, call)),
             None => self.check_and_run(handler, call),
+        };
+        if let Some((operation, began_s)) = measured {
+            operation.record(time_s(operation) - began_s, result.as_ref().err().map(|error| error.code));
         }
+        result
     }
 
     /// Checks access, then runs the handler.
@@ -94,6 +109,13 @@ impl Endpoint {
             }
         })
     }
+}
+
+/// Reads the clock by which an operation is timed. Two precise readings would cost a few percent of an operation on
+/// one row. Its latency is spent waiting for the network and the log, which the event loop's cached time shows too.
+#[inline]
+fn time_s(operation: Operation) -> f64 {
+    if operation.is_on_one_row() { clock::now_s() } else { clock::precise_ns() as f64 * 1e-9 }
 }
 
 const NIL: u8 = 0xc0;
@@ -160,6 +182,7 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
                 name,
                 is_for_peers,
                 work: Cell::new(access_check.map(|_| WorkKind::Client)),
+                operation: Cell::new(None),
             }))
         });
         endpoint.handler.set(handler);
@@ -169,6 +192,15 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
 /// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `WorkKind::Client`.
 pub fn set_work_kind(name: &str, work: WorkKind) {
     find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
+}
+
+/// Starts counting the calls of all user-facing functions in the metrics.
+pub fn measure_calls() {
+    ENDPOINTS.with_borrow(|endpoints| {
+        for endpoint in endpoints.values().filter(|endpoint| is_user_callable(endpoint.name)) {
+            endpoint.operation.set(Some(Operation::of_function(endpoint.name)));
+        }
+    });
 }
 
 pub fn find(name: &str) -> Option<&'static Endpoint> {

@@ -65,6 +65,12 @@ pub fn raise_open_files_limit() {
     }
 }
 
+/// The number of files that the process may have open.
+pub fn open_files_limit() -> usize {
+    // SAFETY: only reads a limit of the process.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_OPEN_MAX) }).unwrap_or(usize::MAX)
+}
+
 fn read_start_command() -> Option<StartCommand> {
     let program = CString::new(std::fs::read_link("/proc/self/exe").ok()?.into_os_string().into_vec()).ok()?;
     let line = std::fs::read("/proc/self/cmdline").ok()?;

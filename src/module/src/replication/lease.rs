@@ -7,6 +7,7 @@
 use crate::host::clock;
 use replication::lease;
 use std::cell::Cell;
+use std::time::Duration;
 
 thread_local! {
     static END_NS: Cell<u64> = const { Cell::new(0) };
@@ -19,6 +20,11 @@ thread_local! {
 #[inline]
 pub fn is_valid() -> bool {
     clock::since_boot_ns() < END_NS.get()
+}
+
+/// Whether the lease is valid, or was so within the given time.
+pub fn was_valid_within(time: Duration) -> bool {
+    u128::from(clock::since_boot_ns()) < u128::from(END_NS.get()) + time.as_nanos()
 }
 
 /// Returns the number of master leases that this process has begun. A change means that it was without a lease in

@@ -9,6 +9,7 @@ use crate::host::{Deadline, audit, drain, fiber};
 use crate::storage::programs::{sanitize_result, with_program_name};
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, Release, RoleError};
+use metrics::application::RoleMetrics;
 use model::msgpack::Reader;
 use model::options::entries;
 use model::{Code, Error, Result, RoleId, nested};
@@ -22,8 +23,10 @@ use tasks::{Task, encoding};
 static LUA: Script = Script {
     name: c"=picodata.runtime",
     source: include_str!("runtime.lua"),
-    uses: &[&PROGRAM_HELPERS, &sandbox::LUA],
+    uses: &[&PROGRAM_HELPERS, &sandbox::LUA, &METRICS],
 };
+static METRICS: Script =
+    Script { name: c"=picodata.role_metrics", source: include_str!("metrics.lua"), uses: &[&PROGRAM_HELPERS] };
 
 /// The kind of its sandboxes.
 pub(super) const SANDBOX_KIND: &str = "role";
@@ -53,6 +56,7 @@ pub struct LoadedRole {
     /// The number of open connections that this role version's servers accepted before it began to shut down.
     connections: Cell<usize>,
     pub(super) is_retiring: Cell<bool>,
+    pub(super) metrics: RefCell<RoleMetrics>,
 }
 
 /// A connection that a retiring version waits for, until this is dropped.
@@ -90,6 +94,7 @@ impl LoadedRole {
             calls: Cell::new(0),
             connections: Cell::new(0),
             is_retiring: Cell::new(false),
+            metrics: RefCell::default(),
         });
         LOADED.with_borrow_mut(|all| all.insert(loaded.group, Rc::downgrade(&loaded)));
         let (name, deadline) = (&loaded.manifest().name, || Deadline::after_ms(loaded.manifest().timeout_ms));

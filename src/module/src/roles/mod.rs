@@ -8,6 +8,7 @@
 //! | `agent`, `singleton` | one fiber per role brings this instance in line with the catalog; the lease of `place: one` |
 //! | `loaded`, `call`, `fibers` | a version in its sandbox, calls of its functions, and the fibers that it starts |
 //! | `memory` | frees memory when Lua uses too much |
+//! | `monitoring` | the health of roles as metrics, and the metrics that they define |
 
 pub mod admin;
 mod agent;
@@ -18,6 +19,7 @@ pub mod loaded;
 pub mod memory;
 mod migrate;
 mod migration_files;
+pub mod monitoring;
 mod package;
 mod singleton;
 pub mod status;

@@ -1,5 +1,5 @@
 -- Calls into the loaded versions of roles, each identified by the key of its sandbox. Values are MessagePack.
-local script, sandbox = ...
+local script, sandbox, metrics = ...
 local core = require('picodata.core')
 local facade = require('picodata.facade')
 local msgpack = require('msgpack')
@@ -122,6 +122,7 @@ end
 --- Adds the globals that only roles have.
 local function add_globals(instance)
     local env = instance.env
+    env.role_metrics = metrics.new(instance.key)
 
     --- The content of a file of the role; nil when it has none of this path.
     function env.role_file(path)

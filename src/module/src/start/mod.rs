@@ -77,9 +77,11 @@ pub fn start(options: &[u8]) -> Result<()> {
     fiber::sleep_zero();
     discover::check_advertise(&config)?;
     crate::host::error::set_location(&config.name, &folder.path().display().to_string());
+    crate::http::start(&config, folder.path())?;
     STARTED.set(true);
     restart::set_folder(Some(Rc::clone(&folder)));
     let result = run(config, &folder, identity);
+    crate::http::on_started(result.is_ok());
     match &result {
         Ok(()) => audit::record("start", &[]),
         Err(error) => audit::record("start failed", &[("message", error.message.as_str().into())]),

@@ -11,7 +11,7 @@
 //! If a handler yields, Tarantool rolls back the whole transaction. Its task is marked to fail, and all jobs run again.
 
 use super::master::{self, TaskMaster};
-use super::{compute, journal};
+use super::{compute, journal, monitoring};
 use crate::host::lua::watchdog;
 use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, inbox, random, txn};
 use crate::replication::acks;
@@ -210,6 +210,7 @@ impl BatchEffects {
         self.due.iter().for_each(|task| index.mark_runnable(task));
         for (old, task) in self.changes.iter().filter_map(|(old, new)| Some((old, new.as_ref()?))) {
             journal::log_change(old.as_ref(), task);
+            monitoring::count_change(old.as_ref(), task);
             if task.is_cancelling() {
                 compute::request_stop(self.master.node, task);
             }

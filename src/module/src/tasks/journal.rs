@@ -46,7 +46,7 @@ pub fn log_change(old: Option<&Task>, new: &Task) {
 
 /// Whether the change ends an attempt that failed or lost its instance, as opposed to one that was postponed or
 /// released.
-fn has_failed(old: &Task, new: &Task) -> bool {
+pub(super) fn has_failed(old: &Task, new: &Task) -> bool {
     let has_ended = new.attempt > old.attempt || new.attempt == old.attempt && old.state == TaskState::Running;
     has_ended && (new.attempts_max == old.attempts_max || new.crashes > old.crashes)
 }

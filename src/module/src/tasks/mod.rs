@@ -9,7 +9,7 @@
 //! | | `requests`, `waiting` | requests and waits of other instances |
 //! | | `dispatcher` | starts due work: `runner`, `timers`, `outbox`, `timetable` |
 //! | | `handler` | a handler within a job |
-//! | | `journal` | log lines about failures |
+//! | | `journal`, `monitoring` | log lines about failures; the metrics of queues |
 
 pub mod admin;
 mod batch;
@@ -21,6 +21,7 @@ mod journal;
 mod loader;
 mod long_poll;
 mod master;
+pub mod monitoring;
 mod outbox;
 mod report;
 pub mod requests;

@@ -107,6 +107,11 @@ pub fn admit(work: WorkKind) -> Result<Option<InFlightWorkGuard>> {
     if ENDED.get().is_none() || !session::is_connected() {
         return Ok(None);
     }
+    admit_remote(work)
+}
+
+/// Like `admit`, for a call that is known to come from outside the process.
+pub fn admit_remote(work: WorkKind) -> Result<Option<InFlightWorkGuard>> {
     match track_work(work) {
         Some(_) if !accepts(work) => Err(stopping_error()),
         tracked => Ok(tracked),

@@ -2,7 +2,7 @@
 
 use super::{Member, Statement};
 use crate::host::concurrently::{self, Task};
-use crate::host::{Deadline, failpoint, logical_clock};
+use crate::host::{Deadline, clock, failpoint, logical_clock};
 use crate::router;
 use crate::storage::transactions::messages::{self, TARGETS_MAX};
 use crud::retry::AttemptFailure;
@@ -49,6 +49,13 @@ impl Statement {
     ///
     /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
     pub fn commit(&self, deadline: Deadline) -> Result<()> {
+        let began_s = clock::now_s();
+        let result = self.check_and_commit(deadline);
+        metrics::events::record_commit(clock::now_s() - began_s, result.as_ref().err().map(|error| error.code));
+        result
+    }
+
+    fn check_and_commit(&self, deadline: Deadline) -> Result<()> {
         let checked = self.check_deferred_constraints(None, deadline).and_then(|()| self.lock_global_tables(deadline));
         let transaction = &self.transaction;
         let cause = transaction.lost.borrow().clone().or_else(|| transaction.failure.borrow().clone());

@@ -265,7 +265,9 @@ impl Statement {
             propose::await_format(node::get()?, FORMAT_WITH_TRANSACTIONS, deadline)
                 .map_err(|error| self.fail(error))?;
         }
-        self.transaction.is_open.set(true);
+        if !self.transaction.is_open.replace(true) {
+            metrics::events::TRANSACTIONS_BEGUN.increment();
+        }
         registry::register(&self.transaction);
         Ok(())
     }

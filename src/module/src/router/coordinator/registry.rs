@@ -42,6 +42,13 @@ fn find_running(id: TransactionId) -> Option<Rc<Transaction>> {
     find(id).filter(|transaction| !transaction.is_ended.get())
 }
 
+/// The age in seconds of each open transaction.
+pub fn open_ages_s() -> Vec<f64> {
+    let all: Vec<Rc<Transaction>> = REGISTERED.with_borrow(|all| all.values().filter_map(Weak::upgrade).collect());
+    let (open, now_us) = (all.iter().filter(|it| it.is_open.get() && !it.is_ended.get()), clock::wall_us());
+    open.map(|transaction| (now_us - transaction.started_us).max(0) as f64 / 1e6).collect()
+}
+
 /// Handles the requests to a coordinator; see `messages::CoordinatorHandler`.
 pub fn handle(request: Request) -> Result<Result<Response>, Box<Request>> {
     Ok(match request {

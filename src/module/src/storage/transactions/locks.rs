@@ -106,7 +106,12 @@ impl Transactions {
             Some(error) => Some(Err(error)),
             None => self.participants.borrow_mut().try_lock(id, name, mode).map(|it| it.then_some(())).transpose(),
         };
+        let began_s = clock::now_s();
         let result = wait.event.wait_until(until, "a lock", outcome);
+        metrics::events::LOCK_WAIT_DURATION.observe(clock::now_s() - began_s);
+        if matches!(&result, Ok(Err(error)) if error.code == Code::Deadlock) {
+            metrics::events::DEADLOCKS.increment();
+        }
         if self.waits.by_transaction.borrow().get(&id).is_some_and(|current| Rc::ptr_eq(current, &wait)) {
             self.waits.by_transaction.borrow_mut().remove(&id);
             self.step(|participants| participants.end_wait(id));
@@ -119,6 +124,10 @@ impl Transactions {
             };
             Err(Error::new(code, format!("{message} {}", what())).with_hint("_pico_lock shows who holds it"))
         })
+    }
+
+    pub fn lock_waiter_count(&self) -> usize {
+        self.waits.by_transaction.borrow().len()
     }
 
     /// Waits until a transaction that is committing has ended here.

@@ -3,6 +3,7 @@
 
 local users = ...
 local fiber = require('fiber')
+local grants = require('picodata.grants')
 
 jit.off(true, true)
 
@@ -53,9 +54,9 @@ local function sleep_in_slot(key, delay)
     end
 end
 
---- Called after Tarantool has checked a password. Raises if the catalog rejects the login.
-local function on_login(name, is_known)
-    local core, peer = require('picodata.core'), box.session.peer() or ''
+--- Called after a password from the address `peer` was checked. Raises if the catalog rejects the login.
+local function on_login(name, is_known, peer)
+    local core = require('picodata.core')
     -- Instances are never delayed by others' failures from the same address: the cluster would lose its connections.
     if is_known and (name == users.SERVICE or name == users.REPLICATION) then
         core.note_login(name, peer, 'yes')
@@ -100,11 +101,24 @@ end
 function authentication.install()
     local core = require('picodata.core')
     box.session.on_auth(function(user, is_known)
-        on_login(user, is_known)
+        on_login(user, is_known, box.session.peer() or '')
         if is_known and user == users.REPLICATION then
             core.follower_connected(box.session.fd())
         end
     end)
+end
+
+--- Logs in a client of another protocol than IPROTO, by the hash of its password. Returns {id=} or {refusal=}.
+--- Manually created users are refused: only Tarantool enforces their grants.
+function authentication.log_in(name, hash, peer)
+    local user = box.space._user.index.name:get(name)
+    local is_known = user ~= nil and (user.id == users.ADMIN_ID or grants.is_of_cluster(user.id))
+        and user.auth['chap-sha1'] == hash
+    local is_accepted, reason = pcall(on_login, name, is_known, peer)
+    if is_accepted and is_known then
+        return {id = user.id}
+    end
+    return {refusal = is_accepted and 'the user name or the password is wrong' or tostring(reason)}
 end
 
 --- Returns the user and address of the running fiber's connection; nothing for other fibers.

@@ -1,0 +1,147 @@
+//! Passes the HTTP server's requests to the tx thread.
+//!
+//! Logins and calls get fibers of their own. They may wait for long, and in the pool of `bridge` they would hold fibers
+//! that queries need in order to finish.
+
+use super::process::Process;
+use super::{collect, health};
+use crate::access::logins;
+use crate::bridge;
+use crate::host::audit::{self, Client};
+use crate::host::{endpoint, fiber, guard, session};
+use crate::node;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metrics::Snapshot;
+use model::access::{ADMIN, MONITOR};
+use model::{Code, Error, Result};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::sync::{Semaphore, oneshot};
+use web::backend::logged_out_error;
+use web::health::{Problem, TX_TIMEOUT};
+use web::{Backend, User};
+
+/// Both are far below the limit on connections, so that some are always left for health checks.
+static LOGINS: FiberLimit = FiberLimit::new(256, "logins");
+static CALLS: FiberLimit = FiberLimit::new(128, "calls");
+
+pub struct InstanceBackend {
+    process: Arc<Process>,
+}
+
+impl InstanceBackend {
+    pub fn new(data_folder: &Path) -> Self {
+        Self { process: Arc::new(Process::new(data_folder)) }
+    }
+}
+
+impl Backend for InstanceBackend {
+    fn check_ready(&self) -> BoxFuture<'static, Result<(), Problem>> {
+        health::check_ready().boxed()
+    }
+
+    fn log_in(&self, name: String, password: Vec<u8>, peer: SocketAddr) -> BoxFuture<'static, Result<User>> {
+        let password_hash = wire::verifier::chap_sha1(password);
+        let log_in = move || Ok(User { id: logins::log_in(&name, &password_hash, peer)?, name, password_hash });
+        LOGINS.run(log_in).boxed()
+    }
+
+    fn call(
+        &self,
+        user: User,
+        peer: SocketAddr,
+        function: &'static str,
+        args: Vec<u8>,
+    ) -> BoxFuture<'static, Result<Vec<u8>>> {
+        let call = move || {
+            check_logged_in(&user)?;
+            let endpoint = endpoint::find(function).filter(|_| endpoint::is_user_callable(function));
+            let endpoint =
+                endpoint.ok_or_else(|| Error::internal(format!("{function} is not a function for users")))?;
+            as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(&args)))
+        };
+        CALLS.run(call).boxed()
+    }
+
+    fn check_monitor(&self, user: User, peer: SocketAddr) -> BoxFuture<'static, Result<()>> {
+        let check = move || {
+            check_logged_in(&user)?;
+            let identity = node::get()?.state().access.identity(user.id);
+            if user.id == ADMIN || identity.is_some_and(|it| it.is_admin() || it.has_role(MONITOR)) {
+                return Ok(());
+            }
+            let message = "the metrics require the role pg_monitor";
+            let about = [("function", "/metrics".into()), ("message", message.into())];
+            as_client(&user, peer, || audit::record_for_client("denied", &about));
+            Err(Error::new(Code::AccessDenied, message).with_hint("GRANT pg_monitor TO the user"))
+        };
+        in_time(bridge::on_tx(check)).boxed()
+    }
+
+    fn collect(&self, mut snapshot: Snapshot) -> BoxFuture<'static, Snapshot> {
+        let process = Arc::clone(&self.process);
+        async move {
+            process.collect(&mut snapshot);
+            metrics::requests::collect(&mut snapshot);
+            metrics::events::collect(&mut snapshot);
+            let mut extended = snapshot.clone();
+            match in_time(bridge::on_tx_fiber(move || collect::collect(&mut extended).map(|()| extended))).await {
+                Ok(extended) => return extended,
+                Err(error) if error.code == Code::NotReady => {}
+                Err(error) => log::warn!("http: some metrics are missing: {error}"),
+            }
+            snapshot
+        }
+        .boxed()
+    }
+}
+
+/// Awaits short work on the tx thread, unless that is unresponsive or becomes so. Errors: `NotReady`; the work's.
+async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    health::check_responsive().await?;
+    tokio::time::timeout(TX_TIMEOUT, work).await.unwrap_or_else(|_| Err(Problem::Unresponsive.into()))
+}
+
+fn check_logged_in(user: &User) -> Result<()> {
+    let is_valid = logins::is_still_valid(&node::get()?.state(), user.id, &user.password_hash);
+    if is_valid { Ok(()) } else { Err(logged_out_error()) }
+}
+
+/// Runs `work` so that the audit names the user and the address.
+fn as_client<T>(user: &User, peer: SocketAddr, work: impl FnOnce() -> T) -> T {
+    audit::with_client(audit::is_open().then(|| Client::new(&user.name, &peer.to_string())), work)
+}
+
+/// A limit on the fibers that do one kind of work.
+struct FiberLimit {
+    permits: Semaphore,
+    count: usize,
+    work: &'static str,
+}
+
+impl FiberLimit {
+    const fn new(count: usize, work: &'static str) -> Self {
+        Self { permits: Semaphore::const_new(count), count, work }
+    }
+
+    /// Runs `work` on a new fiber.
+    ///
+    /// Errors: `LimitExceeded`, `NotReady`; those of `work`.
+    async fn run<T: Send + 'static>(&'static self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+        health::check_responsive().await?;
+        let permit = self.permits.try_acquire().map_err(|_| {
+            let message = format!("{} {} over HTTP are already in progress", self.count, self.work);
+            Error::new(Code::LimitExceeded, message).with_hint("try again later")
+        })?;
+        let (sender, receiver) = oneshot::channel();
+        let body = move || {
+            // This fails only if the client has gone.
+            let _ = sender.send(guard::catch_panic(work));
+            drop(permit);
+        };
+        bridge::on_tx(|| fiber::spawn("pico_http", body).map(drop)).await?;
+        receiver.await.unwrap_or_else(|_| Err(Problem::Stopping.into()))
+    }
+}

@@ -1,0 +1,86 @@
+//! Runs the HTTP server of the crate `web` for this instance.
+//!
+//! | | |
+//! |---|---|
+//! | `backend` | logins and calls, passed from the server's threads to the tx thread |
+//! | `health` | whether this instance is ready |
+//! | `collect`, `process` | the metrics that are read from the instance's state, and from the operating system |
+
+mod backend;
+mod collect;
+mod health;
+mod process;
+
+use crate::bridge::threads;
+use crate::host::{endpoint, process::open_files_limit};
+use backend::InstanceBackend;
+use boot::Config;
+use boot::http::HttpConfig;
+use model::{Code, Error, Result};
+use std::cell::RefCell;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::path::Path;
+use std::sync::Arc;
+use web::tls::Certificate;
+use web::{Server, ServerOptions};
+
+const CONNECTIONS_MAX: usize = 1_024;
+/// The server leaves most of the process's file descriptors to the database.
+const SHARE_OF_OPEN_FILES: usize = 4;
+
+thread_local! {
+    /// It is not dropped when the process exits, so that the exit does not wait for the server's threads.
+    static SERVER: ManuallyDrop<RefCell<Option<Server>>> = const { ManuallyDrop::new(RefCell::new(None)) };
+}
+
+/// Starts the server if the option `http` is set. It answers health checks at once, and all else after `on_started`.
+///
+/// Errors: `Config`.
+pub fn start(config: &Config, data_folder: &Path) -> Result<()> {
+    let Some(http) = &config.http else { return Ok(()) };
+    let certificate = load_certificate(http)?;
+    let backend = Arc::new(InstanceBackend::new(data_folder));
+    let server = resolve(&http.listen).and_then(|address| {
+        let options = ServerOptions {
+            address,
+            certificate,
+            are_metrics_open: http.are_metrics_open,
+            connections_max: CONNECTIONS_MAX.min(open_files_limit() / SHARE_OF_OPEN_FILES),
+            on_thread_start: threads::block_signals,
+        };
+        Server::start(options, backend)
+    });
+    let server = server.map_err(|error| {
+        Error::new(Code::Config, format!("picodata.start: http cannot listen on {}: {error}", http.listen))
+            .with_hint("http.listen takes an address of this machine with a free port")
+    })?;
+    SERVER.with(|slot| slot.replace(Some(server)));
+    endpoint::measure_calls();
+    log::info!("http: listening on {}://{}", if http.tls.is_some() { "https" } else { "http" }, http.listen);
+    Ok(())
+}
+
+/// Reports the outcome of `picodata.start`. After a failure the server is stopped, so that the call can be repeated.
+pub fn on_started(has_succeeded: bool) {
+    match has_succeeded {
+        true => health::set_started(),
+        false => drop(SERVER.with(|slot| slot.take())),
+    }
+}
+
+/// Errors: `Config`.
+pub fn load_certificate(http: &HttpConfig) -> Result<Option<Certificate>> {
+    let loaded = http.tls.as_ref().map(|files| Certificate::load(files.certificate.as_ref(), files.key.as_ref()));
+    loaded.transpose().map_err(|error| error.with_subject("picodata.start: http"))
+}
+
+/// Resolves a host name. IPv4 is preferred, because clients of `localhost` often try nothing else.
+fn resolve(address: &boot::Address) -> io::Result<SocketAddr> {
+    if address.host == "*" {
+        return Ok((Ipv4Addr::UNSPECIFIED, address.port).into());
+    }
+    let found = (address.host.as_str(), address.port).to_socket_addrs()?;
+    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
+}

@@ -1,0 +1,58 @@
+//! The interface through which the server reaches the instance.
+
+use crate::health::Problem;
+use futures::future::BoxFuture;
+use metrics::Snapshot;
+use model::{Code, Error, Result};
+use std::net::SocketAddr;
+
+const LOGGED_OUT: &str = "the user was dropped, may not log in any more, or has a new password";
+
+/// A user whose password was verified.
+#[derive(Clone)]
+pub struct User {
+    pub id: u32,
+    pub name: String,
+    /// The login is valid while the catalog has this hash.
+    pub password_hash: String,
+}
+
+/// The methods that need the tx thread fail with `NotReady` while the instance starts, or that thread is unresponsive.
+pub trait Backend: Send + Sync {
+    /// Checks that the instance can serve requests. Takes at most `health::TX_TIMEOUT`.
+    fn check_ready(&self) -> BoxFuture<'static, Result<(), Problem>>;
+
+    /// Verifies a password, with the rules, the delays and the audit of a login over IPROTO.
+    ///
+    /// Errors: `AccessDenied`; `LimitExceeded` when too many logins are waiting.
+    fn log_in(&self, name: String, password: Vec<u8>, peer: SocketAddr) -> BoxFuture<'static, Result<User>>;
+
+    /// Calls a function such as `picodata.sql` as a user. `args` is a MessagePack array, and the result is one
+    /// MessagePack object. Dropping the future does not cancel the call.
+    ///
+    /// Errors: the function's; `logged_out_error`; `LimitExceeded` when too many calls are running.
+    fn call(
+        &self,
+        user: User,
+        peer: SocketAddr,
+        function: &'static str,
+        args: Vec<u8>,
+    ) -> BoxFuture<'static, Result<Vec<u8>>>;
+
+    /// Checks that a user has the role `pg_monitor`, without waiting for other instances.
+    ///
+    /// Errors: `AccessDenied`; `logged_out_error`.
+    fn check_monitor(&self, user: User, peer: SocketAddr) -> BoxFuture<'static, Result<()>>;
+
+    /// Adds the instance's metrics. Those that need the tx thread are left out if it is unresponsive.
+    fn collect(&self, snapshot: Snapshot) -> BoxFuture<'static, Snapshot>;
+}
+
+/// The error for a login that is no longer valid.
+pub fn logged_out_error() -> Error {
+    Error::new(Code::AccessDenied, LOGGED_OUT).with_hint("log in again")
+}
+
+pub fn is_logged_out(error: &Error) -> bool {
+    error.code == Code::AccessDenied && error.message == LOGGED_OUT
+}

@@ -1,0 +1,46 @@
+//! The paths that the server serves, and the state that their handlers share.
+
+use crate::limits::{self, BodyBudget};
+use crate::scrape::{self, Scrapes};
+use crate::{Backend, health, response};
+use axum::Router;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{from_fn_with_state, map_response};
+use axum::response::Response;
+use axum::routing::get;
+use model::{Code, Error};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub struct Context {
+    pub backend: Arc<dyn Backend>,
+    pub is_tls: bool,
+    pub(crate) scrapes: Arc<Scrapes>,
+}
+
+/// The client's address. Each request has it as an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer(pub SocketAddr);
+
+pub(crate) fn router(context: Context) -> Router {
+    Router::new()
+        .route("/health/live", get(health::live))
+        .route("/health/ready", get(health::ready))
+        .route("/metrics", get(scrape::serve))
+        .fallback(not_found)
+        .layer(from_fn_with_state(BodyBudget::default(), limits::read_body))
+        .layer(map_response(add_headers))
+        .with_state(context)
+}
+
+async fn not_found() -> Response {
+    response::error(StatusCode::NOT_FOUND, &Error::new(Code::Argument, "there is nothing at this path"))
+}
+
+async fn add_headers(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
+}

@@ -1,0 +1,168 @@
+//! `/metrics`: authenticates the scraper, and encodes a snapshot of all metrics.
+//!
+//! A scraper sends its password with each request, but logs in only once: later requests only check that the login is
+//! still valid. That keeps scrapes out of the audit. It also lets a known scraper read the metrics while the tx thread
+//! hangs, which is when they are needed most.
+
+use crate::backend::is_logged_out;
+use crate::connections::Connections;
+use crate::health::Problem;
+use crate::tls::Certificate;
+use crate::{Backend, Context, Peer, User, lock, response};
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use metrics::{Snapshot, registry};
+use model::{Code, Error};
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use tokio::sync::Semaphore;
+
+/// The most scrapers whose logins are remembered. Others log in for each request.
+const SCRAPERS_MAX: usize = 1_000;
+/// The most scrapes that run or wait. Their connections are busy, and could otherwise leave none for health checks.
+const CONCURRENT_MAX: usize = 64;
+
+pub struct Scrapes {
+    is_open: bool,
+    /// The users whose last request from an address was allowed.
+    scrapers: Mutex<HashMap<(IpAddr, String), User>>,
+    /// Held during a collection, so that many scrapers cannot keep the tx thread busy.
+    collecting: tokio::sync::Mutex<()>,
+    concurrent: Semaphore,
+    connections: Arc<Connections>,
+    certificate: Option<Arc<Certificate>>,
+}
+
+pub async fn serve(
+    State(context): State<Context>,
+    Extension(Peer(peer)): Extension<Peer>,
+    headers: HeaderMap,
+) -> Response {
+    let (scrapes, backend) = (&context.scrapes, &*context.backend);
+    if let Err((status, error)) = scrapes.authorize(backend, &headers, peer).await {
+        let mut response = response::error(status, &error);
+        if status == StatusCode::UNAUTHORIZED {
+            let challenge = HeaderValue::from_static("Basic realm=\"picodata\", charset=\"UTF-8\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        return response;
+    }
+    let Ok(_permit) = scrapes.concurrent.try_acquire() else {
+        let error = Error::new(Code::LimitExceeded, format!("{CONCURRENT_MAX} scrapes are already in progress"));
+        return response::error(StatusCode::SERVICE_UNAVAILABLE, &error.with_hint("try again later"));
+    };
+    ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], scrapes.collect(backend).await.encode()).into_response()
+}
+
+impl Scrapes {
+    pub fn new(is_open: bool, connections: Arc<Connections>, certificate: Option<Arc<Certificate>>) -> Self {
+        Self {
+            is_open,
+            scrapers: Mutex::default(),
+            collecting: tokio::sync::Mutex::new(()),
+            concurrent: Semaphore::new(CONCURRENT_MAX),
+            connections,
+            certificate,
+        }
+    }
+
+    async fn authorize(
+        &self,
+        backend: &dyn Backend,
+        headers: &HeaderMap,
+        peer: SocketAddr,
+    ) -> Result<(), (StatusCode, Error)> {
+        if self.is_open {
+            return Ok(());
+        }
+        let (name, password) = basic_credentials(headers).ok_or_else(|| {
+            let error = Error::new(Code::AccessDenied, "the metrics need a user with the role pg_monitor");
+            (StatusCode::UNAUTHORIZED, error.with_hint("use basic authentication, or set http.metrics to 'open'"))
+        })?;
+        let key = (peer.ip(), name.clone());
+        if let Some(user) = self.known_scraper(&key, &password) {
+            let Some(error) = backend.check_monitor(user, peer).await.err().filter(|it| it.code != Code::NotReady)
+            else {
+                return Ok(());
+            };
+            lock(&self.scrapers).remove(&key);
+            if !is_logged_out(&error) {
+                return Err(with_status(StatusCode::FORBIDDEN, error));
+            }
+        }
+        let login = backend.log_in(name, password, peer).await;
+        let user = login.map_err(|error| with_status(StatusCode::UNAUTHORIZED, error))?;
+        backend.check_monitor(user.clone(), peer).await.map_err(|error| with_status(StatusCode::FORBIDDEN, error))?;
+        let mut scrapers = lock(&self.scrapers);
+        if scrapers.len() < SCRAPERS_MAX {
+            scrapers.insert(key, user);
+        }
+        Ok(())
+    }
+
+    /// Returns the remembered login if the password is the same. Any other password removes it: otherwise the right
+    /// guess among many would skip the delay after wrong passwords.
+    fn known_scraper(&self, key: &(IpAddr, String), password: &[u8]) -> Option<User> {
+        let (hash, mut scrapers) = (wire::verifier::chap_sha1(password), lock(&self.scrapers));
+        let user = scrapers.get(key).filter(|user| user.password_hash == hash).cloned();
+        if user.is_none() {
+            scrapers.remove(key);
+        }
+        user
+    }
+
+    async fn collect(&self, backend: &dyn Backend) -> Snapshot {
+        let _collecting = self.collecting.lock().await;
+        let (problem, mut snapshot) = (backend.check_ready().await.err(), Snapshot::default());
+        snapshot.add(&registry::READY, &[], problem.is_none());
+        for reason in Problem::ALL {
+            snapshot.add(&registry::UNREADY, &[reason.name()], problem == Some(reason));
+        }
+        snapshot.add(&registry::HTTP_CONNECTIONS, &[], self.connections.open_count());
+        snapshot.add(&registry::HTTP_CONNECTIONS_SHED, &[], self.connections.shed_count());
+        if let Some(certificate) = &self.certificate {
+            snapshot.add(&registry::CERTIFICATE_STALE, &[], certificate.is_stale());
+        }
+        backend.collect(snapshot).await
+    }
+}
+
+/// Pairs an error with its status, which is `denied` for `AccessDenied`.
+fn with_status(denied: StatusCode, error: Error) -> (StatusCode, Error) {
+    (if error.code == Code::AccessDenied { denied } else { StatusCode::SERVICE_UNAVAILABLE }, error)
+}
+
+/// Returns the user's name and the password of HTTP's basic authentication (RFC 7617).
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    let decoded = BASE64_STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let (name, password) = decoded.split_at(decoded.iter().position(|byte| *byte == b':')?);
+    Some((std::str::from_utf8(name).ok()?.to_owned(), password[1..].to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn credentials(value: &str) -> Option<(String, Vec<u8>)> {
+        basic_credentials(&HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]))
+    }
+
+    #[test]
+    fn a_password_may_have_colons() {
+        let encoded = BASE64_STANDARD.encode("j\u{fc}rgen:a:b");
+        assert_eq!(credentials(&format!("bAsic  {encoded}")), Some(("j\u{fc}rgen".into(), b"a:b".to_vec())));
+    }
+
+    #[test]
+    fn malformed_credentials_count_as_none() {
+        for value in ["Basic", "Basic !", "Basic YQ==", "Basic /zph", "Bearer YTpi"] {
+            assert_eq!(credentials(value), None, "{value}");
+        }
+    }
+}

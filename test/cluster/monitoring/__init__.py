@@ -1,0 +1,1 @@
+"""The HTTP server, health checks, metrics, the dashboard and the alert rules."""

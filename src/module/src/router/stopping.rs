@@ -9,7 +9,7 @@
 
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
-use crate::net::InstancePeer;
+use crate::net::{InstancePeer, Priority};
 use crate::node::{self, Node};
 use model::{Code, Error, InstanceName, Result};
 use std::cell::RefCell;
@@ -54,12 +54,21 @@ pub fn notify_online_instances(node: &'static Node, deadline: Deadline) -> Vec<I
 /// Waits until these instances have received all responses sent so far, by repeating the exchange after them.
 pub fn await_responses_delivered(node: &'static Node, notified: Vec<InstanceName>, deadline: Deadline) {
     notify(node, notified, deadline);
+    // Tarantool exits without waiting for its network thread, which may still hold responses to clients. That thread
+    // answers a call of this instance to itself only after it has sent them.
+    if let (Ok(itself), Ok(args)) = (node.peer(&node.me.name), notice(node)) {
+        _ = itself.call(SHUTDOWN_NOTICE_RPC, &args, Priority::Normal, deadline);
+    }
+}
+
+fn notice(node: &Node) -> Result<Vec<u8>> {
+    encode(&(&node.me.name, node.status.incarnation.get()))
 }
 
 fn notify(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> Vec<InstanceName> {
     let notify_one = |name: InstanceName| -> Task<Option<InstanceName>> {
         Box::new(move || {
-            let args = encode(&(&node.me.name, node.status.incarnation.get())).ok()?;
+            let args = notice(node).ok()?;
             // An older build lacks this endpoint; its requests are simply rejected.
             node.request_discarding_result(&name, SHUTDOWN_NOTICE_RPC, &args, deadline).ok().map(|()| name)
         })

@@ -326,6 +326,7 @@ fn run_on_threads(
     let stop = context.stop.clone();
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
+    let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let (_running, work) = RunningQuery::register(session, text, context.deadline, stop, async move {
         sql.executor.execute(&cluster, &shared_text, &params, &context).await
@@ -335,6 +336,7 @@ fn run_on_threads(
         let retry_cause = retry_cause.lock().unwrap_or_else(PoisonError::into_inner).take();
         let error = match retry_cause {
             Some(retry_cause) if error.code == Code::Timeout => crud::retry::timeout_error(&retry_cause),
+            None if error.code == Code::Timeout && deadline.has_passed() => last_timeout.take().unwrap_or(error),
             _ => error,
         };
         // The writes of an open transaction are rolled back with it.

@@ -16,11 +16,11 @@ use crate::router::coordinator::{Statement, StatementKey};
 use crate::storage;
 use ::catalog::CasGuard;
 use model::access::ADMIN;
-use model::{Error, Result, RoleId};
+use model::{Code, Error, Result, RoleId};
 use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use transactions::protocol::Context;
 
 /// The interface to the cluster for one SQL statement or fragment that runs on worker threads.
@@ -44,6 +44,24 @@ pub struct ClusterAdapter {
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
+    last_timeout: LastTimeout,
+}
+
+/// The last timeout of the statement's work on the tx thread. It names what the statement was waiting for, but the
+/// statement's own deadline can pass before a worker thread has handed it on.
+#[derive(Clone, Default)]
+pub struct LastTimeout(Arc<Mutex<Option<Error>>>);
+
+impl LastTimeout {
+    fn record(&self, error: &Error) {
+        if error.code == Code::Timeout {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+        }
+    }
+
+    pub fn take(&self) -> Option<Error> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
 }
 
 /// Prevents a statement of a migration from taking effect twice.
@@ -99,12 +117,17 @@ impl ClusterAdapter {
         &self,
         work: impl FnOnce(&Statement) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let key = self.statement_key()?;
-        crate::bridge::on_tx_fiber(move || work(&key.statement()?)).await
+        let (key, last_timeout) = (self.statement_key()?, self.last_timeout());
+        crate::bridge::on_tx_fiber(move || work(&key.statement()?).inspect_err(|error| last_timeout.record(error)))
+            .await
     }
 
     fn role(&self) -> RoleId {
         self.admission.user().map_or(ADMIN, |user| user.identity.role)
+    }
+
+    pub fn last_timeout(&self) -> LastTimeout {
+        self.last_timeout.clone()
     }
 
     pub fn unreplicated_reads(&self) -> UnreplicatedReads {

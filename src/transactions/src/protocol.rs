@@ -163,7 +163,7 @@ pub enum Request {
         at: Timestamp,
         validates: bool,
     },
-    /// Commits at the home. Without a timestamp, the home chooses one above the message's clock.
+    /// Commits at the home, which answers with the timestamp. Without one, it chooses one above the message's clock.
     Decide {
         id: TransactionId,
         at: Option<Timestamp>,

@@ -153,6 +153,10 @@ class Crashes:
                 instance.start()
         self.cluster.wait_ready(60).wait_in_sync(60)
 
+    def arm(self, failpoint):
+        self.file.with_name("next").write_text(f"{failpoint}\n")
+        self.file.with_name("next").rename(self.file)
+
     def commit_and_crash(self, point):
         """Starts a COMMIT and waits for the crash. Returns the crashed instance, and a wait for the outcome."""
         self.revive()
@@ -165,8 +169,7 @@ class Crashes:
         # A serializable transaction has reads to confirm.
         session = Session(coordinator).begin(SERIALIZABLE if point == "commit.confirmed" else READ_COMMITTED)
         assert session.sql("UPDATE t SET v = v + 1") == len(self.keys)
-        self.file.with_name("next").write_text(f"{point} exit\n")
-        self.file.with_name("next").rename(self.file)
+        self.arm(f"{point} exit")
         committed = session.start(session.sql, "COMMIT")
         session.close()
         victim = {"commit": coordinator, "participant": participant, "home": home}[point.split(".")[0]]
@@ -233,6 +236,15 @@ class TestRestart:
         _, committed = unreplicated.commit_and_crash(point)
         unreplicated.revive()
         unreplicated.check(point, committed())
+
+    def test_an_acknowledged_statement_is_applied_on_all_masters(self, unreplicated):
+        unreplicated.revive()
+        db = unreplicated.cluster[0]
+        unreplicated.arm("participant.finishing park 500")
+        assert db.sql("UPDATE t SET v = 7") == len(unreplicated.keys)
+        stored = sorted(row for instance in unreplicated.cluster for row in local_rows(instance, "t"))
+        assert stored == [[key, 7] for key in unreplicated.keys]
+        assert not unreplicated.file.exists(), "the failpoint was not reached"
 
     def test_rows_stay_in_doubt_while_their_home_is_down(self, unreplicated):
         _, committed = unreplicated.commit_and_crash("home.deciding")

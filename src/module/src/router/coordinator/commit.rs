@@ -11,6 +11,9 @@ use transactions::commit::CommitPlan;
 use transactions::participant::lost_error;
 use transactions::protocol::{Home, Request, Response};
 
+/// The longest time that a committed statement waits for its participants to apply their rows.
+const APPLY_WAIT_MS: u64 = 10_000;
+
 /// A member of a commit.
 pub(super) type Participant = (InstanceName, Member);
 
@@ -99,7 +102,7 @@ impl Statement {
             failpoint::trigger("commit.confirmed");
         }
         let participants = prepares.iter().map(|member| replicaset_of(member)).collect::<Result<_>>()?;
-        let decided = send_step(&home.0, &Request::Decide { id, at, participants }, deadline).map(drop);
+        let decided = send_step(&home.0, &Request::Decide { id, at, participants }, deadline);
         // Once the home may have committed, only the home may end the prepared participants.
         if decided.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
             self.transaction.may_have_committed.set(true);
@@ -111,7 +114,21 @@ impl Statement {
         if is_distributed {
             failpoint::trigger("commit.decided");
         }
-        decided
+        if let Response::Timestamp(at) = decided? {
+            self.await_rows_applied(prepares, at, deadline);
+        }
+        Ok(())
+    }
+
+    /// Makes the rows of a statement outside a transaction visible in `box.space` on all masters before it is
+    /// acknowledged, because Lua code may read them there. A failure changes nothing: the statement is committed, and
+    /// the participant gets the decision again from the home.
+    pub(super) fn await_rows_applied(&self, prepared: &[&Participant], at: Timestamp, deadline: Deadline) {
+        if self.transaction.is_interactive || prepared.is_empty() {
+            return;
+        }
+        let finish = |(name, _): &&Participant| (name.clone(), Request::Finish { id: self.transaction.id, at });
+        _ = messages::ask_all(prepared.iter().map(finish).collect(), deadline.min(Deadline::after_ms(APPLY_WAIT_MS)));
     }
 
     /// Asks members to confirm their locks and, with `validates`, their reads. Those that are not prepared end by that.

@@ -192,7 +192,9 @@ impl Statement {
                 _ = finish_abandoned(index);
             });
         }
-        global::await_written(index, deadline)
+        global::await_written(index, deadline)?;
+        self.await_rows_applied(&prepares, Timestamp::of_entry(index), deadline);
+        Ok(())
     }
 
     /// Returns the index of the entry that has committed the rows.

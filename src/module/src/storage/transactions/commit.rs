@@ -216,7 +216,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Commits a transaction as its home.
+    /// Commits a transaction as its home, and returns its timestamp.
     ///
     /// Errors: `Unknown` when the decision is in the local log but perhaps not on the replicas. After any other error
     /// the transaction is not committed and never will be.
@@ -226,7 +226,7 @@ impl Transactions {
         at: Option<Timestamp>,
         participants: Vec<ReplicasetName>,
         deadline: Deadline,
-    ) -> Result<()> {
+    ) -> Result<Timestamp> {
         if !participants.is_empty() {
             failpoint::trigger("home.deciding");
         }
@@ -246,12 +246,13 @@ impl Transactions {
         self.snapshots.unpin(id, 0..=u32::MAX);
         let decision = Decision { at, participants };
         if is_small {
-            self.decide_with_rows(id, &intents, decision)
+            self.decide_with_rows(id, &intents, decision)?;
         } else {
             // Intents are freed in steps only if nothing else refers to them.
             drop(intents);
-            self.decide_then_apply(id, decision, deadline)
+            self.decide_then_apply(id, decision, deadline)?;
         }
+        Ok(at)
     }
 
     fn decide_with_rows(&'static self, id: TransactionId, intents: &[TableIntents], decision: Decision) -> Result<()> {

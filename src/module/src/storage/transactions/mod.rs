@@ -138,7 +138,9 @@ impl Transactions {
             Request::Release { id, .. } => self.release(id).map(done),
             Request::Prepare { id, home } => self.prepare(id, home, deadline).map(Response::Timestamp),
             Request::Confirm { id, at, validates } => self.confirm(id, at, validates, deadline).map(done),
-            Request::Decide { id, at, participants } => self.decide(id, at, participants, deadline).map(done),
+            Request::Decide { id, at, participants } => {
+                self.decide(id, at, participants, deadline).map(Response::Timestamp)
+            }
             Request::Finish { id, at } => self.finish(id, at, deadline).map(done),
             Request::Outcome { id } => self.outcome(id).map(Response::Outcome),
             Request::Drain => self.drain(deadline).map(done),

@@ -146,7 +146,7 @@ impl Transactions {
                 true if !result.events.is_empty() => {
                     Err(Error::new(Code::NeedsTransaction, "the write affects a constraint"))
                 }
-                true => self.decide(context.id, None, Vec::new(), deadline).map(|()| result),
+                true => self.decide(context.id, None, Vec::new(), deadline).map(|_| result),
                 // The answer may come from rows that the lock's last holder has not replicated yet.
                 false => acks::await_visible_rows_replicated().map(|()| result),
             });

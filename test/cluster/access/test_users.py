@@ -34,6 +34,7 @@ def test_a_new_user_can_log_in_everywhere_and_has_no_privileges(shop):
         app = login(instance, "app")
         assert sql(app, "SELECT 1") == [[1]]
         assert sql(app, "SELECT CURRENT_USER") == [["app"]]
+        assert sql(app, "SELECT current_user AS who, CAST(session_user AS TEXT)") == [["app", "app"]]
         assert "GRANT SELECT ON visits TO app" in expect_denied(app, "SELECT * FROM visits")
         for text in [
             "SELECT * FROM visits WHERE id = 1",

@@ -9,18 +9,16 @@ pub const CURRENT_USER: &str = "current_user";
 const WORDS: [&str; 3] = [CURRENT_USER, "session_user", "current_role"];
 /// The statements in which CURRENT_USER and its synonyms are role names, not expressions.
 const ABOUT_ROLES: [&str; 5] = ["grant", "revoke", "reassign", "alter", "drop"];
+const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "update", "into", "using"];
 
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
 pub(in crate::front) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     if ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
-    let is_part = |token: Option<&TokenWithSpan>| {
-        token.is_some_and(|token| matches!(token.token, Token::Period | Token::LParen)) || word_is(token, "as")
-    };
     let mut found = false;
     for at in 0..tokens.len() {
-        let is_name = is_part(tokens.get(at + 1)) || at > 0 && precedes_name(&tokens[at - 1]);
+        let is_name = follows_name(&tokens[at + 1..]) || at > 0 && precedes_name(&tokens[at - 1], tokens.get(at + 1));
         if !is_name && WORDS.iter().any(|word| word_is(tokens.get(at), word)) {
             tokens[at].token = Token::Placeholder(format!("${}", params_count + 1));
             found = true;
@@ -29,6 +27,15 @@ pub(in crate::front) fn replace_with_parameter(tokens: &mut [TokenWithSpan], par
     found
 }
 
-fn precedes_name(before: &TokenWithSpan) -> bool {
-    before.token == Token::Period || word_is(Some(before), "as")
+/// Whether these tokens make the word before them a qualifier, a function, or the name of a WITH query or a window.
+fn follows_name(after: &[TokenWithSpan]) -> bool {
+    let is_token = |at: usize, expected: Token| after.get(at).is_some_and(|token| token.token == expected);
+    let begins_definition =
+        is_token(1, Token::LParen) || ["materialized", "not"].iter().any(|word| word_is(after.get(1), word));
+    is_token(0, Token::Period) || is_token(0, Token::LParen) || word_is(after.first(), "as") && begins_definition
+}
+
+fn precedes_name(before: &TokenWithSpan, after: Option<&TokenWithSpan>) -> bool {
+    let is_table = word_is(after, "as") && BEFORE_TABLES.iter().any(|word| word_is(Some(before), word));
+    before.token == Token::Period || word_is(Some(before), "as") || is_table
 }

@@ -15,6 +15,7 @@
 --   is_hidden          not listed in the help, and not completed
 --   run                receives the parsed command line, and returns the exit status or raises
 
+local backup = require('picodata.backup_cli')
 local cluster = require('picodata.cluster_cli')
 local output = require('picodata.output')
 local role = require('picodata.role_cli')
@@ -163,9 +164,29 @@ return {
         arguments = {INSTANCE}, takes_assignments = true, connects = true, run = cluster.labels,
     },
     {
-        name = 'backup', summary = "copy a running instance's data to a new folder on its machine",
-        examples = {'picodata backup /backup/i1 db1:3301'},
-        arguments = {FOLDER}, connects = true, takes_host_alone = true, run = cluster.backup,
+        name = 'backup', summary = "back up the cluster, or copy one instance's data to a new folder on its machine",
+        examples = {
+            'picodata backup --cluster /backup/monday db1:3301', 'picodata backup --check /backup/monday',
+            'picodata backup /backup/i1 db1:3301',
+        },
+        flags = {
+            {'--cluster', help = 'write one snapshot of the whole cluster to a new folder on this machine'},
+            {'--check', excludes = {'--cluster'}, help = 'check that the backup of a cluster is complete and intact'},
+        },
+        arguments = {FOLDER}, connects = true, takes_host_alone = true, run = backup.backup,
+    },
+    {
+        name = 'restore', summary = 'restore a backup into a new cluster, or one of its tables into any cluster',
+        examples = {
+            'picodata restore /backup/monday db1:3301 --tier eu=default',
+            'picodata restore /backup/monday --table orders --as orders_old',
+        },
+        flags = {
+            {'--table', value = 'TABLE', help = 'restore only this table'},
+            {'--as', value = 'NAME', needs = '--table', help = 'give the table this name'},
+            {'--tier', value = 'OLD=NEW', field = 'tiers', repeats = true, help = 'use tier NEW in place of OLD'},
+        },
+        arguments = {FOLDER}, connects = true, takes_host_alone = true, run = backup.restore,
     },
     {
         name = 'recover', summary = 'continue without instances that are permanently lost; asks for confirmation',

@@ -83,6 +83,8 @@ local FUNCTIONS = {
     {'expel', 'name[, opts]', 'removes an instance, or a list of them, from the cluster permanently'},
     {'switchover', 'replicaset[, instance]', 'makes another in-sync member the master; returns the new master'},
     {'backup', 'folder', "copies this running instance's data to a new folder on its machine"},
+    {'backup_step', 'step, opts', 'a step of the command `picodata backup --cluster`, which reads one snapshot'},
+    {'restore_step', 'step, opts', 'a step of the command `picodata restore`'},
     {'recover', '{lost = {...}[, confirm = ...]}', 'recovers from the permanent loss of a majority, or of rows'},
     {'set_weight', 'replicaset, weight[, opts]', 'sets the share of its tier\'s rows that a replicaset takes'},
     {'balance', 'speed[, opts]', "pauses bucket moves ('off'), resumes them ('on'), or limits them to MiB per second"},

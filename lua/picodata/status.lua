@@ -78,12 +78,19 @@ local function print_replicasets(status)
     output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'weight', 'buckets'})
 end
 
+local function describe_restore(restore)
+    local what = restore.table ~= nil and ('table "%s" from backup'):format(restore.table) or 'backup'
+    return ('The restore of %s %s is not finished: %d of %d files are loaded'):format(what, restore.backup,
+        restore.files_loaded, restore.files)
+end
+
 --- Returns the first reason why `picodata status` exits with 3, or nil if the cluster is healthy.
 function report.problem(status)
     if status.leader == nil then return 'There is no leader' end
     for _, instance in ipairs(status.instances) do
         if instance.raft_error ~= nil then return ('%s is blocked: %s'):format(instance.name, instance.raft_error) end
     end
+    if status.restore ~= nil and status.restore.table == nil then return describe_restore(status.restore) end
     local difference = (status.differs or {})[1]
     return unserved(status)[1] or difference and 'The schema differs on ' .. difference
 end
@@ -112,6 +119,9 @@ function report.print(status)
         output.line('The schema differs on ' .. what)
     end
     for _, warning in ipairs(status.warnings or {}) do output.line('Warning: ' .. warning) end
+    if status.restore ~= nil then
+        output.line(describe_restore(status.restore) .. '. If `picodata restore` has stopped, run it again.')
+    end
     output.rows(instances_of(status))
     print_replicasets(status)
     local rows = {}

@@ -66,6 +66,8 @@ pub enum Change {
     Leased(SequenceId),
     /// The outcomes of the transactions whose home is the Raft log.
     TransactionOutcomes,
+    /// The progress of a restore, and with it any part of the catalog that a backup has.
+    Restore,
 }
 
 impl Change {
@@ -99,6 +101,7 @@ impl State {
                 if changes.iter().any(Change::bumps_version) {
                     self.version += 1;
                     self.reconcile_roles();
+                    self.reconcile_restores();
                 }
                 Outcome::Applied { version: self.version, changes }
             }
@@ -109,6 +112,7 @@ impl State {
 
     fn apply_op(&mut self, index: u64, op: &Op) -> Changes {
         let version = self.version + 1;
+        self.check_allowed_during_restore(op)?;
         match op {
             Op::Bootstrap { cluster, id, instance, tier, settings } => {
                 self.bootstrap((cluster, id), instance, tier, settings, version)
@@ -161,6 +165,7 @@ impl State {
             Op::CommitGlobalRows { writes, prepared } => self.commit_global_rows(index, writes, *prepared),
             Op::AbortTransaction { id } => self.abort_transaction(index, *id),
             Op::ForgetTransaction { id } => self.forget_transaction(*id),
+            Op::Restore(step) => self.apply_restore_op(step),
         }
     }
 

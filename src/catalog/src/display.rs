@@ -59,6 +59,7 @@ impl fmt::Display for Op {
             Op::CommitGlobalRows { writes, .. } => write!(f, "commit changes of {} global tables", writes.len()),
             Op::AbortTransaction { id } => write!(f, "abort transaction {id}"),
             Op::ForgetTransaction { id } => write!(f, "transaction {id} is applied"),
+            Op::Restore(step) => step.fmt(f),
         }
     }
 }

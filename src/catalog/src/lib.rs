@@ -11,6 +11,7 @@ pub mod global_commits;
 pub mod op;
 pub mod placement;
 pub mod programs;
+pub mod restore;
 pub mod schema;
 pub mod settings;
 mod shared;

@@ -4,6 +4,7 @@ use crate::global_commits::{GlobalTableWrite, PreparedTransaction};
 use crate::placement::MoveId;
 use crate::placement::operations::PlacementOp;
 use crate::programs::ProgramChange;
+use crate::restore::RestoreOp;
 use crate::schema::SchemaChangeId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
@@ -203,6 +204,7 @@ pub enum Op {
     ForgetTransaction {
         id: TransactionId,
     },
+    Restore(RestoreOp),
 }
 
 fn admin() -> RoleId {
@@ -223,6 +225,9 @@ impl Op {
     pub fn is_administrative(&self) -> bool {
         if let Op::Programs(change) = self {
             return change.is_administrative();
+        }
+        if let Op::Restore(step) = self {
+            return step.is_administrative();
         }
         if let Op::Placement(step) = self {
             return step.is_operator_request() || matches!(step, PlacementOp::Transfer { .. });
@@ -253,6 +258,7 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::Restore(_) => FORMAT_WITH_OPERATIONS,
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }

@@ -45,6 +45,8 @@ pub struct State {
     pub format: Format,
     #[serde(default, skip_serializing_if = "has_no_global_commits")]
     pub global_commits: Shared<crate::global_commits::GlobalCommits>,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub restores: Shared<crate::restore::Restores>,
 }
 
 fn has_no_global_commits(commits: &Shared<crate::global_commits::GlobalCommits>) -> bool {
@@ -91,7 +93,8 @@ impl State {
     pub fn digest(&self) -> Result<u64> {
         let sequences = Shared::new(self.sequences.without_next_values());
         let programs = Shared::new(self.programs.without_files());
-        let comparable = Self { index: 0, sequences, programs, global_commits: Shared::default(), ..self.clone() };
+        let (global_commits, restores) = (Shared::default(), Shared::new(self.restores.without_upload()));
+        let comparable = Self { index: 0, sequences, programs, global_commits, restores, ..self.clone() };
         Ok(xxh3_64(&comparable.to_bytes()?))
     }
 

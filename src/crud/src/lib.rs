@@ -16,6 +16,7 @@ pub mod json;
 pub mod layout;
 pub mod ordered_key;
 pub mod overlay;
+pub mod portable;
 pub mod read_view;
 pub mod rebucket;
 pub mod references;

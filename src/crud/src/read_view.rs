@@ -62,6 +62,8 @@ pub struct ReadView {
     invalid_tables: Vec<(TableId, Error)>,
     /// The reason why the read view is no longer valid.
     invalidated_by: Option<Error>,
+    /// Set if each table is scanned only once: the limit on `bytes` in place of `BYTES_MAX`.
+    read_once_bytes_max: Option<usize>,
 }
 
 /// The rows of one table that have changed since the read view began.
@@ -105,6 +107,12 @@ impl ReadView {
         self.timestamp = timestamp;
     }
 
+    /// Declares that each table has only one scan, which lives as long as the read view is used. Rows that the scan has
+    /// passed then need no old versions. Those of the other rows may take `bytes_max`.
+    pub fn read_once(&mut self, bytes_max: usize) {
+        self.read_once_bytes_max = Some(bytes_max);
+    }
+
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
@@ -132,11 +140,12 @@ impl ReadView {
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
     pub fn record_change(&mut self, change: &Change) {
         let Some(rows) = self.tables.get_mut(&change.table).filter(|_| self.invalidated_by.is_none()) else { return };
-        if change.at > self.timestamp {
+        if change.at > self.timestamp && !(self.read_once_bytes_max.is_some() && rows.is_passed(change)) {
             self.bytes += rows.remember(change);
         }
-        if self.bytes > BYTES_MAX {
-            let message = format!("more than {} MiB of rows changed while a query read them", BYTES_MAX >> 20);
+        let bytes_max = self.read_once_bytes_max.unwrap_or(BYTES_MAX);
+        if self.bytes > bytes_max {
+            let message = format!("more than {} MiB of rows changed while a query read them", bytes_max >> 20);
             self.invalidate(
                 Error::new(Code::Conflict, message).with_hint("try again, or read fewer rows in one query"),
             );
@@ -169,6 +178,12 @@ impl ReadView {
 }
 
 impl ChangedRows {
+    /// Whether a scan has passed the changed row.
+    fn is_passed(&self, change: &Change) -> bool {
+        let mut scans = self.scans.iter().filter_map(Weak::upgrade);
+        change.tuples().next().is_some_and(|tuple| scans.any(|scan| scan.borrow().has_passed(tuple)))
+    }
+
     /// Records a row at its first change and returns the bytes used.
     fn remember(&mut self, change: &Change) -> usize {
         let Some(tuple) = change.tuples().next() else { return 0 };

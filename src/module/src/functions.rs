@@ -6,6 +6,7 @@
 
 use crate::access;
 use crate::admin;
+use crate::backup;
 use crate::crud;
 use crate::governor;
 use crate::host::drain::WorkKind;
@@ -38,6 +39,8 @@ const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
     ("picodata.switchover", admin::topology::serve_switchover, access::require_operator),
     ("picodata.expel", admin::placement::serve_expel, access::require_operator),
     ("picodata.backup", replication::copying::backup::serve_backup, access::require_admin),
+    ("picodata.backup_step", backup::reading::serve_backup_step, access::require_admin),
+    ("picodata.restore_step", backup::restoring::serve_restore_step, access::require_admin),
     ("picodata.recover", admin::recover::serve_recover, access::require_admin),
     ("picodata.create_table", admin::tables::serve_create_table, access::defer_to_handler),
     ("picodata.drop_table", admin::tables::serve_drop_table, access::defer_to_handler),
@@ -125,6 +128,8 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (storage::batch::BATCH_RPC, storage::batch::serve_batch),
     (storage::select::SELECT_RPC, storage::select::serve_select),
     (storage::transactions::messages::TRANSACTION_RPC, storage::transactions::messages::serve),
+    (storage::transactions::export::EXPORT_RPC, storage::transactions::export::serve_export),
+    (backup::loading::RESTORE_ROWS_RPC, backup::loading::serve_restore_rows),
     (storage::procedure::PROCEDURE_RPC, storage::procedure::serve_call_from_router),
     (replication::copying::COPY_BEGIN_RPC, replication::copying::serve_begin_snapshot_copy),
     (replication::copying::READ_FILE_PART_RPC, replication::copying::serve_read),

@@ -10,6 +10,7 @@
 //! | `governor` | on the Raft leader: collects reports, plans and runs steps; this instance's own report |
 //! | `mastership` | makes this instance a master or a replica, following the catalog |
 //! | `admin` | status, settings, expel, switchover, recover, DDL without SQL, graceful shutdown |
+//! | `backup` | backup and restore of the whole cluster |
 //! | `tasks` | `picodata.task.*`, schedules, and their execution on masters |
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
@@ -31,6 +32,7 @@
 
 mod access;
 mod admin;
+mod backup;
 mod bridge;
 mod crud;
 mod functions;

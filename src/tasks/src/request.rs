@@ -2,7 +2,7 @@
 
 use crate::rules::TaskFailure;
 use crate::{Task, TaskId, TaskToken, Worker};
-use model::ReplicasetName;
+use model::{ReplicasetName, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::BTreeSet;
@@ -61,11 +61,16 @@ pub enum Request {
         failure: TaskFailure,
     },
     Release(TaskToken),
-    /// An outgoing follow-up from the master of a replicaset in this term. Returns nil.
+    /// An outgoing follow-up from the master of a replicaset in this term. Returns the receiver's logical clock if it
+    /// brings the sender's, and nil otherwise.
     Deliver {
         outgoing: Box<Task>,
         from: ReplicasetName,
         term: u64,
+        /// From format 10 on. The clocks order the three writes of a delivery, so that no snapshot has a later one
+        /// without the earlier ones.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        clock: Option<Timestamp>,
     },
     /// Returns whether the row exists.
     Exists(TaskId),

@@ -147,6 +147,18 @@ impl Task {
             .map_err(|error| Error::internal(format!("cannot encode a task's row: {error}")))
     }
 
+    /// Returns the row as a backup stores it, if an instance is running the task. The restored cluster may have an
+    /// instance of that name and incarnation, so the row names incarnation 0, which no process has.
+    ///
+    /// Errors: `Corrupted`.
+    pub fn orphan_tuple(tuple: &[u8]) -> Result<Option<Vec<u8>>> {
+        let (task, mut orphaned) = (Task::from_tuple(tuple)?, Vec::new());
+        if task.state != TaskState::Running || task.incarnation.is_none() {
+            return Ok(None);
+        }
+        Task { incarnation: Some(0), ..task }.write_tuple(&mut orphaned).map(|()| Some(orphaned))
+    }
+
     pub fn id(&self) -> TaskId {
         TaskId { home: self.home, number: self.number }
     }

@@ -72,6 +72,7 @@ macro_rules! trampolines {
 trampolines! {
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
     plan balance
+    backup_step restore_step
     set_setting settings cancel options backup set_labels
 }
 
@@ -91,6 +92,7 @@ trampolines! {
 // picodata.peer.*
 trampolines! {
     discover join raft propose report table_exists catch_up
+    export restore_rows
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua

@@ -27,6 +27,7 @@ const LAYERS: [Layers; 4] = [
             "governor",
             "mastership",
             "admin",
+            "backup",
             "tasks",
             "roles",
             "query",

@@ -37,7 +37,7 @@ impl PlacementMode {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolePlacement {
     pub copies: PlacementMode,
-    tier: Option<TierName>,
+    pub(crate) tier: Option<TierName>,
     failure_domain: Labels,
     labels: Labels,
 }

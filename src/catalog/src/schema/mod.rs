@@ -172,6 +172,13 @@ impl Schema {
         }
     }
 
+    /// Counts an edit of the tables as a finished change, so that the masters bring their spaces in line with it.
+    pub(crate) fn record_instant_change(&mut self, version: u64) {
+        self.id_last += 1;
+        self.version = version;
+        self.finish(self.id_last, None);
+    }
+
     /// Removes a table; returns the sequences of its columns.
     fn remove_table(&mut self, name: &str) -> Vec<SequenceId> {
         let Some(table) = self.tables.remove(name) else { return Vec::new() };

@@ -7,6 +7,7 @@ mod history;
 mod memory;
 mod ordered_keys;
 mod overlays;
+mod portable;
 mod read_views;
 mod result_sets;
 mod rows;

@@ -186,6 +186,31 @@ proptest! {
     }
 
     #[test]
+    fn a_read_view_that_is_read_once_keeps_nothing_behind_its_scan(
+        rows in proptest::collection::btree_map(0i64..12, 0i64..12, 0..12),
+        during in proptest::collection::vec(any_write(), 0..40),
+        yields in any::<bool>(),
+        slice_rows in 1usize..8,
+    ) {
+        let live = LiveTable::new(rows.into_iter());
+        live.borrow().read_view.borrow_mut().read_once(BYTES_MAX);
+        let mut expected: Vec<String> = live.borrow().rows.values().map(|tuple| show(tuple)).collect();
+        expected.sort();
+        let request = live.borrow().request(0, false);
+        let mut scan = live.borrow().scan(request, yields).with_slice_rows(slice_rows);
+        let (within, between) = if yields { (during, Vec::new()) } else { (Vec::new(), during) };
+        let mut between = between.chunks(4);
+        let write_some = || between.next().into_iter().flatten().for_each(|write| live.borrow_mut().write(write));
+        prop_assert_eq!(read(&mut scan, &mut LiveCursor::new(&live, 0, within), write_some).unwrap(), expected);
+
+        let (table, view) = (live.borrow().layout.table.id, Rc::clone(&live.borrow().read_view));
+        let kept = || view.borrow().old_versions(table).unwrap().unwrap().borrow().len();
+        let before = kept();
+        (0..20).for_each(|id| live.borrow_mut().write(&Write::Replace(id, 1)));
+        prop_assert_eq!(kept(), before);
+    }
+
+    #[test]
     fn a_scan_of_several_keys_sees_its_read_view(
         rows in proptest::collection::btree_map(0i64..12, 0i64..6, 0..12),
         before in proptest::collection::vec(any_write(), 0..6),

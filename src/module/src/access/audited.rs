@@ -59,6 +59,7 @@ fn observe(session: &Session, function: &'static str, args: &[u8]) {
         }
         // The function name follows a table, a key and a mode.
         Some("call") => (None, ("called", string_at(args, 3))),
+        Some("backup_step") if first == "begin" => (Some(true), ("step", first)),
         Some("role.call") => (None, ("called", first)),
         Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task"))),
         Some("task.claim") => (Some(false), ("queue", option_at(args, "queue"))),

@@ -24,7 +24,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshot_counts();
-    write_map_len(out, 21);
+    write_map_len(out, 21 + usize::from(state.restores.unfinished().is_some()));
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
@@ -58,11 +58,23 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
     texts(out, "warnings", &warnings.collect::<Vec<_>>());
     write_in_doubt(node, state, out);
+    write_restore(state, out);
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
     write_str(out, "work");
     wire::message::encode(&report.work).map(|work| out.extend(work))
+}
+
+/// Writes the entry `restore` while one is unfinished.
+fn write_restore(state: &State, out: &mut Vec<u8>) {
+    let Some(restore) = state.restores.unfinished() else { return };
+    write_str(out, "restore");
+    write_map_len(out, 4);
+    text(out, "backup", Some(&restore.request.backup));
+    text(out, "table", restore.request.table.as_ref().map(|(_, name)| name.as_str()));
+    number(out, "files", restore.request.files.into());
+    number(out, "files_loaded", restore.loaded.len() as u64);
 }
 
 fn write_in_doubt(node: &Node, state: &State, out: &mut Vec<u8>) {

@@ -70,6 +70,15 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
     }
 }
 
+/// Waits until every online instance has this one's catalog, and the masters have updated their spaces.
+///
+/// Errors: `Unknown`.
+pub fn await_spaces(node: &'static Node, deadline: Deadline) -> Result<()> {
+    let includes = Instance::is_online;
+    let all = ClusterWait { rpc: SCHEMA_APPLIED_RPC, what: "the schema change", includes, local: wait_reconciled };
+    wait_everywhere(node, &all, node.state().index, deadline)
+}
+
 /// Rejects global tables on vinyl: their rows are written in one transaction with the Raft log, and a Tarantool
 /// transaction cannot span two engines. The check is not in the catalog, which must apply older logs unchanged.
 fn check_engine(change: &SchemaChange) -> Result<()> {

@@ -150,7 +150,8 @@ pub fn propose_and_await_change(change: ProgramChange, deadline: Deadline) -> Re
     await_everywhere(node, is_about_roles, deadline)
 }
 
-fn await_everywhere(node: &'static Node, with_roles: bool, deadline: Deadline) -> Result<()> {
+/// Waits until every online instance has this one's catalog and, `with_roles`, its roles and users.
+pub fn await_everywhere(node: &'static Node, with_roles: bool, deadline: Deadline) -> Result<()> {
     let everywhere = ClusterWait {
         rpc: if with_roles { ROLES_APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
         what: "the change",

@@ -103,11 +103,20 @@ impl Storage {
 
     /// Runs one operation in a transaction of its own and returns its encoded result.
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
+        self.run_in(BoxStore::default(), operation)
+    }
+
+    /// Like `run_one`, for the rows of a backup.
+    pub fn run_restored(&'static self, operation: &[u8]) -> Vec<u8> {
+        self.run_in(BoxStore::for_restored_rows(), operation)
+    }
+
+    fn run_in(&'static self, store: BoxStore, operation: &[u8]) -> Vec<u8> {
         self.check_lease();
         let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
         let mut answer = Vec::new();
-        Batch::new(BoxStore::default(), &*tables, &self.guard).run_in_own_transaction(operation, &mut answer);
+        Batch::new(store, &*tables, &self.guard).run_in_own_transaction(operation, &mut answer);
         self.operation_ended.notify_all();
         answer
     }

@@ -24,6 +24,8 @@ pub struct BoxStore {
     undo: Option<Vec<UndoRecord>>,
     /// Whether the rows may use the reserve of memory.
     uses_reserve: bool,
+    /// Whether the rows come from a backup, and are not checked against other rows.
+    is_restoring: bool,
     vinyl_writes: Vec<VinylWrite>,
     /// The table of the running operation, if it has constraints between rows.
     constrained: Option<Arc<Layout>>,
@@ -85,7 +87,7 @@ impl Store for BoxStore {
     #[inline]
     fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
         self.constrained = None;
-        if is_write && !layout.table.constraints.is_empty() {
+        if is_write && !layout.table.constraints.is_empty() && !self.is_restoring {
             self.constrained =
                 super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();
             self.constrained.as_ref().ok_or_else(|| constraints::needs_transaction_error(&layout.table.name))?;
@@ -143,6 +145,11 @@ impl BoxStore {
     /// Returns a store for the rows of a prepared transaction, which must not be refused for lack of memory.
     pub fn for_prepared_rows() -> Self {
         Self { uses_reserve: true, ..Self::default() }
+    }
+
+    /// Returns a store for the rows of a backup, which arrive in any order.
+    pub fn for_restored_rows() -> Self {
+        Self { is_restoring: true, ..Self::default() }
     }
 
     /// Lets the following writes use the reserve of memory.

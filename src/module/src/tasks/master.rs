@@ -23,6 +23,8 @@ pub struct TaskMaster {
     pub timetable: RefCell<Timetable>,
     /// The tenure that the task index belongs to; None on a replica, and before the task table exists.
     tenure: Cell<Option<u64>>,
+    /// Whether the rows of tasks are being restored. They are neither indexed nor changed until that is finished.
+    is_restoring: Cell<bool>,
     /// The catalog version at which tasks last changed their tier.
     switched: Cell<u64>,
     /// The offset and the count of this tier's buckets. The task index numbers them from 1.
@@ -60,6 +62,7 @@ pub fn open(node: &'static Node) -> Result<&'static TaskMaster> {
         index: RefCell::default(),
         timetable: RefCell::default(),
         tenure: Cell::new(None),
+        is_restoring: Cell::new(false),
         switched: Cell::new(0),
         buckets: Cell::new((0, 0)),
         synced_version: Cell::new(0),
@@ -120,7 +123,8 @@ impl TaskMaster {
     pub fn sync_with_catalog(&self) {
         let Ok(table) = task_table_route() else { return };
         let (state, guard, mut index) = (self.node.state(), self.storage.guard.borrow(), self.index.borrow_mut());
-        let tenure = guard.is_master().then(|| guard.tenure());
+        self.is_restoring.set(state.restores.unfinished_cluster().is_some());
+        let tenure = (guard.is_master() && !self.is_restoring.get()).then(|| guard.tenure());
         let Ok(tier) = state.topology.tier(&self.node.config.tier.as_str().into()) else { return };
         self.buckets.set((tier.bucket_offset, tier.bucket_count));
         let switched = table.layout.table.location.switched;
@@ -181,6 +185,9 @@ impl TaskMaster {
         let (bucket, mut bytes) = (self.bucket(id), Vec::with_capacity(256));
         self.storage.guard.borrow().check_write(bucket)?;
         storage::relocating::check_not_sealed(&table.layout)?;
+        if self.is_restoring.get() {
+            return Err(Error::new(Code::NotReady, "tasks start when the restore of the cluster is finished"));
+        }
         if self.switched.get() != table.layout.table.location.switched || self.buckets.get().1 == 0 {
             return Err(Error::new(Code::NotReady, "the master has not loaded its tasks yet"));
         }

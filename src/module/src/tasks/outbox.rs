@@ -14,14 +14,16 @@ use super::batch;
 use super::master::TaskMaster;
 use super::timers;
 use crate::host::concurrently;
-use crate::host::{Deadline, clock, failpoint};
+use crate::host::{Deadline, clock, failpoint, logical_clock};
 use crate::router;
+use catalog::op::FORMAT_WITH_OPERATIONS;
 use model::access::ADMIN;
 use model::msgpack::Reader;
-use model::{Code, Error, ReplicasetName, Result};
+use model::{Code, Error, ReplicasetName, Result, Timestamp};
 use tasks::request::Request;
 use tasks::rules::{self, TaskStore};
 use tasks::{MILLISECOND_US, SECOND_US, Task, TaskId, TaskState};
+use wire::message::decode;
 
 pub const DELIVERIES_MAX: usize = 128;
 const SEND_MS: u64 = 2_000;
@@ -74,10 +76,14 @@ type DeliveryResults = Vec<(Task, Result<Vec<u8>>)>;
 /// first failure.
 fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -> DeliveryResults {
     let mut answered: DeliveryResults = Vec::new();
+    let has_clocks = crate::node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_OPERATIONS);
     for task in line {
+        let clock = has_clocks.then(logical_clock::now);
         let request = match (task.state, task.outgoing_row_id()) {
             (_, None) => continue,
-            (TaskState::Outgoing, _) => Request::Deliver { outgoing: task.clone().into(), from: from.clone(), term },
+            (TaskState::Outgoing, _) => {
+                Request::Deliver { outgoing: task.clone().into(), from: from.clone(), term, clock }
+            }
             (_, Some(outgoing)) => Request::Exists(outgoing),
         };
         answered.push((task, router::get().and_then(|router| router.task_request(ADMIN, &request, deadline))));
@@ -101,7 +107,10 @@ fn deliver(master: &'static TaskMaster, mut ids: Vec<TaskId>) -> Result<()> {
     failpoint::trigger("task.delivered");
     for (task, answer) in answered.into_iter().flatten() {
         match answer {
-            Ok(_) if task.state == TaskState::Outgoing => finished.push(task.id()),
+            Ok(answer) if task.state == TaskState::Outgoing => {
+                decode::<Option<Timestamp>>(&answer)?.into_iter().for_each(logical_clock::observe);
+                finished.push(task.id());
+            }
             Ok(exists) if Reader::new(&exists).bool() == Ok(false) => {
                 master.index.borrow_mut().confirmed.insert(task.id());
                 postpone(master, task.id(), IN_FLIGHT_US);

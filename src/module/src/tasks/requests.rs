@@ -4,7 +4,7 @@ use super::batch::{self, Batch, Subtransaction};
 use super::handler::CompletionTransaction;
 use super::master::{self, TaskMaster};
 use super::{runner, timetable};
-use crate::host::{Call, Deadline, clock};
+use crate::host::{Call, Deadline, clock, logical_clock};
 use crate::node::TIMEOUT_DEFAULT;
 use crate::query::handlers::ProcedureCall;
 use crate::roles;
@@ -38,6 +38,12 @@ struct Job {
 pub fn serve_task_requests(call: &mut Call<'_>) -> Result<()> {
     let master = master::get()?;
     let requests: Vec<(RoleId, Request)> = decode(call.args())?;
+    // A box transaction gets its timestamp at its first write, so the clocks must be seen before any job runs.
+    for (_, request) in &requests {
+        if let Request::Deliver { clock: Some(clock), .. } = request {
+            logical_clock::observe(*clock);
+        }
+    }
     let job = |(by, request)| Job {
         caller: by,
         procedure: prepare(master, &request),
@@ -157,11 +163,12 @@ impl Job {
                 task if task.state == TaskState::Running => rules::interrupt(part, &task, Interruption::Released)?,
                 task => task,
             },
-            Request::Deliver { outgoing, from, term } => {
+            Request::Deliver { outgoing, from, term, clock } => {
                 if state.topology.replicaset(from)?.master_term > *term {
                     return Err(Error::new(Code::Conflict, "the follow-up task was sent by a former master"));
                 }
-                return rules::insert_follow_up_task(part, outgoing).map(nothing);
+                rules::insert_follow_up_task(part, outgoing)?;
+                return encode(&clock.map(|_| logical_clock::now()));
             }
             Request::Unclaim { at, nonce } => {
                 let claimed = part.get(*at).and_then(|_| part.effects.master.index.borrow().tokens_of_claim(*nonce))?;

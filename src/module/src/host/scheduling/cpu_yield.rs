@@ -88,16 +88,27 @@ pub fn yield_if_due() {
     }
 }
 
+/// Like `yield_if_due`, for the tx thread between two slices of background work. A write needs the threads of the network
+/// and of the log too, which would otherwise wait for a processor.
+pub fn yield_between_slices() {
+    static TX_THREAD: YieldTimer = YieldTimer::stopped();
+    TX_THREAD.try_yield();
+}
+
 impl YieldTimer {
-    fn of_this_thread() -> &'static Self {
-        install_handler();
-        let turns = Box::into_raw(Box::new(Self {
+    const fn stopped() -> Self {
+        Self {
             timer: None,
             is_parked: AtomicBool::new(false),
             interval_ns: AtomicI64::new(0),
             has_yielded: AtomicBool::new(false),
             next_cpu_ns: AtomicU64::new(0),
-        }));
+        }
+    }
+
+    fn of_this_thread() -> &'static Self {
+        install_handler();
+        let turns = Box::into_raw(Box::new(Self::stopped()));
         // SAFETY: the structures live on this stack, and zero is valid for all their fields. The handler gets a pointer
         // to memory that is never freed and only shared from here on.
         unsafe {

@@ -9,6 +9,7 @@
 
 mod commit;
 mod constraints;
+mod export;
 mod global_rows;
 mod locking;
 mod nested;
@@ -58,6 +59,8 @@ pub struct Transaction {
     /// The snapshot of the whole transaction, once it is taken.
     snapshot: Cell<Option<SnapshotRef>>,
     snapshots_taken: Cell<u32>,
+    /// The snapshot that a backup reads.
+    exported: Cell<Option<SnapshotRef>>,
     has_run_statement: Cell<bool>,
     /// The error with which the running call must fail, whatever its statement would retry.
     failure: RefCell<Option<Error>>,
@@ -115,6 +118,7 @@ impl Transaction {
             members: RefCell::default(),
             snapshot: Cell::new(None),
             snapshots_taken: Cell::new(0),
+            exported: Cell::new(None),
             has_run_statement: Cell::new(false),
             failure: RefCell::default(),
             lost: RefCell::default(),

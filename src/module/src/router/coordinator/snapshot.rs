@@ -105,6 +105,12 @@ impl Statement {
         Ok(snapshot)
     }
 
+    /// Makes a statement's snapshot last until the transaction ends.
+    pub(super) fn keep_snapshot(&self, mut snapshot: StatementSnapshot) -> SnapshotRef {
+        snapshot.pinned.drain(..).for_each(|name| self.change_member(&name, |member| member.needs_release = true));
+        snapshot.reference
+    }
+
     /// Takes the snapshot of the whole transaction, on all masters. All of them learn its timestamp before any
     /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(super) struct Coverage {
     /// Their definitions when the snapshot was pinned.
     pub layouts: Rc<TableSet>,
-    /// None for all tables of users.
+    /// Sorted; None for all tables of users.
     pub only: Option<Vec<TableId>>,
     /// An instance that is not a master can serve only global tables.
     pub has_sharded: bool,
@@ -30,7 +30,10 @@ pub(super) struct Coverage {
 impl Coverage {
     pub fn layout(&self, table: TableId) -> Option<&Arc<Layout>> {
         let layout = self.layouts.get(table).filter(|layout| self.has_sharded || !layout.is_sharded())?;
-        self.only.as_ref().map_or(!layout.table.is_internal(), |only| only.contains(&table)).then_some(layout)
+        self.only
+            .as_ref()
+            .map_or(!layout.table.is_internal(), |only| only.binary_search(&table).is_ok())
+            .then_some(layout)
     }
 }
 

@@ -6,6 +6,7 @@
 pub mod commit;
 mod deadlocks;
 mod delivery;
+pub mod export;
 pub mod history;
 pub mod listing;
 pub mod locks;

@@ -4,6 +4,7 @@
 //! timestamp, and every request that reads the snapshot brings it along.
 
 use super::Transactions;
+use super::export::Export;
 use super::history::{self, Coverage, SnapshotView};
 use crate::host::{Deadline, logical_clock};
 use crate::storage::{self, TableSet, watching};
@@ -46,6 +47,8 @@ pub struct PinnedSnapshot {
     /// The buckets that have been here ever since the pin.
     buckets: RefCell<Rc<[BucketRange]>>,
     has_lost_buckets: Cell<bool>,
+    /// The scans of a backup, between two of its requests.
+    pub(super) export: RefCell<Option<Export>>,
 }
 
 impl PinnedSnapshot {
@@ -165,7 +168,7 @@ impl Transactions {
     pub(super) fn pin(
         &'static self,
         context: &Context,
-        (number, tables): (u32, Option<Vec<TableId>>),
+        (number, mut tables): (u32, Option<Vec<TableId>>),
         (as_master, is_partial): (bool, bool),
         deadline: Deadline,
     ) -> Result<Timestamp> {
@@ -186,6 +189,7 @@ impl Transactions {
             storage.check_serving()?;
         }
         let is_master = storage.guard.borrow().is_master();
+        tables.iter_mut().for_each(|tables| tables.sort_unstable());
         let coverage = Coverage { layouts: storage.served_tables(), only: tables, has_sharded: is_master };
         self.snapshots.watch_all(&coverage)?;
         self.participants.borrow_mut().active(context.id)?;
@@ -194,8 +198,8 @@ impl Transactions {
         in_doubt.into_iter().for_each(|table| view.invalidate_table(table, undecided()));
         let rows = SnapshotView::begin(view, coverage, is_serializable);
         let buckets = RefCell::new(if is_master { self.snapshots.readable() } else { Rc::from([]) });
-        let snapshot =
-            PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_lost_buckets: Cell::new(false) };
+        let (has_lost_buckets, export) = Default::default();
+        let snapshot = PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_lost_buckets, export };
         self.snapshots.unpin(context.id, number..=number);
         self.snapshots.pinned.borrow_mut().insert((context.id, number), Rc::new(snapshot));
         Ok(logical_clock::now())

@@ -1,0 +1,102 @@
+//! Adds one table of a backup to a cluster that is in use.
+
+use super::tiers::TierMapping;
+use crate::apply::conflict;
+use crate::schema::{TABLES_MAX, owned_sequence};
+use crate::shared::Shared;
+use crate::state::State;
+use crate::{SequenceState, Tier};
+use model::constraints::Constraints;
+use model::error::unknown_name_error;
+use model::{Code, Error, Generated, Result, SchemaChange, Table, TableId, TierName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A table of a backup, in the tiers of this cluster and without foreign keys: the rows of their other tables are from
+/// another time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RestoredTable {
+    pub definition: Table,
+    /// For each identity column, the first number that its sequence had not given out.
+    next_values: Vec<Option<i64>>,
+    comments: Option<BTreeMap<usize, String>>,
+    index_id_last: u32,
+}
+
+impl State {
+    pub(super) fn plan_table(
+        &self,
+        backup: &State,
+        (name, new_name): (&str, &str),
+        tiers: &BTreeMap<TierName, TierName>,
+    ) -> Result<RestoredTable> {
+        let names = || backup.schema.public_tables().map(|table| table.name.as_str());
+        let saved = backup.schema.public_tables().find(|table| table.name == name);
+        let saved = saved.ok_or_else(|| unknown_name_error(Code::NoSuchTable, "table in the backup", name, names()))?;
+        let mut definition = TierMapping::new(backup, self, tiers)?.place(saved)?;
+        definition.name = new_name.to_owned();
+        definition.rewrites.version_min = 0;
+        let global_unique = std::mem::take(&mut definition.constraints.global_unique);
+        definition.constraints = Constraints { global_unique, ..Constraints::default() };
+        for generated in definition.columns.iter_mut().filter_map(|column| column.generated.as_mut()) {
+            // Only the very sequence that has numbered the rows is sure to be beyond them.
+            if let Generated::NextOf { name, sequence } = generated
+                && (self.cluster != backup.cluster || self.sequences.named.get(name) != Some(&sequence.id))
+            {
+                *generated = Generated::Identity { sequence: sequence.clone(), always: false };
+            }
+        }
+        let next = |sequence: &model::Sequence| backup.sequences.running.get(&sequence.id)?.next;
+        Ok(RestoredTable {
+            next_values: definition.columns.iter().filter_map(owned_sequence).map(next).collect(),
+            comments: backup.schema.comments.get(&saved.id).cloned(),
+            index_id_last: backup.schema.index_id_last.get(&saved.id).copied().unwrap_or(0),
+            definition,
+        })
+    }
+
+    /// Adds the table under a new id, which it returns.
+    pub(super) fn add_restored_table(&mut self, restored: &RestoredTable) -> Result<TableId> {
+        self.check_restored_table(&restored.definition)?;
+        let id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
+        let mut table = Table { id, version: self.version + 1, ..restored.definition.clone() };
+        let identities = table.columns.iter_mut().filter_map(|column| match &mut column.generated {
+            Some(Generated::Identity { sequence, .. }) => Some(sequence),
+            _ => None,
+        });
+        for (at, sequence) in identities.enumerate() {
+            let (sequences, next) = (self.sequences.make_mut(), restored.next_values.get(at).copied().flatten());
+            sequence.id = sequences.allocate_id();
+            sequences.running.insert(sequence.id, SequenceState { sequence: sequence.clone(), next });
+        }
+        let schema = self.schema.make_mut();
+        schema.table_id_last = id;
+        schema.index_id_last.insert(id, restored.index_id_last);
+        schema.comments.extend(restored.comments.clone().map(|comments| (id, comments)));
+        schema.tables.insert(table.name.clone(), Shared::new(table));
+        Ok(id)
+    }
+
+    fn check_restored_table(&self, table: &Table) -> Result<()> {
+        table.check_public()?;
+        table.validate()?;
+        crate::system::check_names(&SchemaChange::CreateTable { table: table.clone() })?;
+        self.check_new_name(&table.name).map_err(|error| error.with_hint("give it another name with --as"))?;
+        self.sequences.check_capacity()?;
+        if self.schema.tables.len() >= TABLES_MAX {
+            return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
+        }
+        let has_tier =
+            |planned: &&model::TierBuckets| self.ready_tier(&planned.tier).map(Tier::buckets).as_ref() == Ok(planned);
+        let has_sequence = |generated: &Generated| match generated {
+            Generated::NextOf { name, sequence } => self.sequences.named.get(name) == Some(&sequence.id),
+            _ => true,
+        };
+        let is_as_planned = table.location.present.iter().all(|tiering| tiering.tiers().iter().all(has_tier))
+            && table.columns.iter().filter_map(|column| column.generated.as_ref()).all(has_sequence);
+        if self.schema.pending.is_some() || !is_as_planned {
+            return Err(conflict("the schema or the tiers are being changed".into()));
+        }
+        Ok(())
+    }
+}

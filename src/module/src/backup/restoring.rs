@@ -1,0 +1,84 @@
+//! `picodata.restore_step(step, options)`: the steps of a restore, each of which may be repeated.
+//!
+//! `catalog::restore` describes their effects on the catalog.
+
+use super::{loading, read_step, required_bytes, required_number, unknown_step_error};
+use crate::host::{Call, Deadline, failpoint};
+use crate::node::{self, Node, propose, schema_change};
+use crate::roles;
+use catalog::Op;
+use catalog::op::FORMAT_WITH_OPERATIONS;
+use catalog::restore::{RestoreOp, RestoreRequest};
+use model::options::{Options, string_map};
+use model::{Code, Error, Result, SchemaChange};
+use wire::message::encode;
+
+const STEP_MS: u64 = 30_000;
+
+pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
+    let (node, args, deadline) = (node::get()?, call.copy_args(), Deadline::after_ms(STEP_MS));
+    let (step, options) = read_step(&args)?;
+    let read = |known: &[&str]| Options::read(Some(options), &[known]);
+    let propose = |op| node.propose(Op::Restore(op), deadline).map(drop);
+    match step {
+        "begin" => call.reply(&begin(node, &read(&["backup", "catalog", "files", "table", "as", "tiers"])?, deadline)?),
+        "rows" => {
+            let options = read(&["id", "table", "rows"])?;
+            let (id, table) = (required_number(&options, "id")?, required_number(&options, "table")?);
+            loading::load(id, table, required_bytes(&options, "rows")?, deadline)
+        }
+        "loaded" => {
+            let options = read(&["id", "file"])?;
+            propose(RestoreOp::Loaded {
+                id: required_number(&options, "id")?,
+                file: required_number(&options, "file")?,
+            })?;
+            failpoint::trigger("restore.loaded");
+            Ok(())
+        }
+        "reload" => propose(RestoreOp::Reload { id: required_number(&read(&["id"])?, "id")? }),
+        "finish" => {
+            let id = required_number(&read(&["id"])?, "id")?;
+            if !node.state().restores.last.as_ref().is_some_and(|last| last.id == id && last.is_finished) {
+                failpoint::trigger("restore.finishing");
+                propose(RestoreOp::Finish { id })?;
+            }
+            roles::await_everywhere(node, true, deadline)
+        }
+        _ => Err(unknown_step_error(step, &["begin", "rows", "loaded", "reload", "finish"])),
+    }
+}
+
+/// Begins a restore, unless the last one has the same options. Returns its record, when the masters have its spaces.
+fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Result<Vec<u8>> {
+    let request = read_request(options)?;
+    propose::await_format(node, FORMAT_WITH_OPERATIONS, deadline)?;
+    node.catch_up(deadline)?;
+    let find = || node.state().restores.last.clone().filter(|last| last.request == request);
+    if find().is_none() {
+        let state = node.state();
+        for step in state.plan_restore(&request, required_bytes(options, "catalog")?)? {
+            if let RestoreOp::BeginTable(_, restored) = &step {
+                let table = restored.definition.clone();
+                node::names::check_schema_change(&SchemaChange::CreateTable { table }, &state)?;
+            }
+            node.propose(Op::Restore(step), deadline)?;
+        }
+    }
+    schema_change::await_spaces(node, deadline)?;
+    encode(&find().ok_or_else(|| Error::new(Code::Conflict, "the restored table was dropped"))?)
+}
+
+fn read_request(options: &Options<'_>) -> Result<RestoreRequest> {
+    let table = match (options.name("table")?, options.name("as")?) {
+        (None, Some(_)) => return Err(Error::new(Code::Argument, "option \"as\" needs option \"table\"")),
+        (name, new_name) => name.map(|name| (name.to_owned(), new_name.unwrap_or(name).to_owned())),
+    };
+    let tiers = options.raw("tiers").map(string_map).transpose()?.unwrap_or_default();
+    Ok(RestoreRequest {
+        backup: options.required_name("backup")?.to_owned(),
+        files: required_number(options, "files")?,
+        table,
+        tiers: tiers.into_iter().map(|(from, to)| (from.into(), to.into())).collect(),
+    })
+}

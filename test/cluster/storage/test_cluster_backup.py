@@ -1,0 +1,250 @@
+"""`picodata backup --cluster`, `backup --check` and `restore`. faults/test_backup_chaos.py adds load and faults."""
+
+import hashlib
+import json
+import shutil
+
+import pytest
+
+from harness import backups, cli, placement, programs, wait_until
+from harness.backups import Snapshot, back_up, fail, restore, succeed
+from harness.errors import expect_error
+from harness.programs import Client
+
+SCHEMA = [
+    "CREATE TABLE countries (code TEXT PRIMARY KEY, name TEXT UNIQUE) DISTRIBUTED GLOBALLY",
+    """CREATE TABLE customers (country TEXT REFERENCES countries, id INT, mail TEXT UNIQUE, PRIMARY KEY (country, id))
+        DISTRIBUTED BY (country, id)""",
+    "ALTER TABLE customers ADD RULE germans WHERE country IN ('DE') IN TIER eu WAIT APPLIED GLOBALLY",
+    "CREATE SEQUENCE numbers",
+    """CREATE TABLE orders (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, country TEXT, customer INT, gone INT,
+        price INT CHECK (price > 0), number BIGINT DEFAULT nextval('numbers'),
+        FOREIGN KEY (country, customer) REFERENCES customers)""",
+    'CREATE TABLE "a/b ё" (at TIMESTAMP, what JSON, amount DECIMAL(9, 2), u UUID) USING vinyl',
+    "CREATE TABLE done (country TEXT, id INT, times INT, PRIMARY KEY (country, id)) DISTRIBUTED BY (country, id)",
+    "ALTER TABLE done ADD RULE germans WHERE country IN ('DE') IN TIER eu WAIT APPLIED GLOBALLY",
+    "INSERT INTO countries VALUES ('DE', 'Germany'), ('US', 'United States')",
+    "INSERT INTO customers SELECT code, n, code || n FROM countries, generate_series(1, 50) AS s(n)",
+    "INSERT INTO orders (country, customer, price) SELECT country, id, id FROM customers",
+    """INSERT INTO "a/b ё" VALUES ('2020-01-02 03:04:05', '{"a": [1]}', 1.50, gen_random_uuid())""",
+    "ALTER TABLE orders DROP COLUMN gone",
+    "ALTER TABLE orders ALTER COLUMN price TYPE DECIMAL(9, 2)",
+    "ALTER TABLE orders ADD COLUMN state TEXT DEFAULT 'new'",
+    "ALTER TABLE countries ADD COLUMN rank INT DEFAULT 1",
+    "COMMENT ON TABLE orders IS 'all orders'",
+    "CREATE VIEW totals AS SELECT country, sum(price) AS total FROM orders GROUP BY country",
+    "CREATE FUNCTION twice(n INT) RETURNS INT LANGUAGE sql AS $$ SELECT n * 2 $$",
+]
+ROLE = """
+function role.tasks.mark(tx, country, id) tx.upsert('done', {country, id, 1}, {{'+', 'times', 1}}) end
+function role.start() note('start') end"""
+QUERIES = [
+    *(f"SELECT * FROM {name} ORDER BY 1, 2" for name in ("countries", "customers", "orders", "totals")),
+    'SELECT at, what, amount, u FROM "a/b ё"',
+    "SELECT twice(21)",
+    "SELECT table_name, column_name, data_type FROM information_schema.columns ORDER BY 1, ordinal_position",
+    "SELECT id, task, state, idempotency_key FROM _pico_task ORDER BY 1",
+    "SELECT name FROM _pico_schedule",
+]
+ROWS = 2 + 100 + 100 + 1
+COUNTRIES = ["DE", "US"]
+EFFECTS = [["DE", 1, 1], ["DE", 2, 1], ["US", 1, 1]]
+
+
+def submit(db, country):
+    options = {"table": "done", "queue": "held", "idempotency_key": country}
+    return programs.submit(db, "shop.mark", [country, 1], country, 1, **options)
+
+
+@pytest.fixture(scope="module")
+def source(shared_factory):
+    """Two replicasets, and a third in the tier `eu`."""
+    db = placement.start_with_tier(shared_factory.cluster(3), 1)[0]
+    for text in SCHEMA:
+        db.sql(text)
+    programs.deploy(db, "shop", ROLE)
+    programs.user(db, "reader", "SELECT ON orders")
+    db.call("task.pause", "held")
+    for country in COUNTRIES:
+        submit(db, country)
+    schedule = {"task": "shop.mark", "table": "done", "key": ["DE", 2], "args": ["DE", 2], "cron": "0 0 29 2 *"}
+    db.call("schedule.set", "rare", {**schedule, "queue": "held"})
+    wait_until(lambda: db.call("schedule.run", "rare"), "the schedule's master to know it")
+    db.call("set_setting", "sql_rows_max", 777)
+    return db
+
+
+@pytest.fixture(scope="module")
+def folder(source, shared_factory):
+    summary = back_up(source, shared_factory.folder / "monday")
+    assert (summary["tables"], summary["rows"]) == (5, ROWS)
+    return shared_factory.folder / "monday"
+
+
+def test_everything_is_restored_into_a_cluster_of_another_shape(source, folder, factory):
+    cluster = factory.cluster(2, replication_factor=2, bucket_count=17).start()
+    db = cluster[1]
+    refusal = fail("restore", folder, cli.address(db))
+    assert "CREATE TIER eu WITH (replication_factor = 1, bucket_count = 700)" in refusal
+    assert "--tier eu=default" in refusal
+    assert 'did you mean "eu"' in fail("restore", folder, cli.address(db), "--tier", "eo=default")
+
+    assert restore(db, folder, "--tier", "eu=default")["rows"] == ROWS
+    for text in QUERIES:
+        assert db.sql(text) == source.sql(text), text
+    assert db.sql("SELECT mail FROM customers WHERE country = 'DE' AND id = 7") == [["DE7"]]
+    assert next(one["value"] for one in db.call("settings") if one["name"] == "sql_rows_max") == 777
+    assert programs.notes(db, "shop") == ["start"]
+    reader = Client(db, "reader", "long enough")
+    assert reader.sql("SELECT count(*) FROM orders") == [[100]]
+    expect_error("ACCESS_DENIED", reader.sql, "SELECT * FROM customers")
+
+    insert = "INSERT INTO orders (country, customer, price) VALUES ('DE', ?, ?) RETURNING id, number"
+    assert min(db.sql(insert, 1, 1)[0]) > 100
+    expect_error("FOREIGN_KEY_VIOLATION", db.sql, insert, 51, 1)
+    expect_error("CHECK_VIOLATION", db.sql, insert, 1, 0)
+    expect_error("DUPLICATE_KEY", db.sql, "INSERT INTO customers VALUES ('US', 99, 'DE1')")
+    assert "already" in fail("restore", folder, cli.address(db), "--tier", "eu=default")
+
+    db.call("task.resume", "held")
+    for country in COUNTRIES:
+        submit(db, country)
+    programs.wait_idle(db)
+    assert db.sql("SELECT * FROM done ORDER BY 1, 2") == EFFECTS
+
+
+def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, folder, factory, tmp_path):
+    failpoints = tmp_path / "failpoints"
+    cluster = placement.start_with_tier(factory.cluster(2, env={"PICODATA_FAILPOINTS": str(failpoints)}), 1)
+    db, eu = cluster
+    failpoints.write_text("restore.loaded exit")
+    command = backups.start("restore", folder, cli.address(db))
+    db.exit_code()
+    command.kill()
+    command.communicate()
+    db.start()
+    cluster.wait_ready()
+
+    status, out, _ = cli.run("status", cli.address(db))
+    assert status == 3 and "is not finished" in out
+    assert db.status()["restore"]["files_loaded"] == 1
+    assert db.call("role.status") == []
+    assert "is not finished" in expect_error("IN_USE", db.sql, "DROP TABLE done")
+    assert "is not finished" in fail("backup", "--cluster", tmp_path / "half", cli.address(db))
+    assert not list(tmp_path.glob("half*"))
+
+    db.sql("INSERT INTO done VALUES ('FR', 1, 1)")
+    db.sql("UPDATE orders SET price = 1000 WHERE price = 1")
+    refusal = fail("restore", folder, cli.address(db))
+    assert "files loaded already: 1 of 1" in refusal
+    assert 'table "done" has 1 row' in refusal and 'table "orders" has 100 rows with digest' in refusal
+    db.sql("DELETE FROM done")
+    restore(db, folder)
+    assert "restore" not in db.status()
+    assert db.sql(QUERIES[2]) == source.sql(QUERIES[2])
+
+    assert {row[0] for row in placement.local_rows(eu, "customers")} == {"DE"}
+    # Tasks, and the cursors of schedules, are in the tiers of their keys.
+    names = [sorted(row[3] for row in placement.local_rows(one, backups.TASK_TABLE)) for one in (db, eu)]
+    assert names == [["shop.mark"], ["rare", "shop.mark", "shop.mark"]]
+    db.call("task.resume", "held")
+    programs.wait_idle(db)
+    assert db.sql("SELECT * FROM done ORDER BY 1, 2") == EFFECTS
+
+
+def test_one_table_is_restored_beside_its_original(source, folder):
+    address = cli.address(source)
+    assert "has or had tables" in fail("restore", folder, address)
+    assert "--as" in fail("restore", folder, address, "--table", "orders")
+    assert 'did you mean "orders"' in fail("restore", folder, address, "--table", "Orders")
+    assert "reserved" in fail("restore", folder, address, "--table", "orders", "--as", "_pico_instance")
+    fail("restore", folder, address, "--as", "other", status=2)
+    for table in ("orders", "customers", "countries"):
+        restore(source, folder, "--table", table, "--as", "old")
+        assert source.sql("SELECT * FROM old ORDER BY 1, 2") == source.sql(f"SELECT * FROM {table} ORDER BY 1, 2")
+        if table == "orders":
+            # The copy has no foreign keys, and its own sequence.
+            assert source.sql("INSERT INTO old (country, customer) VALUES ('FR', 1) RETURNING id")[0][0] > 100
+        source.sql("DROP TABLE old")
+
+
+def flip_a_byte(path):
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+
+
+def raise_the_format(path):
+    path.write_text(json.dumps({**json.loads(path.read_text()), "format": 2}))
+    path.with_suffix(".sha256").write_text(hashlib.sha256(path.read_bytes()).hexdigest())
+
+
+DAMAGE = {
+    "truncated": lambda path: path.write_bytes(path.read_bytes()[:-2]),
+    "longer": lambda path: path.write_bytes(path.read_bytes() + b"\0"),
+    "changed": flip_a_byte,
+    "missing": lambda path: path.unlink(),
+}
+
+
+@pytest.mark.parametrize("name", ["manifest.json", "catalog.bin", "rows-000001.bin"])
+def test_a_damaged_backup_is_refused_before_anything_is_restored(source, folder, tmp_path, name):
+    for kind, damage in DAMAGE.items():
+        copy = shutil.copytree(folder, tmp_path / kind)
+        damage(copy / name)
+        assert name in fail("backup", "--check", copy), kind
+        assert name in fail("restore", copy, cli.address(source), "--table", "orders", "--as", "damaged"), kind
+    expect_error("NO_SUCH_TABLE", source.sql, "SELECT * FROM damaged")
+
+
+def test_the_folder_is_private_checked_and_never_overwritten(source, folder, tmp_path):
+    assert {path.stat().st_mode & 0o077 for path in [folder, *folder.iterdir()]} == {0}
+    assert succeed("backup", "--check", folder)[0]["rows"] == ROWS
+    assert "already exists" in fail("backup", "--cluster", folder, cli.address(source))
+    assert "No such file" in fail("backup", "--cluster", tmp_path / "a" / "b", cli.address(source))
+    assert "not a complete backup" in fail("backup", "--check", tmp_path)
+    raise_the_format(shutil.copytree(folder, tmp_path / "newer") / "manifest.json")
+    assert "has format 2" in fail("backup", "--check", tmp_path / "newer")
+    assert "admin" in fail("backup", "--cluster", tmp_path / "denied", f"reader:long enough@{source.address}")
+    assert not list(tmp_path.glob("denied*"))
+
+
+def test_a_snapshot_outlasts_writes_schema_changes_and_moves(source, folder):
+    source.sql("CREATE TABLE t (id INT PRIMARY KEY, body TEXT)")
+    placement.fill(source, 3000, 100)
+    snapshot, owned = Snapshot(source), source.replicaset("default_1")["buckets"]
+    try:
+        source.sql("UPDATE t SET body = 'changed' WHERE id % 3 = 0")
+        source.sql("ALTER TABLE t ADD COLUMN more INT DEFAULT 5")
+        source.sql("CREATE INDEX t_more ON t (more)")
+        source.sql("UPDATE countries SET rank = 2")
+        source.call("set_weight", "default_1", 0)
+        wait_until(lambda: source.replicaset("default_1")["buckets"] < owned, "a move")
+        source.sql("DELETE FROM t WHERE id % 2 = 0")
+        source.sql("INSERT INTO t VALUES (5000, 'new', 1)")
+        tables = snapshot.read()
+    finally:
+        source.call("set_weight", "default_1", "auto")
+        source.sql("UPDATE countries SET rank = 1")
+    assert sorted(tables["t"]) == [[n, "x" * 100] for n in range(1, 3001)]
+    assert [row[2] for row in tables["countries"]] == [1, 1]
+
+    for text in ("TRUNCATE t", "DROP TABLE t"):
+        source.sql("INSERT INTO t VALUES (6000, 'last', 1)")
+        snapshot = Snapshot(source)
+        source.sql(text)
+        expect_error("SCHEMA_CHANGED", snapshot.read)
+        snapshot.close()
+
+
+def test_a_task_that_was_running_in_the_backup_runs_again(factory, tmp_path):
+    """The restored cluster has an instance with the name and the incarnation of the task's worker."""
+    code = "role.tasks.wait = {compute = function() while not rawget(outside, 'may_end') do fiber.sleep(0.01) end end}"
+    old, new = factory.cluster(1).start()[0], factory.cluster(1).start()[0]
+    programs.deploy(old, "slow", code)
+    task = programs.submit(old, "slow.wait", timeout=3600)
+    programs.wait_for_state(old, task, "running")
+    back_up(old, tmp_path / "backup")
+    new.eval("rawset(_G, 'may_end', true)")
+    restore(new, tmp_path / "backup")
+    assert programs.wait_finished(new, task)["state"] == "done"

@@ -20,6 +20,7 @@ pub mod portable;
 pub mod read_view;
 pub mod rebucket;
 pub mod references;
+pub mod replica;
 pub mod report;
 pub mod request;
 pub mod result_set;

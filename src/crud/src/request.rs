@@ -1,6 +1,7 @@
 //! Parses the arguments of `picodata.crud.*`: positional arguments first, then a map of options.
 
 use crate::layout::{Layout, encode_metadata};
+use crate::replica::ReadPreference;
 use model::error::closest_name;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, TransactionId};
@@ -110,21 +111,20 @@ pub struct Options<'a> {
     pub return_errors: bool,
     /// The handle of the transaction that the request belongs to.
     pub transaction: Option<TransactionId>,
+    pub reads: ReadPreference,
+    /// Whether the result of a `select` says how many rows were examined.
+    pub return_examined: bool,
 }
 
 /// Options of tarantool/crud that have no meaning here. They are accepted and ignored.
 const IGNORED: &[&str] = &[
     "bucket_id",
-    "mode",
     "vshard_router",
     "fetch_latest_metadata",
     "force_map_call",
     "fullscan",
     "batch_size",
     "yield_every",
-    "request_timeout",
-    "prefer_replica",
-    "balance",
     "skip_nullability_check_on_flatten",
 ];
 const KNOWN: &[&str] = &[
@@ -137,6 +137,11 @@ const KNOWN: &[&str] = &[
     "rollback_on_error",
     "return_errors",
     "transaction",
+    "mode",
+    "prefer_replica",
+    "balance",
+    "request_timeout",
+    "return_examined",
 ];
 
 impl<'a> Options<'a> {
@@ -161,14 +166,15 @@ impl<'a> Options<'a> {
     fn set(&mut self, name: &str, value: &'a [u8]) -> Result<()> {
         let mut reader = Reader::new(value);
         let wrong = |what: &str| Error::new(Code::Argument, format!("option \"{name}\" must be {what}"));
-        match name {
-            "timeout" => {
-                let seconds = reader.number().map_err(|_| wrong("a number of seconds"))?;
-                if !(seconds >= 0.0 && seconds.is_finite()) {
-                    return Err(wrong("a number of seconds that is not negative"));
-                }
-                self.timeout_ms = Some(((seconds * 1e3) as u64).min(TIMEOUT_MAX_MS));
+        let duration_ms = || {
+            let seconds = Reader::new(value).number().map_err(|_| wrong("a number of seconds"))?;
+            if !(seconds >= 0.0 && seconds.is_finite()) {
+                return Err(wrong("a number of seconds that is not negative"));
             }
+            Ok(((seconds * 1e3) as u64).min(TIMEOUT_MAX_MS))
+        };
+        match name {
+            "timeout" => self.timeout_ms = Some(duration_ms()?),
             "fields" => self.fields = Some(value),
             "noreturn" => self.noreturn = reader.bool().map_err(|_| wrong("true or false"))?,
             "first" => self.first = Some(reader.int().map_err(|_| wrong("a whole number"))?),
@@ -176,7 +182,15 @@ impl<'a> Options<'a> {
             "stop_on_error" => self.stop_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "rollback_on_error" => self.rollback_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "return_errors" => self.return_errors = reader.bool().map_err(|_| wrong("true or false"))?,
+            "return_examined" => self.return_examined = reader.bool().map_err(|_| wrong("true or false"))?,
             "transaction" => self.transaction = Some(reader.str().unwrap_or_default().parse()?),
+            "mode" => {
+                let mode = reader.str().ok().filter(|mode| matches!(*mode, "read" | "write"));
+                self.reads.needs_master = mode.ok_or_else(|| wrong("'read' or 'write'"))? == "write";
+            }
+            "prefer_replica" => self.reads.prefers_replica = reader.bool().map_err(|_| wrong("true or false"))?,
+            "balance" => self.reads.balances = reader.bool().map_err(|_| wrong("true or false"))?,
+            "request_timeout" => self.reads.replica_timeout_ms = Some(duration_ms()?),
             name if IGNORED.contains(&name) => {}
             name => {
                 let error = Error::new(Code::Argument, format!("there is no option \"{name}\""));
@@ -265,7 +279,7 @@ mod tests {
 
     #[test]
     fn options_are_checked_by_name_and_type() {
-        let good = options(&[("timeout", &[2]), ("noreturn", &[0xc3]), ("mode", &[7]), ("first", &[0xff])]);
+        let good = options(&[("timeout", &[2]), ("noreturn", &[0xc3]), ("fullscan", &[7]), ("first", &[0xff])]);
         let expected = Options { timeout_ms: Some(2000), noreturn: true, first: Some(-1), ..Options::default() };
         assert_eq!(read(&good), Ok(expected));
         let error = |entries: &[(&str, &[u8])]| read(&options(entries)).unwrap_err().to_string();
@@ -276,7 +290,8 @@ mod tests {
         );
         assert_eq!(error(&[("noreturn", &[1])]), "option \"noreturn\" must be true or false");
         assert_eq!(read(&options(&[("timeout", &[0xc0])])), Ok(Options::default()));
-        assert_eq!(read(&options(&[("mode", &[7]), ("bucket_id", &[7])])), Ok(Options::default()));
+        assert_eq!(read(&options(&[("batch_size", &[7]), ("bucket_id", &[7])])), Ok(Options::default()));
+        assert_eq!(error(&[("mode", &[7])]), "option \"mode\" must be 'read' or 'write'");
     }
 
     proptest! {

@@ -19,6 +19,25 @@ pub fn write_result<'t>(
     write_rows(layout, projection, tuples, out)
 }
 
+/// Appends the result of a search, with the number of the rows that it examined if that is given.
+///
+/// Errors: as `write_result`.
+pub fn write_search_result(
+    layout: &Layout,
+    projection: Option<&Projection>,
+    tuples: &[Vec<u8>],
+    examined: Option<u64>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    msgpack::write_map_len(out, 2 + usize::from(examined.is_some()));
+    write_rows(layout, projection, tuples.iter().map(Vec::as_slice), out)?;
+    if let Some(examined) = examined {
+        msgpack::write_str(out, "examined");
+        msgpack::write_uint(out, examined);
+    }
+    Ok(())
+}
+
 /// Appends the result of a call that wrote these tuples; it lists the rows that failed when `failures` are given.
 ///
 /// Errors: as `write_result`.

@@ -75,6 +75,8 @@ pub struct FoundRows {
     /// Stored tuples in the selection's order; empty when only the count was wanted.
     pub tuples: Vec<Vec<u8>>,
     pub count: u64,
+    /// The rows that were read within the selection's range, including those that a filter rejected.
+    pub examined: u64,
 }
 
 /// Finds the rows of `selection` in these buckets (sorted; ignored for a global table).
@@ -148,12 +150,12 @@ impl<W: IndexCursor> Search<'_, W> {
             if !self.step()? {
                 return Ok(());
             }
-            let tuple = self.tuple.as_slice();
-            match match_tuple(self.layout, self.selection, &self.order, tuple) {
+            match self.examine() {
                 TupleMatch::Beyond => return Ok(()),
                 TupleMatch::Skipped => continue,
                 TupleMatch::Wanted => {}
             }
+            let tuple = self.tuple.as_slice();
             if self.layout.is_sharded() && !contains(self.buckets, bucket_of_stored(tuple)?) {
                 continue;
             }
@@ -195,16 +197,16 @@ impl<W: IndexCursor> Search<'_, W> {
             if !self.step()? {
                 return Ok(None);
             }
-            let tuple = self.tuple.as_slice();
-            let found_in = bucket_of_stored(tuple)?;
+            let found_in = bucket_of_stored(&self.tuple)?;
             if found_in != bucket {
                 return Ok(Some(found_in));
             }
-            match match_tuple(self.layout, self.selection, &self.order, tuple) {
+            match self.examine() {
                 TupleMatch::Beyond => return Ok(Some(bucket)),
                 TupleMatch::Skipped => continue,
                 TupleMatch::Wanted => {}
             }
+            let tuple = self.tuple.as_slice();
             if let Some(worst) = &self.cutoff
                 && self.order.compare(tuple, worst).is_ge()
             {
@@ -275,6 +277,13 @@ impl<W: IndexCursor> Search<'_, W> {
         }
         self.found.count = self.found.tuples.len() as u64;
         self.bytes = self.found.tuples.iter().map(Vec::len).sum();
+    }
+
+    /// Matches the current tuple, and counts it if it is not past the range.
+    fn examine(&mut self) -> TupleMatch {
+        let matched = match_tuple(self.layout, self.selection, &self.order, &self.tuple);
+        self.found.examined += u64::from(matched != TupleMatch::Beyond);
+        matched
     }
 
     /// Goes to the next tuple; false at the end.

@@ -150,6 +150,21 @@ impl Selection {
         Ok(Some(selection))
     }
 
+    /// Selects the row with a key of the primary index, as `RowWriter::key` writes it.
+    ///
+    /// Errors: `Argument` when the bytes are not such a key.
+    pub fn of_stored_key(layout: &Layout, key: &[u8]) -> Result<Selection> {
+        let (columns, mut reader) = (layout.table.primary_key.clone(), Reader::new(key));
+        // A stored key begins with the bucket.
+        for _ in columns.len()..reader.array_len()? {
+            reader.skip()?;
+        }
+        let values = columns.iter().map(|_| reader.raw().map(<[u8]>::to_vec)).collect::<Result<_>>()?;
+        let mut selection = Selection { rows_max: Some(1), ..Selection::default() };
+        selection.bound(Condition { operator: Operator::Equal, columns, values });
+        Ok(selection)
+    }
+
     /// Makes the condition an end of the range, or both for an equality.
     fn bound(&mut self, condition: Condition) {
         match condition.operator {

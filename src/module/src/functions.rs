@@ -127,6 +127,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (placement::PLACEMENT_PLAN_RPC, placement::serve_placement_plan),
     (storage::batch::BATCH_RPC, storage::batch::serve_batch),
     (storage::select::SELECT_RPC, storage::select::serve_select),
+    (storage::replica::REPLICA_SELECT_RPC, storage::replica::serve_replica_select),
     (storage::transactions::messages::TRANSACTION_RPC, storage::transactions::messages::serve),
     (storage::transactions::export::EXPORT_RPC, storage::transactions::export::serve_export),
     (backup::loading::RESTORE_ROWS_RPC, backup::loading::serve_restore_rows),

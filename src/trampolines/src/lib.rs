@@ -94,7 +94,7 @@ trampolines! {
     discover join raft propose report table_exists catch_up
     export restore_rows
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
-    batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
+    batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua
     tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
 }

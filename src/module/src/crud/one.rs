@@ -6,6 +6,7 @@ use crate::router::coordinator::Statement;
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
 use crate::sessions::binding;
+use crud::Selection;
 use crud::request::Args;
 use crud::result_set::write_result;
 use crud::update;
@@ -140,7 +141,8 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let key = args.required("the key")?;
-        let (deadline, shape) = read_options(&args.options()?, &route, within)?;
+        let options = args.options()?;
+        let ((deadline, shape), reads) = (read_options(&options, &route, within)?, options.reads);
         let mut prepared = PreparedOperation::new(route, within, deadline, shape);
         prepared.write_header(OpKind::Get, 0, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
@@ -149,6 +151,11 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
             let layout = &prepared.route.layout;
             let is_found = global::read(layout, &prepared.operation[key], &mut row, prepared.deadline)?;
             return prepared.reply(call, is_found.then_some(row.as_slice()));
+        }
+        if reads.allows_replicas() && within.is_none() && !atomic::is_running() {
+            let selection = Selection::of_stored_key(&prepared.route.layout, &prepared.operation[key])?;
+            let found = router::get()?.select(&prepared.route, selection, false, None, reads, deadline)?;
+            return prepared.reply(call, found.tuples.first().map(Vec::as_slice));
         }
         if let Some(statement) = within.filter(|_| binding::locks_reads()) {
             lock_row(statement, &prepared.route, &prepared.operation[key], prepared.deadline)?;

@@ -8,8 +8,9 @@ use crate::storage::{self, BoxCursor};
 use crud::Selection;
 use crud::batch::Tables;
 use crud::conditions::read_index;
+use crud::replica::ReadPreference;
 use crud::request::Args;
-use crud::result_set::{self, write_result};
+use crud::result_set::{self, write_result, write_search_result};
 use crud::scan::FoundRows;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Rights};
@@ -21,12 +22,13 @@ fn find(
     selection: Selection,
     count_only: bool,
     within: Option<&Statement>,
+    reads: ReadPreference,
     deadline: Deadline,
 ) -> Result<FoundRows> {
     if atomic::is_in_task() {
         return find_in_task(route, &selection);
     }
-    router::get()?.select(route, selection, count_only, within, deadline)
+    router::get()?.select(route, selection, count_only, within, reads, deadline)
 }
 
 /// Finds rows of the running handler's bucket, or of a global table. Does not yield.
@@ -69,13 +71,13 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
             }
             selection.descending ^= is_backwards;
             selection.rows_max = options.first.map(|first| first.unsigned_abs() as usize);
-            found = find(&route, selection, false, within, deadline)?;
+            found = find(&route, selection, false, within, options.reads, deadline)?;
         }
         if is_backwards {
             found.tuples.reverse();
         }
-        let mut out = Vec::new();
-        write_result(&route.layout, shape.projection.as_ref(), found.tuples.iter().map(Vec::as_slice), &mut out)?;
+        let (mut out, examined) = (Vec::new(), options.return_examined.then_some(found.examined));
+        write_search_result(&route.layout, shape.projection.as_ref(), &found.tuples, examined, &mut out)?;
         call.reply(&out)
     })
 }
@@ -90,7 +92,7 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
         let options = args.options()?;
         let (deadline, _) = read_options(&options, &route, within)?;
         let count = match Selection::read(&route.layout, &mut Reader::new(conditions))? {
-            Some(selection) => find(&route, selection, true, within, deadline)?.count,
+            Some(selection) => find(&route, selection, true, within, options.reads, deadline)?.count,
             None => 0,
         };
         reply_count(call, count)
@@ -103,8 +105,9 @@ pub fn len(call: &mut Call<'_>) -> Result<()> {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
-        let (deadline, _) = read_options(&args.options()?, &route, within)?;
-        reply_count(call, find(&route, Selection::default(), true, within, deadline)?.count)
+        let options = args.options()?;
+        let (deadline, _) = read_options(&options, &route, within)?;
+        reply_count(call, find(&route, Selection::default(), true, within, options.reads, deadline)?.count)
     })
 }
 
@@ -129,10 +132,11 @@ fn min_or_max(call: &mut Call<'_>, within: Option<&Statement>, descending: bool)
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(call.session(), &mut args, Rights::SELECT)?;
     let index = args.optional()?.map(|bytes| read_index(&route.layout, &mut Reader::new(bytes))).transpose()?;
-    let (deadline, shape) = read_options(&args.options()?, &route, within)?;
+    let options = args.options()?;
+    let (deadline, shape) = read_options(&options, &route, within)?;
     let selection =
         Selection { index: index.unwrap_or_default(), descending, rows_max: Some(1), ..Selection::default() };
-    let found = find(&route, selection, false, within, deadline)?;
+    let found = find(&route, selection, false, within, options.reads, deadline)?;
     let mut out = Vec::new();
     write_result(&route.layout, shape.projection.as_ref(), found.tuples.iter().map(Vec::as_slice), &mut out)?;
     call.reply(&out)

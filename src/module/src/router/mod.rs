@@ -13,6 +13,7 @@ mod migrations;
 pub mod operations;
 pub mod outage;
 pub mod peer;
+pub mod replicas;
 pub mod rows;
 pub mod scatter;
 mod sizes;

@@ -3,13 +3,14 @@
 
 use super::coordinator::{Site, Statement, WorkOptions};
 use super::execute::{master_of, run_on_master};
-use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, peer, replicas};
 use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
 use crate::node;
 use crate::storage::transactions::reads::Visibility;
 use crate::storage::{self, select};
-use catalog::op::FORMAT_WITH_DDL_BATCHES;
+use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_OPERATIONS};
+use crud::replica::ReadPreference;
 use crud::retry::AttemptFailure;
 use crud::scan::{FoundRows, merge};
 use crud::wire::{self, OnRowError, OpKind, OpResponse};
@@ -132,7 +133,8 @@ impl Router {
         concurrently::run("pico_scatter", TARGETS_MAX, parts.into_iter().map(task).collect())
     }
 
-    /// Selects or counts rows on all replicasets that may have some. A global table is read locally.
+    /// Selects or counts rows on all replicasets that may have some. A global table is read locally. A
+    /// transaction reads from masters, whatever `reads` says.
     ///
     /// Errors: those of the storages; `Timeout`.
     pub fn select(
@@ -141,6 +143,7 @@ impl Router {
         selection: Selection,
         count_only: bool,
         within: Option<&Statement>,
+        reads: ReadPreference,
         deadline: Deadline,
     ) -> Result<FoundRows> {
         let table = route.layout.table.id;
@@ -166,6 +169,12 @@ impl Router {
                     let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
                     let within = within.cloned();
                     Box::new(move || {
+                        if within.is_none()
+                            && let Some(found) =
+                                replicas::select(&target, reads, &layout, &selection, &ranges, count_only, deadline)
+                        {
+                            return Ok(found);
+                        }
                         select_at((Some(&target), within.as_ref()), &layout, &selection, &ranges, count_only, deadline)
                     })
                 };
@@ -174,8 +183,9 @@ impl Router {
             answers.into_iter().collect()
         })?;
         let count = answers.iter().map(|found| found.count).sum();
+        let examined = answers.iter().map(|found| found.examined).sum();
         let tuples = merge(&order, answers.into_iter().map(|found| found.tuples).collect(), selection.rows_max);
-        Ok(FoundRows { tuples, count })
+        Ok(FoundRows { tuples, count, examined })
     }
 }
 
@@ -295,10 +305,11 @@ fn select_at(
     read_found(&answer, count_only).map_err(AttemptFailure::NoAnswer)
 }
 
-fn select_args(layout: &Layout, selection: &Selection, ranges: &[BucketRange], count_only: bool) -> Vec<u8> {
+pub(super) fn select_args(layout: &Layout, selection: &Selection, ranges: &[BucketRange], count_only: bool) -> Vec<u8> {
     let mut args = Vec::new();
-    let names_version = node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_DDL_BATCHES);
-    msgpack::write_array_len(&mut args, 4 + usize::from(names_version));
+    let has_format = |format| node::get().is_ok_and(|node| node.state().format >= format);
+    let (names_version, wants_examined) = (has_format(FORMAT_WITH_DDL_BATCHES), has_format(FORMAT_WITH_OPERATIONS));
+    msgpack::write_array_len(&mut args, 4 + usize::from(names_version) + usize::from(wants_examined));
     msgpack::write_uint(&mut args, layout.table.id.into());
     selection.write(&mut args);
     select::write_ranges(ranges, &mut args);
@@ -306,10 +317,13 @@ fn select_args(layout: &Layout, selection: &Selection, ranges: &[BucketRange], c
     if names_version {
         msgpack::write_uint(&mut args, layout.table.version);
     }
+    if wants_examined {
+        msgpack::write_bool(&mut args, true);
+    }
     args
 }
 
-fn read_found(answer: &[u8], count_only: bool) -> Result<FoundRows> {
+pub(super) fn read_found(answer: &[u8], count_only: bool) -> Result<FoundRows> {
     let broken = |_| Error::new(Code::Internal, "another instance sent rows that cannot be read");
     let mut reader = Reader::new(answer);
     if count_only {
@@ -320,5 +334,8 @@ fn read_found(answer: &[u8], count_only: bool) -> Result<FoundRows> {
     for _ in 0..len {
         tuples.push(reader.raw().map_err(broken)?.to_vec());
     }
-    Ok(FoundRows { count: len as u64, tuples })
+    let examined = tuples.last().and_then(|last| Reader::new(last).uint().ok());
+    tuples.truncate(len - usize::from(examined.is_some()));
+    let count = tuples.len() as u64;
+    Ok(FoundRows { count, tuples, examined: examined.unwrap_or(count) })
 }

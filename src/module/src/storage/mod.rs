@@ -16,6 +16,7 @@ pub mod procedure;
 pub mod programs;
 pub mod read_views;
 pub mod relocating;
+pub mod replica;
 pub mod scan;
 pub mod select;
 pub mod spaces;

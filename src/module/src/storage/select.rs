@@ -16,8 +16,9 @@ pub const SELECT_RPC: &str = "picodata.peer.select";
 const COMMIT_WAIT_MS: u64 = 500;
 
 /// Arguments: table id, selection, bucket ranges as `[first, last, first, last, ...]`, whether only the number is
-/// wanted, and from format 4 on the version of the router's definition.
-/// Returns an array of stored tuples in the selection's order, or the number.
+/// wanted, from format 4 on the version of the router's definition, and from format 10 on `true`.
+/// Returns an array of stored tuples in the selection's order, or the number. With the last argument, the array ends
+/// with the number of rows examined.
 pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
     let reply = execute(&call.copy_args(), &Visibility::latest(), Deadline::after_ms(COMMIT_WAIT_MS))?;
     call.reply(&reply)
@@ -25,10 +26,20 @@ pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
 
 /// Runs the request of `serve_select` on the given rows.
 pub(super) fn execute(args: &[u8], visibility: &Visibility, deadline: Deadline) -> Result<Vec<u8>> {
+    respond(args, |storage, layout, selection, buckets, count_only| {
+        storage.select(layout, selection, buckets, count_only, (visibility, deadline))
+    })
+}
+
+/// Decodes the arguments of `serve_select`, passes them to `select`, and encodes the rows that it finds.
+pub(super) fn respond(
+    args: &[u8],
+    select: impl FnOnce(&'static Storage, &Layout, &Selection, &[BucketRange], bool) -> Result<FoundRows>,
+) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     let count = reader.array_len()?;
-    if !(4..=5).contains(&count) {
-        return Err(Error::new(Code::Argument, "picodata.peer.select takes four or five arguments"));
+    if !(4..=6).contains(&count) {
+        return Err(Error::new(Code::Argument, "picodata.peer.select takes four to six arguments"));
     }
     let storage = super::get()?;
     let tables = storage.tables();
@@ -38,17 +49,21 @@ pub(super) fn execute(args: &[u8], visibility: &Visibility, deadline: Deadline) 
     let buckets = read_ranges(&mut reader)?;
     let count_only = reader.bool()?;
     let version = if count > 4 { reader.uint()? } else { 0 };
+    let wants_examined = count > 5 && reader.bool()?;
     check_version(layout, version)?;
     check_tiering_version(layout, version)?;
     layout.table.check_request_version(version)?;
     let selection = Selection::read_wire(layout, &mut Reader::new(selection))?;
-    let found = storage.select(layout, &selection, &buckets, count_only, (visibility, deadline))?;
+    let found = select(storage, layout, &selection, &buckets, count_only)?;
     let mut reply = Vec::new();
     if count_only {
         msgpack::write_uint(&mut reply, found.count);
     } else {
-        msgpack::write_array_len(&mut reply, found.tuples.len());
+        msgpack::write_array_len(&mut reply, found.tuples.len() + usize::from(wants_examined));
         found.tuples.iter().for_each(|tuple| reply.extend_from_slice(tuple));
+        if wants_examined {
+            msgpack::write_uint(&mut reply, found.examined);
+        }
     }
     Ok(reply)
 }
@@ -65,11 +80,28 @@ impl Storage {
         count_only: bool,
         (visibility, deadline): (&Visibility, Deadline),
     ) -> Result<FoundRows> {
-        let id = layout.table.id;
         let waited = visibility.await_commits(layout, ReadScope::Buckets(buckets), deadline);
         waited.map_err(
             |error| if error.code == Code::Timeout { Error { code: Code::RowLocked, ..error } } else { error },
         )?;
+        let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
+        let found = self.search(layout, selection, buckets, count_only, visibility)?;
+        if layout.is_replicated() {
+            self.await_replicated(buckets)?;
+        }
+        Ok(found)
+    }
+
+    /// Finds rows in buckets that the caller has checked to be here. May yield.
+    pub(super) fn search(
+        &self,
+        layout: &Layout,
+        selection: &Selection,
+        buckets: &[BucketRange],
+        count_only: bool,
+        visibility: &Visibility,
+    ) -> Result<FoundRows> {
+        let id = layout.table.id;
         let before = self.generation(id).ok_or_else(|| self.served_tables().missing_table_error(id))?;
         let served = self.served_tables();
         served.check_present(layout)?;
@@ -77,7 +109,6 @@ impl Storage {
         let present = served.layout(id).ok_or_else(|| served.missing_table_error(id))?;
         check_tiering_version(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
-        let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
         let found = if count_only && visibility.is_latest() && self.covers_whole_space(layout, selection, buckets) {
             FoundRows { count: Space(id).len(0)? as u64, ..FoundRows::default() }
         } else {
@@ -93,9 +124,6 @@ impl Storage {
         }
         // The snapshot may have been given up while the search yielded.
         visibility.old_versions(layout, buckets)?;
-        if layout.is_replicated() {
-            self.await_replicated(buckets)?;
-        }
         Ok(found)
     }
 

@@ -1,0 +1,73 @@
+//! `picodata.peer.replica_select`: a selection that a replica serves.
+//!
+//! A replica's rows come from its master's log and its catalog from Raft, so neither tells how far the other is. It
+//! therefore answers only while its catalog shows that the buckets are at rest and that it is in sync. After any
+//! refusal the router asks the master.
+
+use super::transactions::reads::Visibility;
+use super::{Storage, select};
+use crate::host::Call;
+use crate::node::{self, Node};
+use crud::scan::FoundRows;
+use crud::{Layout, Selection};
+use model::msgpack::Reader;
+use model::{Code, Error, Result};
+use sharding::BucketRange;
+
+pub const REPLICA_SELECT_RPC: &str = "picodata.peer.replica_select";
+
+/// Arguments: the router's catalog version, and the array of the arguments of `picodata.peer.select`. Returns the same.
+pub fn serve_replica_select(call: &mut Call<'_>) -> Result<()> {
+    let args = call.copy_args();
+    let mut reader = Reader::new(&args);
+    reader.array_len()?;
+    let (version, request) = (reader.uint()?, reader.raw()?);
+    if node::get()?.state().version < version {
+        return Err(refusal("its catalog is older than the router's"));
+    }
+    call.reply(&select::respond(request, Storage::select_as_replica)?)
+}
+
+impl Storage {
+    /// Finds rows of a sharded table in these buckets, without a lease and without waiting for commits. May yield.
+    ///
+    /// Errors: `NotReady` when the rows may be incomplete; those of `select`.
+    pub fn select_as_replica(
+        &'static self,
+        layout: &Layout,
+        selection: &Selection,
+        buckets: &[BucketRange],
+        count_only: bool,
+    ) -> Result<FoundRows> {
+        let node = node::get()?;
+        let before = check_at_rest(node, buckets)?;
+        let mut each_bucket = buckets.iter().flat_map(|range| range.first..=range.last);
+        each_bucket.try_for_each(|bucket| self.guard.borrow().check_read(bucket, true))?;
+        let found = self.search(layout, selection, buckets, count_only, &Visibility::latest())?;
+        // The master does not wait for this scan before it deletes the rows of buckets that have moved.
+        if check_at_rest(node, buckets)? != before || layout.table.is_relocating() {
+            return Err(refusal("rows have moved while they were read"));
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the catalog versions at which rows last changed their replicaset and their tier.
+///
+/// Errors: `NotReady` unless this instance is in sync, its catalog is current, and none of the buckets is moving.
+fn check_at_rest(node: &Node, buckets: &[BucketRange]) -> Result<(u64, u64)> {
+    let state = node.state();
+    let instance = state.topology.instances.get(&node.me.name);
+    let replicaset = instance.and_then(|instance| state.topology.replicasets.get(&instance.replicaset));
+    if node.raft.leader().is_none() || !replicaset.is_some_and(|it| it.in_sync.contains(&node.me.name)) {
+        return Err(refusal("it is not in sync"));
+    }
+    if state.placement.moves.values().any(|m| buckets.iter().any(|range| range.overlaps(m.buckets))) {
+        return Err(refusal("the buckets are moving"));
+    }
+    Ok((state.placement.version, state.placement.switched))
+}
+
+fn refusal(why: &str) -> Error {
+    Error::new(Code::NotReady, format!("this replica cannot serve the read: {why}"))
+}

@@ -136,6 +136,7 @@ install-module:
 		"run 'make build' first." >&2; exit 1; }
 	install -D -m 755 -t "$(DESTDIR)$(BINDIR)" $(ROOT)/lua/bin/picodata
 	install -D -m 644 -t "$(DESTDIR)$(LUADIR)/picodata" $(LUA_FILES:%=$(ROOT)/lua/picodata/%)
+	install -D -m 644 -t "$(DESTDIR)$(LUADIR)/picodata/compat" $(wildcard $(ROOT)/lua/picodata/compat/*.lua)
 	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)" $(BUILD)/picodata.so
 	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)/picodata" $(BUILD)/picodata/core.so $(PACKAGES:%=$(BUILD)/picodata/%.so)
 

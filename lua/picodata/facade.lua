@@ -10,7 +10,9 @@ local transaction = require('picodata.transaction')
 
 -- The core requires these when it first needs them. By then an upgrade may have replaced their files with those of
 -- another build, so they are loaded together with the core.
-for _, name in ipairs({'folder', 'grants', 'iproto', 'json', 'migration', 'script'}) do require('picodata.' .. name) end
+for _, name in ipairs({'compat.loader', 'folder', 'grants', 'iproto', 'json', 'migration', 'script'}) do
+    require('picodata.' .. name)
+end
 
 -- Each function's name under `picodata`, its arguments and its description. Both `help` and the functions themselves
 -- are generated from this table, so no function can be undocumented.

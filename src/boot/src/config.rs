@@ -43,6 +43,8 @@ pub struct Config {
     /// The limit on the temporary files of all queries; 0 disables spilling.
     pub sql_spill_bytes_max: u64,
     pub join_timeout_s: f64,
+    /// The modules of other products that this instance provides, from `COMPAT_NAMES`.
+    pub compat: Vec<String>,
 }
 
 /// The durability of a write: passed to the operating system, or synced to disk.
@@ -128,8 +130,11 @@ pub const KEYS: &[OptionInfo] = &[
         takes: "seconds to search for the cluster before giving up",
         default: "no limit",
     },
+    OptionInfo { name: "compat", takes: "a list of the APIs to provide, such as {'crud'}", default: "none" },
 ];
 
+/// The values of the option `compat`. Each has a module in `lua/picodata/compat`.
+const COMPAT_NAMES: &[&str] = &["crud"];
 /// Keys whose values must not appear in messages.
 const SECRETS: [&str; 2] = ["admin_password", "cluster_secret"];
 const NAME_BYTES_MAX: usize = 63;
@@ -206,6 +211,7 @@ impl Config {
             sql_threads: table.integer("sql_threads", 1, 128)?.unwrap_or(processors.clamp(1, 128) as i64) as u8,
             sql_spill_bytes_max: table.integer("sql_spill_max", 0, i64::MAX)?.unwrap_or(10 << 30) as u64,
             join_timeout_s: table.seconds("join_timeout")?.unwrap_or(f64::INFINITY),
+            compat: table.choices("compat", COMPAT_NAMES)?,
             name,
             cluster,
         };
@@ -267,7 +273,7 @@ impl RawOptions {
                 });
             };
             let item = match known.name {
-                "peers" => read_strings(&mut reader),
+                "peers" | "compat" => read_strings(&mut reader),
                 "http" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
                 "failure_domain" | "labels" | "http" => read_map(key, &mut reader),
                 _ => reader.value().map(RawOption::Scalar),
@@ -359,6 +365,18 @@ impl RawOptions {
         addresses.sort();
         addresses.dedup();
         Ok(Some(addresses))
+    }
+
+    /// Reads a list whose elements are among `known`, without duplicates.
+    fn choices(&mut self, key: &str, known: &[&str]) -> Result<Vec<String>> {
+        let Some(RawOption::Strings(mut names)) = self.values.remove(key) else { return Ok(Vec::new()) };
+        if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
+            let error = option_error(key, &format!("cannot have \"{name}\""));
+            return Err(error.with_hint(format!("it takes a list of these: {}", known.join(", "))));
+        }
+        names.sort();
+        names.dedup();
+        Ok(names)
     }
 
     fn map(&mut self, key: &str) -> Result<BTreeMap<String, String>> {
@@ -488,10 +506,12 @@ mod tests {
             ("labels", Value::Array(vec![])),
             ("failure_domain", Value::Array(vec![])),
             ("replaces", text("i0")),
+            ("compat", Value::Array(vec![text("crud"), text("crud")])),
         ];
         assert_eq!(pairs.len(), KEYS.len());
         let config = Config::read(&options(&pairs), 2).unwrap();
         assert_eq!(config.peers.len(), 2);
+        assert_eq!(config.compat, ["crud"]);
         assert_eq!((config.wal_mode, config.sql_spill_bytes_max), (WalMode::Fsync, 2 << 30));
         assert_eq!((config.bucket_count, config.replaces.as_deref()), (100, Some("i0")));
     }
@@ -509,6 +529,7 @@ mod tests {
         assert!(with("peers", Value::Array(vec![])).contains("1 to 1000 addresses"));
         assert!(with("http", text("localhost:8081")).contains("http takes a table"));
         assert!(with("http", Value::Array(vec![])).contains("http.listen is missing"));
+        assert!(with("compat", text("curd")).contains("a list of these: crud"));
         assert!(with("wal_mode", text("none")).contains("neither"));
         assert!(with("data_dir", text("~/pico")).contains("home folder in full"));
         assert!(with("log", text("~/pico.log")).contains("home folder in full"));

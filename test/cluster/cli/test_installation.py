@@ -37,7 +37,8 @@ def files_in(folder):
 
 
 def assert_tarantool_loads_the_module(prefix):
-    code = "print(type(require('picodata').start), package.search('picodata.core')) os.exit(0)"
+    code = "require('picodata.compat.crud') "
+    code += "print(type(require('picodata').start), package.search('picodata.core')) os.exit(0)"
     paths = {"LUA_PATH": f"{prefix}/share/lua/5.1/?.lua;;", "LUA_CPATH": f"{prefix}/lib/lua/5.1/?.so;;"}
     out = output_of("tarantool", "-e", code, cwd=prefix, **paths)
     assert out == f"function\t{prefix}/lib/lua/5.1/picodata/core.so\n"

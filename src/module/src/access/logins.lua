@@ -8,6 +8,7 @@
 --
 -- Tarantool reloads all of a user's grants whenever one changes, so granting each function to each user is quadratic.
 
+local compat = require('picodata.compat.loader')
 local grants = require('picodata.grants')
 
 jit.off(true, true)
@@ -140,9 +141,18 @@ local function write_user(id, name, hash, functions)
 end
 
 --- Returns the body of a stub: a stored function through which clients call a role's function by its name.
-local function stub_of(name, is_shared)
+local function role_stub_of(name, is_shared)
     local check = is_shared and ("require('picodata.grants').check_caller(%q) "):format(name) or ''
     return ("function(...) %sreturn require('picodata.facade').role.call(%q, {...}) end"):format(check, name)
+end
+
+--- Returns the body of the stub of a function that the option `compat` provides.
+local function compat_stub_of(name)
+    return ("function(...) return require('picodata.compat.loader').call(%q, ...) end"):format(name)
+end
+
+local function stub_of(name, is_shared)
+    return compat.functions[name] and compat_stub_of(name) or role_stub_of(name, is_shared)
 end
 
 --- Drops a function and returns the grants that it had.
@@ -174,15 +184,19 @@ local function is_public(func)
     return box.space._priv:get({PUBLIC_ROLE_ID, 'function', func.id}) ~= nil
 end
 
---- Creates the stubs of roles' functions and drops obsolete ones, in one transaction each.
+--- Creates the stubs of the functions of roles and of `compat`, and drops obsolete ones, in one transaction each.
 local function set_functions(of_roles, natives, is_shared)
     local lacking = {}
     for _, name in ipairs(of_roles) do
         lacking[name] = true
     end
+    for name in pairs(is_shared and compat.functions or {}) do
+        lacking[name] = true
+    end
     for _, func in ipairs(box.space._func:select()) do
         local name = func.name
-        local is_stub = func.body == stub_of(name, true) or func.body == stub_of(name, false)
+        local is_stub = func.body == role_stub_of(name, true) or func.body == role_stub_of(name, false)
+            or func.body == compat_stub_of(name)
         if is_stub and lacking[name] then
             lacking[name] = nil
             if func.body ~= stub_of(name, is_shared) or is_shared and not is_public(func) then

@@ -5,6 +5,7 @@
 
 pub mod atomic;
 pub mod call;
+pub mod compat;
 pub mod many;
 pub mod one;
 pub mod select;

@@ -169,6 +169,16 @@ pub unsafe extern "C-unwind" fn is_in_callers_transaction(l: *mut lua_State) -> 
     1
 }
 
+/// `core.is_in_transaction()`: whether the running fiber's calls belong to a transaction without naming it.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn is_in_transaction(l: *mut lua_State) -> c_int {
+    // SAFETY: a new C call has space for 20 values.
+    unsafe { lua::lua_pushboolean(l, current().is_some().into()) };
+    1
+}
+
 /// Rolls back the `picodata.transaction` that the running fiber has left open, if any.
 fn roll_back_function() {
     if let Some(Binding::Function(id, _)) = current() {

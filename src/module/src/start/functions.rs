@@ -10,7 +10,7 @@ use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Code, Error, Result};
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
-use wire::message::decode;
+use wire::message::{decode, encode};
 
 pub fn serve_start(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
@@ -32,6 +32,14 @@ pub fn serve_options(call: &mut Call<'_>) -> Result<()> {
         }
     }
     call.reply(&out)
+}
+
+/// Loads the Lua modules that the option `compat` names.
+///
+/// Errors: `Config` when the process already has another module of such a name.
+pub(super) fn load_compat(names: &[String]) -> Result<()> {
+    let loaded = internal::FUNCTIONS.call_msgpack("load_compat", &encode(&(names,))?);
+    loaded.map(drop).map_err(|error| Error::new(Code::Config, format!("picodata.start: compat: {}", error.message)))
 }
 
 /// Returns the help text, which the Lua facade builds.

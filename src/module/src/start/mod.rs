@@ -63,6 +63,7 @@ pub fn start(options: &[u8]) -> Result<()> {
         return Err(error.with_hint("call picodata.start in a new process; it calls box.cfg itself"));
     }
     let config = Config::read(options, processors())?;
+    functions::load_compat(&config.compat)?;
     let folder = Rc::new(DataFolder::open(&config.data_dir)?);
     box_cfg::open_log(&config, folder.path())?;
     folder.warn_if_world_readable();

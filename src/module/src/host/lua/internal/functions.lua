@@ -19,6 +19,11 @@ function functions.load_libraries()
     end
 end
 
+--- Provides the modules that the option `compat` names.
+function functions.load_compat(names)
+    require('picodata.compat.loader').load(names)
+end
+
 --- Returns the help for all functions of `picodata`, or for those whose names contain `name`.
 function functions.help(name)
     return require('picodata.facade').help(name)

@@ -1,0 +1,1 @@
+"""Runs the integration tests of tarantool/crud; see __main__.py."""

@@ -22,8 +22,11 @@ listen: 127.0.0.1:3301
 
 # The user admin cannot log in until this is set.
 #admin_password: ''
-# Instances authenticate each other with this. It is the same for all of them, and cannot be changed later.
+# Instances authenticate each other with this. It is the same for all of them; `picodata rotate-secret` changes it.
 #cluster_secret: ''
+# Both can come from files instead. With a file, the secret can be rotated without a restart.
+#admin_password_file: /etc/picodata/admin_password
+#cluster_secret_file: /etc/picodata/cluster_secret
 
 # The number of copies of each row. Give all of the first instances the same value.
 #replication_factor: 1
@@ -40,5 +43,6 @@ listen: 127.0.0.1:3301
 # The default is standard error, which systemd sends to its journal.
 #log: /var/log/picodata/i1.log
 #log_level: info
+#log_format: plain
 # Log-ins, refusals and changes, as JSON lines. There is no audit log by default.
 #audit: /var/log/picodata/i1.audit

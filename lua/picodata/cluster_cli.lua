@@ -1,4 +1,4 @@
--- The commands that run an instance and administer a cluster. They call the same public functions as any client. Each
+-- The commands that query and administer a cluster. They call the same public functions as any client. Each
 -- receives its parsed command line (see commands.lua), and returns the exit status or raises.
 
 local arguments = require('picodata.arguments')
@@ -10,7 +10,6 @@ local pending = require('picodata.pending')
 local report = require('picodata.status')
 local units = require('picodata.units')
 local watch = require('picodata.watch')
-local yaml_file = require('picodata.yaml_file')
 
 local commands = {}
 
@@ -41,11 +40,6 @@ end
 function commands.version(args)
     local version = require('picodata.version')
     return show(args, {picodata = version, tarantool = _TARANTOOL}, 'picodata %s on Tarantool %s', version, _TARANTOOL)
-end
-
---- Returns no exit status: the process keeps running as an instance.
-function commands.run(args)
-    require('picodata').start(yaml_file.options(args.file))
 end
 
 function commands.sql(args)

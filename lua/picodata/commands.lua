@@ -17,6 +17,7 @@
 
 local backup = require('picodata.backup_cli')
 local cluster = require('picodata.cluster_cli')
+local instance = require('picodata.instance_cli')
 local output = require('picodata.output')
 local role = require('picodata.role_cli')
 local shell_completion = require('picodata.shell_completion')
@@ -76,7 +77,17 @@ return {
     {
         name = 'run', summary = 'run an instance; the file holds the options of picodata.start',
         examples = {'picodata run /etc/picodata/i1.yaml'},
-        arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, formats = {}, run = cluster.run,
+        arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, formats = {}, run = instance.run,
+    },
+    {
+        name = 'check', summary = 'check the configuration of an instance; starts and changes nothing',
+        examples = {'picodata check /etc/picodata/i1.yaml'},
+        arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, run = instance.check,
+    },
+    {
+        name = 'rotate-secret', summary = 'switch all instances to the first cluster secret of their configuration',
+        examples = {'picodata rotate-secret db1:3301'},
+        connects = true, takes_host_alone = true, run = instance.rotate_secret,
     },
     {
         name = 'sql', summary = 'open an SQL prompt, or run TEXT or a script from standard input',

@@ -25,6 +25,7 @@ local FUNCTIONS = {
     {'queries', '', 'lists the running statements with their ids, and the resources open on each instance'},
     {'cancel', 'id', 'cancels a statement listed by picodata.queries(), or a transaction listed in _pico_transaction;'
         .. ' returns false if it has finished'},
+    {'reset_statements', '', 'discards the statistics in _pico_statement on all instances'},
     {'status', '', 'the cluster as this instance sees it: leader, catalog version, instances, replicasets,'
         .. ' moves'},
     {'create_table', '{name=, columns=, primary_key=[, distribution=][, sharding_key=][, tier=][, engine=]'
@@ -88,6 +89,7 @@ local FUNCTIONS = {
     {'backup_step', 'step, opts', 'a step of the command `picodata backup --cluster`, which reads one snapshot'},
     {'restore_step', 'step, opts', 'a step of the command `picodata restore`'},
     {'recover', '{lost = {...}[, confirm = ...]}', 'recovers from the permanent loss of a majority, or of rows'},
+    {'rotate_secret', '', 'switches all instances to the first cluster secret of their configuration'},
     {'set_weight', 'replicaset, weight[, opts]', 'sets the share of its tier\'s rows that a replicaset takes'},
     {'balance', 'speed[, opts]', "pauses bucket moves ('off'), resumes them ('on'), or limits them to MiB per second"},
     {'plan', '', 'returns the next bucket moves, or why there are none'},

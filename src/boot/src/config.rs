@@ -4,7 +4,8 @@
 
 use crate::address::Address;
 use crate::http::HttpConfig;
-use crate::yaml;
+use crate::secrets::{self, ReadFile};
+use crate::{size, yaml};
 use model::error::closest_name;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
@@ -30,12 +31,16 @@ pub struct Config {
     /// The tier's number of buckets, used only when this instance bootstraps the cluster.
     pub bucket_count: u32,
     pub admin_password: Option<String>,
-    pub cluster_secret: String,
+    /// One secret; during a rotation, the new one and the old one.
+    pub cluster_secrets: Vec<String>,
+    /// The file that `cluster_secrets` came from.
+    pub cluster_secret_file: Option<String>,
     pub memtx_memory_bytes: u64,
     pub wal_mode: WalMode,
     /// A file name or a pipe, as Tarantool's `log`; None for standard error.
     pub log: Option<String>,
     pub log_level: u8,
+    pub is_log_json: bool,
     /// The audit file or named pipe; a relative path is resolved in the data folder.
     pub audit: Option<String>,
     /// Threads that plan and run SQL.
@@ -105,10 +110,16 @@ pub const KEYS: &[OptionInfo] = &[
         takes: "the password of the user admin",
         default: "none: admin cannot log in",
     },
+    OptionInfo { name: "admin_password_file", takes: "a file with admin_password on one line", default: "none" },
     OptionInfo {
         name: "cluster_secret",
-        takes: "the secret with which instances authenticate each other",
+        takes: "the secret with which instances authenticate each other; for a rotation, the new and the old one",
         default: "the cluster's name, on loopback only",
+    },
+    OptionInfo {
+        name: "cluster_secret_file",
+        takes: "a file with cluster_secret; for a rotation, with the new and the old one on a line each",
+        default: "none",
     },
     OptionInfo {
         name: "memtx_memory",
@@ -118,6 +129,7 @@ pub const KEYS: &[OptionInfo] = &[
     OptionInfo { name: "wal_mode", takes: "'write' or 'fsync'", default: "'write'" },
     OptionInfo { name: "log", takes: "a file name, or 'pipe: ...'", default: "standard error" },
     OptionInfo { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
+    OptionInfo { name: "log_format", takes: "'plain' or 'json'", default: "'plain'" },
     OptionInfo { name: "audit", takes: "a file name", default: "none" },
     OptionInfo { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
     OptionInfo {
@@ -156,10 +168,15 @@ enum RawOption {
 }
 
 impl Config {
-    /// Reads the options map. `processors` is the default of `sql_threads`.
+    /// Like `read_with_files`, on a machine without files.
+    pub fn read(options: &[u8], processors: usize) -> Result<Self> {
+        Self::read_with_files(options, processors, &|_| Err(std::io::ErrorKind::NotFound.into()))
+    }
+
+    /// Reads the options map, and the files of secrets that it names. `processors` is the default of `sql_threads`.
     ///
     /// Errors: `Config`, naming the key and its accepted values.
-    pub fn read(options: &[u8], processors: usize) -> Result<Self> {
+    pub fn read_with_files(options: &[u8], processors: usize, read_file: ReadFile<'_>) -> Result<Self> {
         let mut table = RawOptions::read(options)?;
         let name = table.string("name")?.ok_or_else(|| option_error("name", "is missing"))?;
         check_name("name", &name)?;
@@ -180,9 +197,11 @@ impl Config {
             return Err(option_error("advertise", "is an address that others cannot connect to"));
         }
         let peers = table.addresses("peers")?.unwrap_or_else(|| vec![advertise.clone()]);
-        let admin_password = table.string("admin_password")?;
-        let secret = table.string("cluster_secret")?;
-        check_safety(&listen, admin_password.as_deref(), secret.as_deref())?;
+        let admin_password = table.admin_password(read_file)?;
+        let cluster_secret_file = table.path("cluster_secret_file")?;
+        let secrets = table.cluster_secrets(cluster_secret_file.as_deref(), read_file)?;
+        check_safety(&listen, admin_password.as_deref(), secrets.as_ref().map(|secrets| secrets[0].as_str()))?;
+        let log = table.path("log")?;
         let tier = table.string("tier")?.unwrap_or_else(|| "default".into());
         check_name("tier", &tier)?;
         let config = Self {
@@ -198,14 +217,16 @@ impl Config {
             replication_factor: table.integer("replication_factor", 1, 31)?.unwrap_or(1) as u8,
             bucket_count: table.integer("bucket_count", 1, 1_000_000)?.unwrap_or(3000) as u32,
             admin_password,
-            cluster_secret: secret.unwrap_or_else(|| cluster.clone()),
+            cluster_secrets: secrets.unwrap_or_else(|| vec![cluster.clone()]),
+            cluster_secret_file,
             memtx_memory_bytes: table.integer("memtx_memory", 32 << 20, MEMTX_BYTES_MAX)?.unwrap_or(1 << 30) as u64,
             wal_mode: match table.string("wal_mode")?.as_deref() {
                 None | Some("write") => WalMode::Write,
                 Some("fsync") => WalMode::Fsync,
                 Some(_) => return Err(option_error("wal_mode", "is neither 'write' nor 'fsync'")),
             },
-            log: table.path("log")?,
+            is_log_json: table.is_log_json(log.as_deref())?,
+            log,
             log_level: table.integer("log_level", 0, 7)?.unwrap_or(5) as u8,
             audit: table.path("audit")?,
             sql_threads: table.integer("sql_threads", 1, 128)?.unwrap_or(processors.clamp(1, 128) as i64) as u8,
@@ -245,7 +266,7 @@ fn check_name(key: &str, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn option_error(key: &str, why: &str) -> Error {
+pub(crate) fn option_error(key: &str, why: &str) -> Error {
     let error = Error::new(Code::Config, format!("picodata.start: {key} {why}"));
     match KEYS.iter().find(|k| k.name == key) {
         Some(key) => error.with_hint(format!("{} takes {}", key.name, key.takes)),
@@ -276,6 +297,7 @@ impl RawOptions {
                 "peers" | "compat" => read_strings(&mut reader),
                 "http" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
                 "failure_domain" | "labels" | "http" => read_map(key, &mut reader),
+                "cluster_secret" if Reader::new(reader.rest()).array_len().is_ok() => read_strings(&mut reader),
                 _ => reader.value().map(RawOption::Scalar),
             };
             let item = item.map_err(|error| match error.code {
@@ -317,12 +339,44 @@ impl RawOptions {
         }
     }
 
+    fn admin_password(&mut self, read_file: ReadFile<'_>) -> Result<Option<String>> {
+        match (self.string("admin_password")?, self.path("admin_password_file")?) {
+            (Some(_), Some(_)) => Err(option_error("admin_password_file", "cannot be given with admin_password")),
+            (None, Some(path)) => secrets::read_admin_password(&path, read_file).map(Some),
+            (password, None) => Ok(password),
+        }
+    }
+
+    fn cluster_secrets(&mut self, file: Option<&str>, read_file: ReadFile<'_>) -> Result<Option<Vec<String>>> {
+        const KEY: &str = "cluster_secret";
+        let given = match self.values.get(KEY) {
+            Some(RawOption::Strings(_)) => self.strings(KEY),
+            _ => self.string(KEY)?.map(|secret| vec![secret]),
+        };
+        match (given, file) {
+            (Some(_), Some(_)) => Err(option_error("cluster_secret_file", "cannot be given with cluster_secret")),
+            (None, Some(path)) => secrets::read_cluster_secrets(path, read_file).map(Some),
+            (given, None) => given.map(|given| secrets::check_cluster_secrets(KEY, given)).transpose(),
+        }
+    }
+
+    fn is_log_json(&mut self, log: Option<&str>) -> Result<bool> {
+        match self.string("log_format")?.as_deref() {
+            None | Some("plain") => Ok(false),
+            Some("json") if log.is_some_and(|log| log.starts_with("syslog:")) => {
+                Err(option_error("log_format", "cannot be 'json' with a log in syslog"))
+            }
+            Some("json") => Ok(true),
+            Some(_) => Err(option_error("log_format", "is neither 'plain' nor 'json'")),
+        }
+    }
+
     /// Reads a number that may be written as a string, as all values in a YAML file are.
     fn number(&mut self, key: &str) -> Option<Value> {
         let value = self.scalar(key)?;
         let Value::Text(text) = &value else { return Some(value) };
         let spelled = match key {
-            "memtx_memory" | "sql_spill_max" => size_in_bytes(text),
+            "memtx_memory" | "sql_spill_max" => size::in_bytes(text),
             "log_level" => log_level(text),
             _ => None,
         };
@@ -355,8 +409,12 @@ impl RawOptions {
         self.string(key)?.map(|text| text.parse().map_err(|e| with_option_name(key, e))).transpose()
     }
 
+    fn strings(&mut self, key: &str) -> Option<Vec<String>> {
+        if let RawOption::Strings(texts) = self.values.remove(key)? { Some(texts) } else { None }
+    }
+
     fn addresses(&mut self, key: &str) -> Result<Option<Vec<Address>>> {
-        let Some(RawOption::Strings(texts)) = self.values.remove(key) else { return Ok(None) };
+        let Some(texts) = self.strings(key) else { return Ok(None) };
         if texts.is_empty() || texts.len() > PEERS_MAX {
             return Err(option_error(key, &format!("must have 1 to {PEERS_MAX} addresses, not {}", texts.len())));
         }
@@ -401,16 +459,6 @@ impl RawOptions {
 
 fn with_option_name(key: &str, error: Error) -> Error {
     Error { message: format!("picodata.start: {key}: {}", error.message), ..error }
-}
-
-/// Parses a size such as `512M`, `1.5 GB` or `2GiB`. All units are powers of 1024, as in PostgreSQL.
-fn size_in_bytes(text: &str) -> Option<i64> {
-    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
-    let unit = unit.to_ascii_lowercase();
-    let prefix = unit.strip_suffix('b').unwrap_or(&unit);
-    let power =
-        ["", "k", "m", "g", "t"].iter().position(|known| *known == prefix.strip_suffix('i').unwrap_or(prefix))?;
-    Some((number.trim().parse::<f64>().ok()? * 1024_f64.powi(power as i32)) as i64)
 }
 
 fn log_level(name: &str) -> Option<i64> {
@@ -494,11 +542,14 @@ mod tests {
             ("replication_factor", Value::Integer(3)),
             ("bucket_count", Value::Double(100.0)),
             ("admin_password", text("x")),
+            ("admin_password_file", Value::Null),
             ("cluster_secret", text("y")),
+            ("cluster_secret_file", Value::Null),
             ("memtx_memory", Value::Integer(1 << 26)),
             ("wal_mode", text("fsync")),
             ("log", text("l")),
             ("log_level", Value::Integer(6)),
+            ("log_format", text("json")),
             ("audit", text("a")),
             ("sql_threads", Value::Integer(3)),
             ("sql_spill_max", text("2G")),
@@ -565,6 +616,34 @@ mod tests {
             let message = from_yaml(lines).unwrap_err().to_string();
             assert!(message.contains(words), "{message}");
         }
+    }
+
+    #[test]
+    fn secrets_come_from_options_or_from_files() {
+        let files = [("admin_password_file", text("pw")), ("cluster_secret_file", text("new\nold"))];
+        let pairs = [&[("name", text("i1")), ("listen", text("10.0.0.1:3301"))], &files[..]].concat();
+        // Each file contains its own name.
+        let config = Config::read_with_files(&options(&pairs), 2, &|path| Ok(path.into())).unwrap();
+        assert_eq!(config.admin_password.as_deref(), Some("pw"));
+        assert_eq!(config.cluster_secrets, ["new", "old"]);
+        assert_eq!(from_yaml("cluster_secret: [new, 007]").unwrap().cluster_secrets, ["new", "007"]);
+        for (lines, words) in [
+            ("cluster_secret: []", "is empty"),
+            ("cluster_secret: [a, '']", "is empty"),
+            ("cluster_secret: a\ncluster_secret_file: b", "cannot be given with cluster_secret"),
+            ("admin_password: a\nadmin_password_file: b", "cannot be given with admin_password"),
+            ("admin_password_file: b", "b cannot be read"),
+        ] {
+            let message = from_yaml(lines).unwrap_err().to_string();
+            assert!(message.contains(words), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_log_is_json_only_where_tarantool_can_write_it() {
+        assert!(from_yaml("log_format: json").unwrap().is_log_json && !from_yaml("").unwrap().is_log_json);
+        assert!(from_yaml("log_format: xml").unwrap_err().message.contains("neither"));
+        assert!(from_yaml("log_format: json\nlog: 'syslog:'").unwrap_err().message.contains("syslog"));
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub mod identity;
 pub mod log_file;
 pub mod member;
 pub mod memtx;
+pub mod secrets;
+pub mod size;
 pub mod storage_files;
 pub mod version;
 pub mod yaml;

@@ -2,7 +2,7 @@
 //!
 //! Only explicitly set values are stored, so that a new default also reaches existing clusters.
 
-use crate::op::{FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
+use crate::op::{FORMAT_WITH_OPERATIONS, FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
 use model::error::closest_name;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,7 @@ macro_rules! settings {
                     | Setting::TaskHistoryMax
                     | Setting::TaskMemoryPercent => FORMAT_WITH_PROGRAMS,
                     Setting::MoveMibPerS | Setting::ReplaceAfterS => FORMAT_WITH_TIERS,
+                    Setting::SqlSlowMs | Setting::SqlStatistics => FORMAT_WITH_OPERATIONS,
                     _ => Format::FIRST,
                 }
             }
@@ -68,6 +69,10 @@ settings! {
     SqlRowsMax = "sql_rows_max", Integer { default: 1_000_000, min: 1, max: 1_000_000_000 };
     /// Timeout of one statement, in seconds.
     SqlTimeoutS = "sql_timeout_s", Integer { default: 60, min: 1, max: 86_400 };
+    /// Milliseconds from which a statement is written to the log as slow; 0 disables the slow-query log.
+    SqlSlowMs = "sql_slow_ms", Integer { default: 0, min: 0, max: 86_400_000 };
+    /// Whether statements are counted in `_pico_statement`.
+    SqlStatistics = "sql_statistics", Boolean { default: true };
     /// Minimum length of a new password, in characters.
     PasswordLengthMin = "password_length_min", Integer { default: 8, min: 1, max: 1_000 };
     /// Milliseconds that Lua code of a procedure or a role may run without yielding.
@@ -131,6 +136,11 @@ impl Setting {
         }
     }
 
+    /// Whether the value is a number of MiB, which users may write as a size such as `1G`.
+    pub fn is_in_mib(self) -> bool {
+        self.name().split('_').any(|word| matches!(word, "mb" | "mib"))
+    }
+
     /// Checks a value for this setting.
     ///
     /// Errors: `Config`, with the allowed values.
@@ -141,6 +151,9 @@ impl Setting {
             (SettingKind::Boolean { .. }, Value::Boolean(_)) => Ok(()),
             (SettingKind::Boolean { .. }, _) => wrong("true or false".into()),
             (SettingKind::Integer { min, max, .. }, Value::Integer(i)) if (min..=max).contains(i) => Ok(()),
+            (SettingKind::Integer { min, max, .. }, _) if self.is_in_mib() => {
+                wrong(format!("a whole number from {min} to {max}, in MiB, or such a size with a unit, like '1G'"))
+            }
             (SettingKind::Integer { min, max, .. }, _) => wrong(format!("a whole number from {min} to {max}")),
         }
     }

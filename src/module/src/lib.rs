@@ -110,6 +110,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"check_login", access::logins::check_login),
                 (c"note_login", access::logins::note_login),
                 (c"read_yaml", start::functions::read_yaml),
+                (c"check_options", start::check::check_options),
                 (c"verifier", access::password::make_verifier),
                 (c"shut_down", shut_down),
             ],

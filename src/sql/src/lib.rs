@@ -18,6 +18,7 @@
 //! | in `front` | |
 //! |---|---|
 //! | `bridge` | implements `QueryEngine` with the engine |
+//! | `statistics` | counts executions by user and redacted text |
 //! | `exec` | executes a statement of any kind on a worker thread, and retries it |
 //! | `routine` | compiles procedures, and runs their scripts |
 //! | `prepared` | compiles short statements for the light executor, caches and runs them |

@@ -71,6 +71,7 @@ macro_rules! trampolines {
 // picodata.*
 trampolines! {
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
+    reset_statements rotate_secret
     plan balance
     backup_step restore_step
     set_setting settings cancel options backup set_labels
@@ -95,6 +96,7 @@ trampolines! {
     export restore_rows
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
+    statements statements_reset rotate
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua
     tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
 }

@@ -28,12 +28,12 @@ class ClusterFactory:
         cluster.wait_in_sync()
         return cluster
 
-    def pair_behind_relay(self):
+    def pair_behind_relay(self, **config):
         """Starts a master and a replica that reaches it through a relay, with a table t."""
         port = ports.take()
         relay = Relay(port)
         self.relays.append(relay)
-        cluster = self.cluster(0, replication_factor=2)
+        cluster = self.cluster(0, replication_factor=2, **config)
         cluster.peers = [relay.address]
         master = cluster.add(listen=f"127.0.0.1:{port}", advertise=relay.address)
         replica = cluster.add()

@@ -1,7 +1,7 @@
 //! Endpoints that let a test script use the connections.
 
 use crate::host::{Call, Deadline, endpoint, fiber};
-use crate::net::{CallError, DiscoveryServer, LinkEvent, Passwords, Pool, Priority, SERVICE_USER, protocol};
+use crate::net::{CallError, DiscoveryServer, LinkEvent, Passwords, Pool, Priority, protocol, secrets};
 use model::msgpack::{self, Reader};
 use model::{Code, Durability, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -56,7 +56,8 @@ fn pool() -> Result<Rc<Pool>> {
     if let Some(pool) = POOL.with_borrow(Clone::clone) {
         return Ok(pool);
     }
-    let pool = Pool::new(SERVICE_USER, SECRET)?;
+    secrets::set(&[SECRET.into()]);
+    let pool = Pool::new()?;
     pool.subscribe(|_, event| {
         let mut events = EVENTS.get();
         events[match event {
@@ -128,7 +129,7 @@ fn serve(call: &mut Call<'_>) -> Result<()> {
         "panic" => panic!("on purpose"),
         _ => Err(Error::new(Code::ForeignCluster, "another cluster")),
     };
-    let passwords = Passwords { service: SECRET.into(), admin: None };
+    let passwords = Passwords { service: vec![SECRET.into()], admin: None };
     let server = DiscoveryServer::start(reader.str()?, passwords, answer, || "it waits for others".into())?;
     SERVER.set(Some(ManuallyDrop::new(server)));
     call.reply(NIL)

@@ -68,6 +68,7 @@ const LAYERS: [Layers; 4] = [
         parent: &["front"],
         order: &[
             "bridge",
+            "statistics",
             "exec",
             "routine",
             "prepared",

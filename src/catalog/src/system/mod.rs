@@ -58,6 +58,23 @@ pub const QUERIES: SystemTable = SystemTable::own(
     |_, _| Vec::new(),
 );
 
+/// The statistics of statements, summed over all instances.
+pub const STATEMENTS: SystemTable = SystemTable::own(
+    "_pico_statement",
+    &[
+        ("user_name", TEXT),
+        ("text", TEXT),
+        ("calls", NUMBER),
+        ("errors", NUMBER),
+        ("rows", NUMBER),
+        ("total_ms", ColumnType::Double),
+        ("mean_ms", ColumnType::Double),
+        ("max_ms", ColumnType::Double),
+        ("slow_calls", NUMBER),
+    ],
+    |_, _| Vec::new(),
+);
+
 /// The open transactions, collected from all instances.
 pub const TRANSACTIONS: SystemTable = SystemTable::own(
     "_pico_transaction",
@@ -87,6 +104,9 @@ pub const LOCKS: SystemTable = SystemTable::own(
     |_, _| Vec::new(),
 );
 
+/// The tables whose rows the module collects from the instances.
+const COLLECTED: [&SystemTable; 4] = [&QUERIES, &STATEMENTS, &TRANSACTIONS, &LOCKS];
+
 /// The tables whose rows come from the catalog.
 pub fn all() -> impl Iterator<Item = &'static SystemTable> {
     members::TABLES
@@ -100,15 +120,14 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
 
 /// Whether the schema `public` has a system table of this name.
 pub fn is_system_table(name: &str) -> bool {
-    all().chain([&QUERIES, &TRANSACTIONS, &LOCKS]).any(|table| table.schema == PUBLIC && table.name == name)
+    all().chain(COLLECTED).any(|table| table.schema == PUBLIC && table.name == name)
 }
 
 impl State {
     /// Looks up a system table. A user's older table or view with the same name takes precedence.
     pub fn system_table(&self, schema: &str, name: &str) -> Option<&'static SystemTable> {
         let is_users = || self.schema.tables.contains_key(name) || self.schema.views.contains_key(name);
-        let found =
-            all().chain([&QUERIES, &TRANSACTIONS, &LOCKS]).find(|table| table.schema == schema && table.name == name);
+        let found = all().chain(COLLECTED).find(|table| table.schema == schema && table.name == name);
         found.filter(|_| schema != PUBLIC || !is_users())
     }
 }

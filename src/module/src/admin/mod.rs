@@ -4,6 +4,7 @@
 mod missing_buckets;
 pub mod placement;
 pub mod recover;
+pub mod rotation;
 pub mod settings;
 pub mod shutdown;
 pub mod status;

@@ -1,5 +1,6 @@
 //! Operator functions that move rows (`picodata.expel`, `set_weight` and `balance`), and `picodata.plan`.
 
+use super::settings::size_in_mib;
 use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
 use crate::placement;
@@ -61,7 +62,7 @@ pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
 pub fn serve_balance(call: &mut Call<'_>) -> Result<()> {
     let (node, mut args) = (node::get()?, Args::new(call.name(), call.args())?);
     let put = |setting: Setting, value| Op::PutSetting { name: setting.name().into(), value };
-    let limit = match Reader::new(args.required("'on', 'off' or MiB a second")?).value()? {
+    let limit = match size_in_mib(Reader::new(args.required("'on', 'off' or MiB a second")?).value()?) {
         Value::Text(word) if word == "off" => None,
         Value::Text(word) if word == "on" => Some(Value::Null),
         limit @ Value::Integer(1..) => Some(limit),

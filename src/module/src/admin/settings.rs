@@ -1,10 +1,16 @@
-//! `picodata.settings()`: every cluster setting with its value, default and description.
+//! `picodata.settings()`: every cluster setting with its value, default and description. Also reads sizes for them.
 
 use crate::host::Call;
 use crate::node;
 use catalog::Setting;
-use model::Result;
 use model::msgpack::{write_array_len, write_map_len, write_str};
+use model::{Result, Value};
+
+/// Converts a size such as `1G` to the number of MiB that the catalog stores. Returns any other value as it is.
+pub fn size_in_mib(value: Value) -> Value {
+    let Value::Text(text) = &value else { return value };
+    boot::size::in_mib(text).map_or(value, Value::Integer)
+}
 
 pub fn serve_list_settings(call: &mut Call<'_>) -> Result<()> {
     let state = node::get()?.state();

@@ -1,9 +1,10 @@
 //! `picodata.switchover` and `picodata.set_setting`.
 
+use super::settings::size_in_mib;
 use crate::host::{Call, Deadline, logical_clock};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
 use crate::storage::transactions::messages;
-use catalog::{Instance, Op, PlacementOp};
+use catalog::{Instance, Op, PlacementOp, Setting};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
 use transactions::protocol::Request;
@@ -88,7 +89,9 @@ pub fn serve_set_setting(call: &mut Call<'_>) -> Result<()> {
     if reader.array_len()? != 2 {
         return Err(Error::new(Code::Argument, "picodata.set_setting takes the name of a setting and a value"));
     }
-    let op = Op::PutSetting { name: reader.str()?.to_owned(), value: reader.value()? };
+    let (name, value) = (reader.str()?.to_owned(), reader.value()?);
+    let is_size = Setting::from_name(&name).is_ok_and(Setting::is_in_mib);
+    let op = Op::PutSetting { name, value: if is_size { size_in_mib(value) } else { value } };
     let mut reply = Vec::new();
     write_uint(&mut reply, node::get()?.propose(op, Deadline::after(TIMEOUT_DEFAULT))?.version);
     call.reply(&reply)

@@ -3,8 +3,8 @@
 use super::notes::{self, SpaceSpec};
 use crate::host::lua::internal;
 use crate::host::lua::script::Script;
-use crate::host::{cpu_yield, endpoint};
-use crate::net::follower;
+use crate::host::{cpu_yield, endpoint, logger};
+use crate::net::{self, follower};
 use boot::config::WalMode;
 use boot::{Address, Config};
 use model::msgpack::*;
@@ -25,6 +25,12 @@ const CONNECT_S: u64 = 5;
 /// Prefixes of the `log` option that do not name a file.
 const NO_FILE: [&str; 3] = ["|", "pipe:", "syslog:"];
 
+/// The name of the log file; None if the log is not a file.
+pub fn log_file(config: &Config) -> Option<&str> {
+    let log = config.log.as_deref().filter(|log| !NO_FILE.iter().any(|prefix| log.starts_with(prefix)))?;
+    Some(log.strip_prefix("file:").unwrap_or(log))
+}
+
 /// Opens the configured log. `box.cfg` would do that too, but it runs only after the cluster has been found.
 ///
 /// Errors: `Config` when the log is not writable, or this process has already opened another.
@@ -36,12 +42,14 @@ pub fn open_log(config: &Config, folder: &Path) -> Result<()> {
     options.uint("level", config.log_level.into());
     if let Some(log) = &config.log {
         options.text("log", log);
-        if !NO_FILE.iter().any(|prefix| log.starts_with(prefix)) {
-            // Tarantool exits if it cannot write there.
-            let path = folder.join(log.strip_prefix("file:").unwrap_or(log));
-            let opened = OpenOptions::new().create(true).append(true).open(&path);
-            opened.map_err(|e| failed(&format!("{}: {e}", path.display()), "log takes a file name, or 'pipe: ...'"))?;
-        }
+    }
+    if config.is_log_json {
+        options.text("format", "json");
+    }
+    if let Some(path) = log_file(config).map(|name| folder.join(name)) {
+        // Tarantool exits if it cannot write there.
+        let opened = OpenOptions::new().create(true).append(true).open(&path);
+        opened.map_err(|e| failed(&format!("{}: {e}", path.display()), "log takes a file name, or 'pipe: ...'"))?;
     }
     // Relative paths are resolved against the data folder, as in `box.cfg`.
     let before = std::env::current_dir();
@@ -51,7 +59,11 @@ pub fn open_log(config: &Config, folder: &Path) -> Result<()> {
         // This fails only if the old directory was deleted, which is harmless.
         let _ = std::env::set_current_dir(before);
     }
-    opened.map_err(|error| failed(&error.message, "call picodata.start in a new process"))
+    opened.map_err(|error| failed(&error.message, "call picodata.start in a new process"))?;
+    if config.is_log_json {
+        logger::use_json();
+    }
+    Ok(())
 }
 
 /// Opens the storage in `folder` with the given instance and replicaset UUIDs. The first member of a replicaset
@@ -73,6 +85,9 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
     options.uint("log_level", config.log_level.into());
     if let Some(log) = &config.log {
         options.text("log", log);
+    }
+    if config.is_log_json {
+        options.text("log_format", "json");
     }
     options.uint("replication_connect_quorum", 0);
     options.bool("read_only", !is_first);
@@ -100,10 +115,12 @@ pub fn is_configured() -> Result<bool> {
 }
 
 /// Sets the members that this instance replicates from.
-pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
+pub fn set_replication(members: &[Address]) -> Result<()> {
+    // Tarantool takes one password, and all members of a replicaset accept the same.
+    let secret = members.first().map(|member| net::secret_for(&member.to_string())).unwrap_or_default();
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
-    write_str(&mut args, &config.cluster_secret);
+    write_str(&mut args, &secret);
     write_array_len(&mut args, members.len());
     members.iter().for_each(|member| write_str(&mut args, &member.to_string()));
     follower::set_upstream_ports(members.iter().map(|member| member.port).collect());
@@ -136,11 +153,13 @@ pub fn set_read_only(read_only: bool) -> Result<()> {
 
 /// Creates any missing picodata users, functions and spaces, including the `local` spaces, and sets the password of
 /// `admin` if one is given. The instance must be writable.
-pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> Result<()> {
+pub fn create(password: Option<&str>, local: &[SpaceSpec]) -> Result<()> {
     let mut spec = Vec::new();
     write_map_len(&mut spec, 3 + usize::from(password.is_some()));
-    write_str(&mut spec, "secret");
-    write_str(&mut spec, &config.cluster_secret);
+    write_str(&mut spec, "secrets");
+    let secrets = net::secrets::known();
+    write_array_len(&mut spec, secrets.len());
+    secrets.iter().for_each(|secret| write_str(&mut spec, secret));
     if let Some(password) = password {
         write_str(&mut spec, "admin_password");
         write_str(&mut spec, password);

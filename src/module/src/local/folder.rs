@@ -4,6 +4,7 @@ use super::format;
 use boot::identity::{FILE_NAME, Identity};
 use boot::{LastFollowedMaster, followed};
 use model::{Code, Error, Result};
+use std::ffi::{CString, c_int};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::fd::AsRawFd;
@@ -15,10 +16,10 @@ const LOG_EXTENSION: &str = "xlog";
 /// The extensions of the files of vinyl tables, which are in the folders `<space>/<index>`.
 const VINYL_EXTENSIONS: [&str; 3] = ["run", "index", "inprogress"];
 
-/// A data folder that this process has locked.
+/// A data folder that this process has locked, or only inspects.
 pub struct DataFolder {
     path: PathBuf,
-    _lock: File,
+    _lock: Option<File>,
 }
 
 /// A storage file that is being copied from another instance, under a temporary name.
@@ -51,10 +52,7 @@ impl DataFolder {
     ///
     /// Errors: `Config` when it cannot be created or another process is using it.
     pub fn open(path: &str) -> Result<Self> {
-        let failed = |what: &str, e: std::io::Error| {
-            Error::new(Code::Config, format!("data_dir {path}: {what}: {e}"))
-                .with_hint("data_dir takes a folder that this process may create or write to")
-        };
+        let failed = |what: &str, e: std::io::Error| unusable_error(path, what, &e);
         make_private(Path::new(path)).map_err(|e| failed("cannot be created", e))?;
         let path = fs::canonicalize(path).map_err(|e| failed("cannot be found", e))?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK_NAME));
@@ -66,7 +64,20 @@ impl DataFolder {
                 Error::new(Code::Config, message).with_hint("stop it, or give this instance a data_dir of its own")
             );
         }
-        Ok(Self { path, _lock: lock })
+        Ok(Self { path, _lock: Some(lock) })
+    }
+
+    /// Checks that `open` could create or write the folder, and changes nothing. Returns the folder, unlocked and only
+    /// for reading, if it exists.
+    ///
+    /// Errors: `Config`.
+    pub fn inspect(path: &str) -> Result<Option<Self>> {
+        let absolute = std::path::absolute(path).map_err(|e| unusable_error(path, "cannot be found", &e))?;
+        let existing = absolute.ancestors().find(|folder| folder.symlink_metadata().is_ok()).unwrap_or(&absolute);
+        let exists = existing == absolute;
+        let what = if exists { "cannot be written" } else { "cannot be created" };
+        check_writable_folder(existing).map_err(|e| unusable_error(path, what, &e))?;
+        Ok(exists.then_some(Self { path: absolute, _lock: None }))
     }
 
     pub fn path(&self) -> &Path {
@@ -192,6 +203,33 @@ impl DataFolder {
     fn failed(&self, what: &str, e: &std::io::Error) -> Error {
         Error::new(Code::Storage, format!("data_dir {}: {what}: {e}", self.path.display()))
     }
+}
+
+fn unusable_error(path: &str, what: &str, e: &std::io::Error) -> Error {
+    Error::new(Code::Config, format!("data_dir {path}: {what}: {e}"))
+        .with_hint("data_dir takes a folder that this process may create or write to")
+}
+
+/// Checks that this process could create a file or append to it, without opening it.
+pub fn check_writable_file(path: &Path) -> std::io::Result<()> {
+    match fs::metadata(path) {
+        Ok(found) if found.is_dir() => Err(std::io::Error::from_raw_os_error(libc::EISDIR)),
+        Ok(_) => check_access(path, libc::W_OK),
+        Err(e) => path.parent().filter(|_| e.kind() == ErrorKind::NotFound).map_or(Err(e), check_writable_folder),
+    }
+}
+
+fn check_writable_folder(path: &Path) -> std::io::Result<()> {
+    match fs::metadata(path)?.is_dir() {
+        true => check_access(path, libc::W_OK | libc::X_OK),
+        false => Err(std::io::Error::from_raw_os_error(libc::ENOTDIR)),
+    }
+}
+
+fn check_access(path: &Path, mode: c_int) -> std::io::Result<()> {
+    let path = CString::new(path.as_os_str().as_encoded_bytes())?;
+    // SAFETY: the string is NUL-terminated and outlives the call.
+    if unsafe { libc::access(path.as_ptr(), mode) } == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// Returns the subfolders whose names are numbers.

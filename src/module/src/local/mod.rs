@@ -9,6 +9,7 @@ pub mod format;
 pub mod memory;
 pub mod notes;
 pub mod restart;
+pub mod secrets;
 pub mod spill;
 pub mod tzdata;
 pub mod uuid;

@@ -35,8 +35,8 @@ const ADMIN: &str = "admin";
 
 /// The passwords of the users that may log in.
 pub struct Passwords {
-    /// The password of other instances: the cluster's secret.
-    pub service: String,
+    /// The passwords of other instances: the cluster's secrets.
+    pub service: Vec<String>,
     /// The password of `admin`, who cannot log in without one.
     pub admin: Option<String>,
 }
@@ -51,12 +51,12 @@ enum User {
 impl Passwords {
     /// Returns the user if the proof matches that user's password.
     fn identify(&self, name: &str, salt: &Scramble, proof: &[u8]) -> Option<User> {
-        let (user, password) = match name {
-            SERVICE_USER => (User::Instance, Some(&self.service)),
-            ADMIN => (User::Admin, self.admin.as_ref()),
+        let (user, passwords) = match name {
+            SERVICE_USER => (User::Instance, self.service.as_slice()),
+            ADMIN => (User::Admin, self.admin.as_slice()),
             _ => return None,
         };
-        password.is_some_and(|password| scramble::verify(password, salt, proof)).then_some(user)
+        passwords.iter().any(|password| scramble::verify(password, salt, proof)).then_some(user)
     }
 }
 

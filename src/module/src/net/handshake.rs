@@ -2,18 +2,23 @@
 //! identities.
 
 use super::socket::Socket;
+use super::{SERVICE_USER, secrets};
 use crate::host::clock::Deadline;
 use crate::host::error::from_wire;
 use model::{Code, Error, Result};
 use wire::frame::{self, ResponseBody};
 use wire::greeting;
 use wire::inbound::Inbound;
-use wire::scramble::scramble;
+use wire::scramble::{Scramble, scramble};
 
 const SECRETS_DIFFER: &str =
     "all instances of a cluster need the same cluster_secret; also check that the address belongs to this cluster";
+/// The UUID in the greeting of a discovery server.
+const NO_UUID: &str = "00000000-0000-0000-0000-000000000000";
 /// The handshake has one request in flight at a time.
 const SYNC: u64 = 1;
+/// The timeout of a login that only finds out which secret an instance accepts.
+const PROBE_TIMEOUT_MS: u64 = 500;
 
 /// Identifies this instance to the other side of a new connection, and verifies the other side's identity.
 pub trait Verifier {
@@ -35,39 +40,68 @@ pub struct Connection {
     pub instance: Option<String>,
 }
 
-/// Connects to `address` and authenticates as `user`.
-///
-/// Errors: `Unreachable`, `Timeout`; `AccessDenied` for a wrong password; those of the verifier.
-pub fn connect(
-    address: &str,
-    (user, password): (&str, &str),
-    verifier: Option<&dyn Verifier>,
+/// A connection on which this process has logged in.
+struct Login {
+    connection: Connection,
+    /// The UUID in the server's greeting.
+    greeted_as: String,
+    secret: String,
     deadline: Deadline,
-) -> Result<Connection> {
-    let mut opened =
-        Connection { socket: Socket::connect(address, deadline)?, inbound: Inbound::default(), instance: None };
-    let mut shake_hands = || {
-        let greeted_as = opened.authenticate(user, password, deadline)?;
-        let Some(verifier) = verifier else { return Ok(None) };
+}
+
+/// Connects to `address` and authenticates with a cluster secret. The timeout applies to each secret that is tried.
+///
+/// Errors: `Unreachable`, `Timeout`; `AccessDenied` if no secret is accepted; those of the verifier.
+pub fn connect(address: &str, verifier: Option<&dyn Verifier>, timeout_ms: u64) -> Result<Connection> {
+    let Login { mut connection, greeted_as, deadline, .. } = log_in(address, timeout_ms)?;
+    let mut introduce = |verifier: &dyn Verifier| {
         let (procedure, args) = verifier.introduction(address)?;
-        let answer = opened.request(deadline, |out| frame::write_call(out, SYNC, procedure, &args))?;
-        verifier.verify(&greeted_as, answer).map(Some)
+        let answer = connection.request(deadline, |out| frame::write_call(out, SYNC, procedure, &args))?;
+        verifier.verify(&greeted_as, answer)
     };
-    let instance =
-        shake_hands().map_err(|error| Error { message: format!("{address}: {}", error.message), ..error })?;
-    Ok(Connection { instance, ..opened })
+    let instance = verifier.map(&mut introduce).transpose().map_err(|error| error.with_subject(address))?;
+    Ok(Connection { instance, ..connection })
+}
+
+/// The secret that the instance at `address` accepts now; the most likely one if it does not respond. Connects only if
+/// there is a choice.
+pub fn secret_for(address: &str) -> String {
+    let known = secrets::known();
+    let login = (known.len() > 1).then(|| log_in(address, PROBE_TIMEOUT_MS).ok()).flatten();
+    login.map(|login| login.secret).or(known.into_iter().next()).unwrap_or_default()
+}
+
+/// Tries each secret on a connection of its own, because the server may delay its response to a wrong one.
+fn log_in(address: &str, timeout_ms: u64) -> Result<Login> {
+    let mut failures = Vec::new();
+    for secret in secrets::known() {
+        let deadline = Deadline::after_ms(timeout_ms);
+        let socket = Socket::connect(address, deadline)?;
+        let mut connection = Connection { socket, inbound: Inbound::default(), instance: None };
+        let (salt, greeted_as) = connection.read_greeting(deadline).map_err(|error| error.with_subject(address))?;
+        let proof = scramble(&secret, &salt);
+        match connection.request(deadline, |out| frame::write_auth(out, SYNC, SERVICE_USER, &proof)).flatten() {
+            Ok(_) => {
+                // A process without storage accepts both secrets, so it says nothing about the cluster's.
+                if greeted_as != NO_UUID {
+                    secrets::prefer(&secret);
+                }
+                return Ok(Login { connection, greeted_as, secret, deadline });
+            }
+            Err(refused) if refused.code == Code::AccessDenied => failures.push(refused.with_hint(SECRETS_DIFFER)),
+            Err(other) => failures.push(other),
+        }
+    }
+    // A refusal is final for the caller, so it is reported only if all secrets were refused.
+    let failure = failures.into_iter().min_by_key(|error| error.code == Code::AccessDenied);
+    Err(failure.unwrap_or_else(|| Error::internal("no cluster secret is set")).with_subject(address))
 }
 
 impl Connection {
-    /// Returns the UUID in the server's greeting.
-    fn authenticate(&mut self, user: &str, password: &str, deadline: Deadline) -> Result<String> {
+    /// Returns the salt and the UUID in the server's greeting.
+    fn read_greeting(&mut self, deadline: Deadline) -> Result<(Scramble, String)> {
         let greeting = self.socket.read_until(&mut self.inbound, deadline, |inbound| Ok(inbound.take()))?;
-        let proof = scramble(password, &greeting::read(&greeting)?);
-        match self.request(deadline, |out| frame::write_auth(out, SYNC, user, &proof))? {
-            Ok(_) => Ok(greeting::instance_uuid(&greeting).to_owned()),
-            Err(refused) if refused.code == Code::AccessDenied => Err(refused.with_hint(SECRETS_DIFFER)),
-            Err(other) => Err(other),
-        }
+        Ok((greeting::read(&greeting)?, greeting::instance_uuid(&greeting).to_owned()))
     }
 
     /// Sends one request. The outer error is the network's, the inner one the server's.

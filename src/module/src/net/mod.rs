@@ -17,11 +17,12 @@ mod link;
 pub mod peer;
 pub mod pool;
 pub mod protocol;
+pub mod secrets;
 mod socket;
 
 pub use discovery_server::{DiscoveryServer, Passwords};
 pub use error::{CallError, RequestStatus};
-pub use handshake::Verifier;
+pub use handshake::{Verifier, secret_for};
 pub use link::ARGS_BYTES_MAX;
 pub use peer::InstancePeer;
 pub use pool::{LinkEvent, Pool};

@@ -267,10 +267,8 @@ impl Peer {
     }
 
     fn attempt(self: &Rc<Self>) -> Result<Rc<Link>> {
-        let deadline = Deadline::after_ms(CONNECT_TIMEOUT_MS);
-        let PoolState { user, password, verifier, .. } = &*self.shared;
         let Connection { socket, inbound, instance } =
-            handshake::connect(&self.address, (user, password), verifier.as_deref(), deadline)?;
+            handshake::connect(&self.address, self.shared.verifier.as_deref(), CONNECT_TIMEOUT_MS)?;
         self.instance.replace(instance);
         let peer = Rc::downgrade(self);
         Link::start(&self.address, socket, inbound, &self.shared.expiry, move |cause| {

@@ -25,8 +25,6 @@ pub type Listener = Rc<dyn Fn(&str, LinkEvent)>;
 
 /// The state shared by all peers of a pool.
 pub(super) struct PoolState {
-    pub user: String,
-    pub password: String,
     pub verifier: Option<Box<dyn Verifier>>,
     pub expiry: Rc<DeadlineTimer>,
     listeners: RefCell<Vec<Listener>>,
@@ -51,21 +49,14 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// A pool that authenticates everywhere as `user`, for requests that name the cluster themselves. Works before
-    /// `box.cfg`.
-    pub fn new(user: &str, password: &str) -> Result<Rc<Pool>> {
-        Self::with_verifier(user, password, None)
+    /// A pool for requests that name the cluster themselves. Works before `box.cfg`.
+    pub fn new() -> Result<Rc<Pool>> {
+        Self::with_verifier(None)
     }
 
     /// Like `new`, but a connection is used only after `verifier` has accepted it.
-    pub fn with_verifier(user: &str, password: &str, verifier: Option<Box<dyn Verifier>>) -> Result<Rc<Pool>> {
-        let shared = PoolState {
-            user: user.to_owned(),
-            password: password.to_owned(),
-            verifier,
-            expiry: DeadlineTimer::start()?,
-            listeners: RefCell::default(),
-        };
+    pub fn with_verifier(verifier: Option<Box<dyn Verifier>>) -> Result<Rc<Pool>> {
+        let shared = PoolState { verifier, expiry: DeadlineTimer::start()?, listeners: RefCell::default() };
         Ok(Rc::new(Pool { shared: Rc::new(shared), peers: RefCell::default() }))
     }
 

@@ -10,7 +10,7 @@
 
 use crate::host::{Deadline, Session, session};
 use crate::local::format;
-use crate::net::{Pool, SERVICE_USER, Verifier};
+use crate::net::{Pool, Verifier};
 use crate::node;
 use boot::member::InstanceRecord;
 use boot::{Address, Config, HandshakeRequest, Hello, HelloResponse, Member};
@@ -78,7 +78,7 @@ pub fn is_handshake_enabled() -> bool {
 pub fn new_connection_pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
     let client = Client { cluster: config.cluster.clone(), address: config.advertise.clone(), own };
     let verifier = is_handshake_enabled().then(|| Box::new(client) as Box<dyn Verifier>);
-    Pool::with_verifier(SERVICE_USER, &config.cluster_secret, verifier)
+    Pool::with_verifier(verifier)
 }
 
 struct Client {

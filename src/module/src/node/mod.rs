@@ -14,6 +14,7 @@ pub mod schema_change;
 pub mod sequences;
 pub mod table_exists;
 
+use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, Event, FiberMutex, WorkSignal, endpoint};
 use crate::net::{CallError, InstancePeer, Pool, Priority};
 use crate::node::offline::OnlineInstances;
@@ -94,6 +95,10 @@ pub fn get() -> Result<&'static Node> {
 
 /// The timeout of a request to another instance when the caller sets none.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+/// The most requests that `Node::request_each` has in flight.
+const REQUESTS_MAX: usize = 16;
+
+type InstanceResponse = (InstanceName, Result<Vec<u8>>);
 
 impl Node {
     pub fn state(&self) -> Arc<State> {
@@ -211,6 +216,24 @@ impl Node {
             return endpoint.run(args);
         }
         self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::into_read_error)
+    }
+
+    /// Calls an RPC on several instances concurrently, each with the timeout. Returns their responses in the same order.
+    pub fn request_each(
+        &'static self,
+        names: Vec<InstanceName>,
+        rpc: &'static str,
+        args: &[u8],
+        timeout: Duration,
+    ) -> Result<Vec<InstanceResponse>> {
+        let task = |name: InstanceName| -> Task<InstanceResponse> {
+            let args = args.to_vec();
+            Box::new(move || {
+                let response = self.request(&name, rpc, &args, Deadline::after(timeout));
+                (name, response)
+            })
+        };
+        concurrently::run("pico_request", REQUESTS_MAX, names.into_iter().map(task).collect())
     }
 
     /// Waits until this instance has applied everything that was committed before the call.

@@ -8,6 +8,8 @@ use std::time::Duration;
 const OPTIONS: &str =
     "the options are: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout";
 
+const MIB: f64 = 1_048_576.0;
+
 pub struct Arguments<'a> {
     pub text: &'a str,
     /// MessagePack of an array; empty when none was given.
@@ -52,7 +54,7 @@ fn apply_options(reader: &mut Reader<'_>, settings: &mut Settings) -> Result<()>
             }
             "rows_max" => settings.rows_max = number(reader, "rows_max", "rows", 1e9)?.ceil() as usize,
             "memory_max_mb" => {
-                let bytes = number(reader, "memory_max_mb", "MiB", 1e6)? * f64::from(1 << 20);
+                let bytes = size_in_mib(reader, "memory_max_mb", 1e6)? * MIB;
                 settings.memory_bytes_max = bytes as usize;
             }
             "executor" => settings.executor = ExecutorChoice::from_name(reader.str().unwrap_or_default())?,
@@ -66,7 +68,19 @@ fn apply_options(reader: &mut Reader<'_>, settings: &mut Settings) -> Result<()>
 }
 
 fn number(reader: &mut Reader<'_>, name: &str, unit: &str, max: f64) -> Result<f64> {
-    let value = reader.number()?;
+    check_range(reader.number()?, name, unit, max)
+}
+
+/// Reads a number of MiB, or a size such as `1G`.
+fn size_in_mib(reader: &mut Reader<'_>, name: &str, max: f64) -> Result<f64> {
+    let mib = match Reader::new(reader.rest()).str() {
+        Ok(_) => boot::size::in_bytes(reader.str()?).map_or(f64::NAN, |bytes| bytes as f64 / MIB),
+        Err(_) => reader.number()?,
+    };
+    check_range(mib, name, "MiB", max).map_err(|error| error.with_hint("a size such as '1G' is accepted too"))
+}
+
+fn check_range(value: f64, name: &str, unit: &str, max: f64) -> Result<f64> {
     if value > 0.0 && value <= max {
         return Ok(value);
     }

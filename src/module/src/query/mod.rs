@@ -27,6 +27,7 @@ mod scans;
 mod schedules_table;
 pub mod schema;
 pub mod scripts;
+pub mod statistics;
 mod transaction_tables;
 
 use crate::access;
@@ -104,6 +105,7 @@ thread_local! {
 /// Publishes the new schema and limits after a catalog change. Called on the tx thread.
 pub fn on_change(node: &Node, state: &Arc<State>) {
     schema::publish(state, &node.me.name);
+    statistics::on_change(state);
     if let Some(sql) = SQL.get() {
         apply_limits(&sql.bounds, state);
     }
@@ -138,8 +140,17 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
 ///
 /// Errors: any statement error; see docs/sql.md.
 pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<StatementResult> {
+    let normalized = NormalizedText::new(text);
+    statistics::measure(session, text, normalized.as_ref().ok(), || dispatch(session, (text, &normalized), params))
+}
+
+/// SQL text and its normalized form, which both the plan cache and the statistics need.
+type Text<'t> = (&'t str, &'t Result<NormalizedText<'t>>);
+
+/// Runs a statement in the session's transaction or by itself, or a statement that controls transactions.
+fn dispatch(session: &Session, (text, normalized): Text<'_>, params: &[u8]) -> Result<StatementResult> {
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
-    let run = |statement: &Statement| run_statement(sql, (session, statement), text, params, deadline);
+    let run = |statement: &Statement| run_statement(sql, (session, statement), (text, normalized), params, deadline);
     let control = control::parse(text).map(|control| match read_params(params)?.len() {
         0 => control,
         count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
@@ -180,16 +191,19 @@ fn run_alone(
 fn run_statement(
     sql: &'static Sql,
     (session, statement): (&Session, &Statement),
-    text: &str,
+    text: Text<'_>,
     params: &[u8],
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    let run = |text: &str, params: &[u8]| match run_on_fiber(sql, (session, statement), text, params, deadline)? {
+    let run = |text: Text<'_>, params: &[u8]| match run_on_fiber(sql, (session, statement), text, params, deadline)? {
         Some(result) => Ok(result),
-        None => run_on_threads(sql, session, text, params, ClusterAdapter::for_session(session, statement)?, deadline),
+        None => {
+            run_on_threads(sql, session, text.0, params, ClusterAdapter::for_session(session, statement)?, deadline)
+        }
     };
+    let run_rewritten = |text: &str, params: &[u8]| run((text, &NormalizedText::new(text)), params);
     let lock = |request| statement.lock_rows(&request, deadline);
-    match locking::execute(sql, session, text, params, deadline, &run, &lock)? {
+    match locking::execute(sql, session, text.0, params, deadline, &run_rewritten, &lock)? {
         Some(result) => Ok(result),
         None => run(text, params),
     }
@@ -199,7 +213,7 @@ fn run_statement(
 fn run_on_fiber(
     sql: &'static Sql,
     (session, statement): (&Session, &Statement),
-    text: &str,
+    (text, normalized): Text<'_>,
     params: &[u8],
     deadline: Deadline,
 ) -> Result<Option<StatementResult>> {
@@ -207,7 +221,6 @@ fn run_on_fiber(
     let Some(is_dml) = is_dml_or_query(text).filter(|_| executor != ExecutorChoice::DataFusion) else {
         return Ok(None);
     };
-    let normalized = NormalizedText::new(text);
     // A write that reads nothing needs no plan, however many different texts a client sends.
     if is_dml
         && executor == ExecutorChoice::Auto
@@ -217,8 +230,8 @@ fn run_on_fiber(
         return Ok(Some(result));
     }
     let attempt = match normalized {
-        Ok(normalized) => prepared::execute(sql, (session, statement), &normalized, params, deadline)?,
-        Err(reason) => Attempt::Declined(reason),
+        Ok(normalized) => prepared::execute(sql, (session, statement), normalized, params, deadline)?,
+        Err(reason) => Attempt::Declined(reason.clone()),
     };
     match attempt {
         Attempt::Done(result) => Ok(Some(result)),

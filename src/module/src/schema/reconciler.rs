@@ -91,7 +91,7 @@ fn create_services(node: &Node) -> Result<()> {
     // The configured password applies until ALTER USER sets another.
     let is_in_catalog = node.state().access.roles.get(&ADMIN).is_some_and(|admin| admin.verifier.is_some());
     let password = node.config.admin_password.as_deref().filter(|_| !is_in_catalog);
-    box_cfg::create(&node.config, password, disk::SPACES)
+    box_cfg::create(password, disk::SPACES)
 }
 
 /// Creates missing tables, drops spaces and indexes that are not in the catalog, and empties truncated tables. The

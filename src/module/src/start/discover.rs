@@ -8,7 +8,7 @@ use super::passwords;
 use super::wait_log::WaitLog;
 use crate::host::{Deadline, Event, fiber};
 use crate::local::format;
-use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};
+use crate::net::{CallError, DiscoveryServer, Pool};
 use crate::node;
 use crate::node::identity::DISCOVER_RPC;
 use boot::discovery::address_in_use_error;
@@ -57,7 +57,7 @@ pub fn check_advertise(config: &Config) -> Result<()> {
         return Ok(());
     }
     let hello = encode(&Discovery::new(&config.cluster, &config.name, config.advertise.clone(), []).hello())?;
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let pool = Pool::new()?;
     let answer = call_peer(&pool, &config.advertise, DISCOVER_RPC, &hello, Deadline::after(ADVERTISE_TIMEOUT));
     pool.close();
     match answer.and_then(|bytes| decode::<HelloResponse>(&bytes)) {
@@ -73,7 +73,7 @@ pub fn check_advertise(config: &Config) -> Result<()> {
 ///
 /// Errors: `ForeignCluster`, `NameTaken` and other permanent errors; `Timeout`.
 pub fn find_cluster(config: &Config, identity: &Identity) -> Result<DiscoveryOutcome> {
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let pool = Pool::new()?;
     let peers = config.peers.iter().chain(&identity.called_by).cloned();
     let discovery = Discovery::new(&config.cluster, &config.name, config.advertise.clone(), peers);
     let search = Rc::new(Search {
@@ -138,7 +138,7 @@ pub fn request_rejoin(
     cluster_id: &str,
     members: &BTreeSet<Address>,
 ) -> Result<JoinResponse> {
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let pool = Pool::new()?;
     let members: BTreeSet<Address> = members.iter().chain(&config.peers).cloned().collect();
     let members = members.into_iter().filter(|member| *member != config.advertise).collect();
     let deadline = join_deadline(config);

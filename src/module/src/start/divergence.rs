@@ -16,7 +16,7 @@ use crate::governor::report::{self, LONG_POLL_MAX_MS, Report};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, process};
 use crate::local::folder::DataFolder;
 use crate::local::{restart, uuid};
-use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};
+use crate::net::{CallError, DiscoveryServer, Pool};
 use crate::node;
 use crate::node::identity::{self, DISCOVER_RPC};
 use crate::replication::history::{HISTORY_RPC, HistoryRequest, HistoryResponse};
@@ -109,7 +109,7 @@ impl<'a> DivergenceCheck<'a> {
             raft_id: *raft_id,
             wait_ms: 0,
         };
-        let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+        let pool = Pool::new()?;
         Ok(Some(Self { config, pool, request, members, seen: term.max(*joined_in), unreadable }))
     }
 

@@ -4,7 +4,7 @@
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline};
 use crate::local::restart;
-use crate::net::{Pool, SERVICE_USER};
+use crate::net::Pool;
 use crate::node::{self, LocalIdentity};
 use boot::{Address, Config};
 use catalog::{Instance, InstanceState, State};
@@ -33,7 +33,7 @@ pub fn check_still_member(config: &Config, me: &LocalIdentity, state: &State) ->
     let before = state.topology.instances.get(&me.name).and_then(|record| record.address.parse().ok());
     let known = known.chain(before);
     let addresses: BTreeSet<Address> = known.filter(|address| *address != config.advertise).collect();
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let pool = Pool::new()?;
     let mut args = Vec::new();
     write_array_len(&mut args, 4);
     write_str(&mut args, me.name.as_str());

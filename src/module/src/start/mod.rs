@@ -5,6 +5,7 @@
 
 pub mod admission;
 mod assembly;
+pub mod check;
 mod discover;
 mod divergence;
 pub mod functions;
@@ -62,8 +63,9 @@ pub fn start(options: &[u8]) -> Result<()> {
         let error = Error::new(Code::Config, "this process has already opened its storage with box.cfg");
         return Err(error.with_hint("call picodata.start in a new process; it calls box.cfg itself"));
     }
-    let config = Config::read(options, processors())?;
+    let config = check::read_config(options)?;
     functions::load_compat(&config.compat)?;
+    crate::net::secrets::set(&config.cluster_secrets);
     let folder = Rc::new(DataFolder::open(&config.data_dir)?);
     box_cfg::open_log(&config, folder.path())?;
     folder.warn_if_world_readable();
@@ -96,7 +98,7 @@ pub fn start(options: &[u8]) -> Result<()> {
 
 /// The passwords of the users that may log in before the storage is open.
 fn passwords(config: &Config) -> Passwords {
-    Passwords { service: config.cluster_secret.clone(), admin: config.admin_password.clone() }
+    Passwords { service: config.cluster_secrets.clone(), admin: config.admin_password.clone() }
 }
 
 /// Enables the fast paths that read Tarantool's internal structures directly, if their memory layout is known for this
@@ -240,7 +242,7 @@ fn open(
     box_cfg::open(config, folder.path(), (&me.uuid, &me.replicaset_uuid), origin == StorageOrigin::Empty)?;
     if origin == StorageOrigin::Empty {
         failpoint::trigger("start.storage_empty");
-        box_cfg::create(config, config.admin_password.as_deref(), disk::SPACES)?;
+        box_cfg::create(config.admin_password.as_deref(), disk::SPACES)?;
         keep_identity()?;
     }
     box_cfg::listen(config)?;
@@ -261,13 +263,8 @@ fn open(
 
 /// Reads the folder's identity, or creates one and saves it before any other instance learns of it.
 fn identity_of(folder: &DataFolder, config: &Config) -> Result<Identity> {
-    if let Some(identity) = folder.identity()? {
-        identity.check(config)?;
+    if let Some(identity) = check::stored_identity(folder, config)? {
         return Ok(identity);
-    }
-    if folder.has_storage()? {
-        let message = format!("data_dir {} holds data that is not picodata's", folder.path().display());
-        return Err(Error::new(Code::Config, message).with_hint("give this instance an empty data_dir"));
     }
     let identity = Identity::new(config, uuid::random()?);
     folder.set_identity(&identity)?;

@@ -24,6 +24,7 @@ pub mod queries;
 mod rights;
 pub mod routine;
 pub mod statement;
+pub mod statistics;
 mod submission;
 
 pub use cache::StatementCache;

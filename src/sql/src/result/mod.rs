@@ -47,6 +47,15 @@ impl StatementResult {
         Self::Rows(RowSet { columns, rows, count: values.len() })
     }
 
+    /// The number of rows that the result has, or reports as changed.
+    pub fn returned_or_changed_rows(&self) -> u64 {
+        match self {
+            Self::Rows(set) => set.count as u64,
+            Self::Transaction(results) => results.iter().map(Self::returned_or_changed_rows).sum(),
+            other => other.changed_rows(),
+        }
+    }
+
     /// The number of changed rows that the result reports.
     pub fn changed_rows(&self) -> u64 {
         match self {

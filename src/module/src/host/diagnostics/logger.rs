@@ -3,7 +3,9 @@
 
 use crate::host::inbox;
 use log::{Level, LevelFilter, Log, Metadata, Record};
+use serde_json::Value;
 use std::ffi::{CString, c_int};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tarantool::ffi::tarantool as ffi;
 
 /// Tarantool's log levels.
@@ -13,6 +15,11 @@ const SAY_INFO: c_int = 5;
 const SAY_VERBOSE: c_int = 6;
 const SAY_DEBUG: c_int = 7;
 
+/// The size of all strings in a JSON record. Tarantool cuts a line at 16 KiB, and loses its end.
+const JSON_STRINGS_BYTES_MAX: usize = 14_000;
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
 struct HostLog;
 
 /// Makes Tarantool's log the target of `log::info!` and its siblings. Tarantool's own level decides which of them are
@@ -21,6 +28,11 @@ pub fn install() {
     if log::set_logger(&HostLog).is_ok() {
         log::set_max_level(LevelFilter::Debug);
     }
+}
+
+/// Passes records to Tarantool as JSON objects from now on. Its log must have that format.
+pub fn use_json() {
+    IS_JSON.store(true, Ordering::Relaxed);
 }
 
 fn host_level(level: Level) -> c_int {
@@ -47,9 +59,9 @@ impl Log for HostLog {
         let text = format!("picodata: {}", record.args());
         let location = (record.file_static().unwrap_or_default(), record.line().unwrap_or_default());
         if crate::host::is_tx_thread() {
-            say(level, location, text);
+            say(level, location, text, &[]);
         } else {
-            inbox::post_droppable(move || say(level, location, text));
+            inbox::post_droppable(move || say(level, location, text, &[]));
         }
     }
 
@@ -58,21 +70,59 @@ impl Log for HostLog {
 
 /// Logs an error immediately from any thread, for a process that is about to exit while its tx thread is stuck.
 pub fn log_fatal(text: &str) {
-    say(SAY_ERROR, (file!(), line!()), format!("picodata: {text}"));
+    say(SAY_ERROR, (file!(), line!()), format!("picodata: {text}"), &[]);
+}
+
+/// Logs a warning on the tx thread. A JSON log also has the fields, so the text should repeat them.
+#[track_caller]
+pub fn warn_with_fields(text: &str, fields: &[(&str, Value)]) {
+    if log::log_enabled!(Level::Warn) {
+        let caller = std::panic::Location::caller();
+        say(SAY_WARN, (caller.file(), caller.line()), format!("picodata: {text}"), fields);
+    }
 }
 
 /// `location` is the file and line of the record, which Tarantool shows with warnings and errors.
-fn say(level: c_int, location: (&str, u32), text: String) {
-    let text = one_line(text);
+fn say(level: c_int, location: (&str, u32), text: String, fields: &[(&str, Value)]) {
+    // In a JSON log Tarantool cuts a plain message at 1 KiB, even within a character. The format "json" passes an object.
+    let (format, text) = match IS_JSON.load(Ordering::Relaxed) {
+        true => (c"json", json_object(text, fields)),
+        false => (c"%s", one_line(text)),
+    };
     let (file, line) = location;
     let file = file.rsplit('/').next().unwrap_or_default();
     let (Ok(text), Ok(file)) = (CString::new(text), CString::new(file)) else { return };
-    // SAFETY: Tarantool's own threads log too; the format consumes exactly the one text given.
+    // SAFETY: Tarantool's own threads log too; the format consumes at most the one text given.
     unsafe {
         if let Some(say) = ffi::SAY_FN {
-            say(level, file.as_ptr(), line as c_int, std::ptr::null(), c"%s".as_ptr(), text.as_ptr());
+            say(level, file.as_ptr(), line as c_int, std::ptr::null(), format.as_ptr(), text.as_ptr());
         }
     }
+}
+
+fn json_object(message: String, fields: &[(&str, Value)]) -> String {
+    let mut all = [&[("message", Value::String(message))], fields].concat();
+    let bytes_max = JSON_STRINGS_BYTES_MAX / all.iter().filter(|(_, value)| value.is_string()).count();
+    for (_, value) in &mut all {
+        if let Value::String(text) = value {
+            truncate_for_json(text, bytes_max);
+        }
+    }
+    Value::from_iter(all).to_string()
+}
+
+/// Shortens a text so that it takes at most `bytes_max` bytes with the escapes of JSON.
+fn truncate_for_json(text: &mut String, bytes_max: usize) {
+    let mut bytes = 0;
+    let end = text.char_indices().find(|(_, c)| {
+        bytes += match c {
+            '"' | '\\' | '\n' => 2,
+            '\0'..' ' => 6,
+            _ => c.len_utf8(),
+        };
+        bytes > bytes_max
+    });
+    text.truncate(end.map_or(text.len(), |(at, _)| at));
 }
 
 /// Escapes line breaks and other control characters: messages quote users' values, which must not pass for log records.

@@ -182,7 +182,7 @@ fn stale_term_error(replicaset: &ReplicasetName, term: u64) -> Error {
 pub fn stop_following(node: &Node, term: u64) -> Result<()> {
     let wanted = Some((term, BTreeSet::new()));
     if *node.status.follows.borrow() != wanted {
-        box_cfg::set_replication(&node.config, &[])?;
+        box_cfg::set_replication(&[])?;
         *node.status.follows.borrow_mut() = wanted;
     }
     Ok(())
@@ -192,7 +192,7 @@ pub fn stop_following(node: &Node, term: u64) -> Result<()> {
 pub fn restart_following(node: &Node) -> Result<()> {
     let Some((_, peers)) = node.status.follows.borrow().clone() else { return Ok(()) };
     let addresses: Vec<Address> = peers.iter().map(|peer| peer.parse()).collect::<Result<_>>()?;
-    box_cfg::set_replication(&node.config, &[])?;
+    box_cfg::set_replication(&[])?;
     pull(node, &local_position()?, &addresses)
 }
 
@@ -203,7 +203,7 @@ fn pull(node: &Node, rows: &MemberPosition, members: &[Address]) -> Result<()> {
     let kept = last.map_or(0, |switch_point| switch_point.kept.clock.get(rows.number));
     let mine = rows.clock.get(rows.number);
     if mine >= kept {
-        return box_cfg::set_replication(&node.config, members);
+        return box_cfg::set_replication(members);
     }
     let lost = format!("this instance's log has {mine} rows of its own, and the replicaset kept {kept}");
     if !version::can_fetch_own_rows() {
@@ -212,14 +212,14 @@ fn pull(node: &Node, rows: &MemberPosition, members: &[Address]) -> Result<()> {
     }
     log::warn!("{lost}: it pulls them");
     let own = [(rows.number, kept)].into_iter().collect();
-    let pulled = box_cfg::set_fetch_own_rows(true).and_then(|()| box_cfg::set_replication(&node.config, members));
+    let pulled = box_cfg::set_fetch_own_rows(true).and_then(|()| box_cfg::set_replication(members));
     let pulled = pulled.and_then(|()| await_vclock(&own, OWN_ROWS_TIMEOUT_MS));
     box_cfg::set_fetch_own_rows(false)?;
     if pulled? {
         return Ok(());
     }
     // Stop replicating, or Tarantool would permanently skip this instance's lost rows; the leader retries.
-    box_cfg::set_replication(&node.config, &[])?;
+    box_cfg::set_replication(&[])?;
     Err(Error::new(Code::Timeout, "timed out fetching the rows that this instance's log has lost"))
 }
 

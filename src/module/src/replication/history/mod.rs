@@ -40,6 +40,9 @@ const REPAIR_PAUSE_S: f64 = 0.5;
 const OUT_OF_SPACE: [&str; 3] = ["Failed to write to disk", "WAL has a rollback in progress", "Failed to allocate"];
 /// Tarantool's message when the master's WAL no longer reaches back to this instance's rows. Retrying cannot help.
 const LOG_GAP: &str = "Missing .xlog file";
+/// Tarantool's messages, before and from 2.11, when the master refuses a secret that a rotation has replaced. They say
+/// nothing about the rows either.
+const WRONG_SECRET: [&str; 2] = ["Incorrect password", "credentials are invalid"];
 /// A pause after something went wrong.
 const ERROR_PAUSE_S: f64 = 0.1;
 
@@ -255,7 +258,7 @@ fn repair(node: &'static Node) -> Result<()> {
         // error again.
         None => return Ok(()),
     }
-    if !OUT_OF_SPACE.iter().any(|words| failure.contains(words)) {
+    if !OUT_OF_SPACE.iter().chain(&WRONG_SECRET).any(|words| failure.contains(words)) {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {

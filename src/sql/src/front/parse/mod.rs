@@ -9,6 +9,7 @@ pub(crate) mod body;
 pub(crate) mod clauses;
 pub(crate) mod ddl;
 pub(crate) mod dml;
+pub mod redact;
 pub mod scan;
 pub mod secrets;
 pub(crate) mod syntax_errors;

@@ -33,23 +33,23 @@ const KINDS_WITHOUT_PASSWORDS: [&str; 14] = [
 /// Words that a statement can follow, besides a semicolon.
 const BEFORE_STATEMENT: [&str; 6] = ["begin", "then", "else", "loop", "explain", "analyze"];
 /// Words that a password follows.
-const BEFORE_PASSWORD: [&str; 2] = ["password", "identified"];
+pub(super) const BEFORE_PASSWORD: [&str; 2] = ["password", "identified"];
 /// The maximum depth at which literals are read as SQL: the body of a block, and a statement that the body builds.
 const DEPTH_MAX: usize = 2;
 
 /// SQL text with the tokens that could be read from it.
-struct Lexed<'a> {
+pub(super) struct Lexed<'a> {
     text: &'a str,
     /// The tokens of `text`, without white space and comments.
-    tokens: Vec<TokenWithSpan>,
+    pub tokens: Vec<TokenWithSpan>,
     /// The bytes of each token.
-    ranges: Vec<Range<usize>>,
+    pub ranges: Vec<Range<usize>>,
     /// The offset at which the tokens end. It is before the end of the text when a literal or a comment is not closed.
-    end: usize,
+    pub end: usize,
 }
 
 impl<'a> Lexed<'a> {
-    fn new(text: &'a str) -> Self {
+    pub fn new(text: &'a str) -> Self {
         let mut all = Vec::new();
         let is_whole = Tokenizer::new(&PicodataDialect, text).tokenize_with_location_into_buf(&mut all).is_ok();
         let (mut chars, mut place) = (text.chars(), Location::new(1, 1));
@@ -77,12 +77,12 @@ impl<'a> Lexed<'a> {
         Self { text, tokens, ranges, end: if is_whole { text.len() } else { end } }
     }
 
-    fn is_any(&self, at: usize, words: &[&str]) -> bool {
+    pub fn is_any(&self, at: usize, words: &[&str]) -> bool {
         words.iter().any(|word| word_is(self.tokens.get(at), word))
     }
 
     /// The value of a string literal.
-    fn literal(&self, at: usize) -> Option<&str> {
+    pub fn literal(&self, at: usize) -> Option<&str> {
         match &self.tokens.get(at)?.token {
             Token::DollarQuotedString(quoted) => Some(&quoted.value),
             Token::SingleQuotedString(text)
@@ -113,7 +113,7 @@ impl<'a> Lexed<'a> {
         self.is_any(at + 1, &["user", "role"]) && self.ranges[at].len() < 16 && is_mistyped()
     }
 
-    fn is_about_users(&self, depth: usize) -> bool {
+    pub fn is_about_users(&self, depth: usize) -> bool {
         (0..self.tokens.len()).any(|at| {
             let inner = if depth == 0 { self.body(at) } else { self.literal(at) };
             self.begins_user_statement(at)

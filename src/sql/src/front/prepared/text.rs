@@ -98,6 +98,11 @@ impl<'t> NormalizedText<'t> {
         self.text
     }
 
+    /// The text without its comments and plain literals. It can still contain other literals.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
     /// The parameters among the arguments.
     pub fn params_of<'a>(&self, arguments: &'a [Value]) -> &'a [Value] {
         &arguments[..arguments.len().saturating_sub(self.literals.len() + 1)]

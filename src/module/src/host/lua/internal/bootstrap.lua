@@ -55,11 +55,19 @@ local function reserve_table_ids()
     end
 end
 
+--- Returns the secret that is in use, or else the first. Only a rotation switches between two known secrets, because it
+--- first checks that all instances have the new one.
+local function present_secret(secrets)
+    for _, secret in ipairs(secrets) do
+        if users.accepts(secret) then return secret end
+    end
+    return secrets[1]
+end
+
 local function create_missing(spec)
     box.schema.user.create(users.SERVICE, {if_not_exists = true})
-    box.schema.user.passwd(users.SERVICE, spec.secret)
     box.schema.user.create(users.REPLICATION, {if_not_exists = true})
-    box.schema.user.passwd(users.REPLICATION, users.replication_password(spec.secret))
+    users.set_secret(present_secret(spec.secrets))
     box.schema.user.grant(users.REPLICATION, 'replication', nil, nil, {if_not_exists = true})
     if spec.admin_password then
         box.schema.user.passwd('admin', spec.admin_password)
@@ -84,7 +92,7 @@ local function create_missing(spec)
 end
 
 --- Creates any missing users, functions and system spaces. Runs on a writable instance; replicas receive the result.
---- `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
+--- `spec`: secrets, admin_password or nil, functions = {{name=, peer=}, ...},
 --- spaces = {{id=, name=, is_local=, format=, parts=}, ...}.
 function bootstrap.create(spec)
     box.atomic(create_missing, spec)

@@ -16,7 +16,7 @@ function box_cfg.is_open()
     return type(box.cfg) ~= 'function'
 end
 
---- Opens the log before the storage is open, with `log` and `level` as in box.cfg.
+--- Opens the log before the storage is open, with `log`, `level` and `format` as in box.cfg.
 function box_cfg.open_log(options)
     log.cfg(options)
 end

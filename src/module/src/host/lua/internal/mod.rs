@@ -31,9 +31,9 @@ pub static REPLICATION: Script =
     Script { name: c"=picodata.internal.replication", source: include_str!("replication.lua"), uses: &[&USERS] };
 pub static TRIGGERS: Script =
     Script { name: c"=picodata.internal.triggers", source: include_str!("triggers.lua"), uses: &[&AUTHENTICATION] };
+pub static USERS: Script = Script { name: c"=picodata.internal.users", source: include_str!("users.lua"), uses: &[] };
 
 static CHECKPOINTS: Script =
     Script { name: c"=picodata.internal.checkpoints", source: include_str!("checkpoints.lua"), uses: &[] };
 static IPROTO_SQL: Script =
     Script { name: c"=picodata.internal.iproto_sql", source: include_str!("iproto_sql.lua"), uses: &[] };
-static USERS: Script = Script { name: c"=picodata.internal.users", source: include_str!("users.lua"), uses: &[] };

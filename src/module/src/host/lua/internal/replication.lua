@@ -17,13 +17,15 @@ function replication.follow(secret, addresses)
 end
 
 --- Returns an upstream's permanent error, if any. Tarantool retries a broken connection, but not a row that it could
---- not read or apply. It retries in vain when the upstream's WAL starts after this instance's rows, as after a restore.
+--- not read or apply. It retries in vain when the upstream's WAL starts after this instance's rows, as after a restore,
+--- and when the cluster secret has been rotated since the link was configured.
 local function failure_of(upstream)
     -- When the local WAL rolls back a row that was already applied, Tarantool 2.6 and 2.11 stop the applier and lose
     -- the error. Every other stop has a message.
     local message = upstream.message or 'Failed to write to disk'
-    local has_gap = upstream.status ~= 'follow' and message:find('Missing .xlog file', 1, true)
-    return (upstream.status == 'stopped' or has_gap) and message or nil
+    local is_in_vain = upstream.status ~= 'follow' and (message:find('Missing .xlog file', 1, true)
+        or message:find('Incorrect password', 1, true) or message:find('credentials are invalid', 1, true))
+    return (upstream.status == 'stopped' or is_in_vain) and message or nil
 end
 
 --- A vector clock as a map, without local rows.

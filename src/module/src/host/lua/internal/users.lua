@@ -20,4 +20,20 @@ function users.replication_password(secret)
     return digest.sha1_hex('picodata replication ' .. secret)
 end
 
+--- Whether other instances can log in with this secret.
+function users.accepts(secret)
+    local service = box.space._user.index.name:get(users.SERVICE)
+    return service ~= nil and service.auth['chap-sha1'] == box.schema.user.password(secret)
+end
+
+--- Sets the passwords of both users, within the caller's transaction.
+function users.set_secret(secret)
+    box.schema.user.passwd(users.SERVICE, secret)
+    box.schema.user.passwd(users.REPLICATION, users.replication_password(secret))
+end
+
+function users.change_secret(secret)
+    box.atomic(users.set_secret, secret)
+end
+
 return users

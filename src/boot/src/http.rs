@@ -26,7 +26,7 @@ impl HttpConfig {
     /// Errors: `Config`, naming the key.
     pub fn read(mut values: BTreeMap<String, String>) -> Result<Self> {
         if let Some(unknown) = values.keys().find(|key| !KEYS.contains(&key.as_str())) {
-            let hint = match closest_name(unknown, KEYS.into_iter()) {
+            let hint = match closest_name(unknown, KEYS) {
                 Some(near) => format!("did you mean \"{near}\"?"),
                 None => format!("http takes {}", KEYS.join(", ")),
             };

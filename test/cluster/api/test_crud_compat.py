@@ -372,6 +372,22 @@ def test_the_master_serves_a_read_that_its_replica_does_not_answer(factory):
     wait_until(lambda: master.connection.crud_storage_info()[silent.name]["status"] == "error", "its state")
 
 
+def test_replicas_return_every_row_while_buckets_move(factory):
+    cluster = factory.pairs(bucket_count=60)
+    one, readers = cluster[0], itertools.cycle(cluster)
+    one.call("crud.insert_many", "t", [[key, key] for key in range(300)])
+
+    def is_moved(replicaset):
+        found = next(readers).call("crud.select", "t", None, {"prefer_replica": True})["rows"]
+        assert [row[0] for row in found] == list(range(300))
+        return one.replicaset(replicaset)["buckets"] == 0 and not one.status()["moves"]
+
+    for emptied, filled in itertools.permutations(("default_1", "default_2")):
+        one.call("set_weight", filled, 1)
+        one.call("set_weight", emptied, 0)
+        wait_until(functools.partial(is_moved, emptied), "the end of the moves")
+
+
 def test_without_the_option_the_name_is_free(factory):
     instance = factory.cluster(1, compat=["crud"]).start()[0]
     wait_until(lambda: instance.eval("return box.func['crud.get'] ~= nil")[0], "the stored functions")

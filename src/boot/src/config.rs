@@ -146,7 +146,7 @@ pub const KEYS: &[OptionInfo] = &[
 ];
 
 /// The values of the option `compat`. Each has a module in `lua/picodata/compat`.
-const COMPAT_NAMES: &[&str] = &["crud"];
+const COMPAT_NAMES: &[&str] = &["crud", "vshard"];
 /// Keys whose values must not appear in messages.
 const SECRETS: [&str; 2] = ["admin_password", "cluster_secret"];
 const NAME_BYTES_MAX: usize = 63;

@@ -232,6 +232,23 @@ impl BucketGuard {
         }
     }
 
+    /// Like `begin_write` for each of these buckets, or for none. Only a range of one bucket counts as load, as in
+    /// `begin_reads`.
+    pub fn begin_writes(&mut self, ranges: &[BucketRange]) -> Result<()> {
+        self.check_master()?;
+        ranges.iter().flat_map(|range| range.first..=range.last).try_for_each(|bucket| self.check_write(bucket))?;
+        for range in ranges {
+            if range.first == range.last {
+                self.begin_write(range.first)?;
+                continue;
+            }
+            let indexes = self.slot_indexes(*range);
+            self.writes_in_flight += indexes.len();
+            self.slots[indexes].iter_mut().for_each(|slot| slot.writes_in_flight += 1);
+        }
+        Ok(())
+    }
+
     /// Like `begin_write`, for a transaction that locked rows before the bucket was closed. The move waits for it.
     pub fn begin_locked_write(&mut self, bucket: BucketId) -> Result<()> {
         if self.state(bucket) != BucketState::ReadOnly {
@@ -472,6 +489,18 @@ mod tests {
         assert_eq!(guard.writes_in_flight(range(2, 4)), 1);
         guard.end_write(3);
         assert_eq!(guard.writes_in_flight(range(1, 10)), 0);
+    }
+
+    #[test]
+    fn writes_to_several_buckets_begin_together_or_not_at_all() {
+        let mut guard = guard();
+        assert_eq!(code(guard.begin_writes(&[range(1, 2), range(4, 6)])), Code::WrongBucket);
+        assert_eq!(guard.writes_in_flight(range(1, 10)), 0);
+        guard.begin_writes(&[range(1, 3), range(5, 5)]).unwrap();
+        assert_eq!(guard.writes_in_flight(range(1, 10)), 4);
+        assert_eq!(guard.take_request_counts().iter().map(|counts| counts.writes).max(), Some(1));
+        [1, 2, 3, 5].into_iter().for_each(|bucket| guard.end_write(bucket));
+        assert_eq!(guard.unconfirmed_buckets_in(&[range(1, 5)]), []);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::router;
 use crate::start;
 use crate::storage;
 use crate::tasks;
+use crate::vshard;
 
 /// Each function with its handler and the privilege check for its caller; see `access`.
 const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
@@ -113,6 +114,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (tasks::compute::STOP_TASK_RPC, tasks::compute::serve_interrupt_attempt),
     (roles::ROLES_APPLIED_RPC, roles::serve_wait_roles_applied),
     (roles::call::ROLE_CALL_RPC, roles::call::serve_forwarded_call),
+    (vshard::rpc::VSHARD_RPC, vshard::rpc::serve),
     (query::running::LIST_RPC, query::running::serve_peer_list),
     (query::running::CANCEL_RPC, query::running::serve_peer_cancel),
     (query::statistics::LIST_RPC, query::statistics::serve_peer_list),
@@ -164,6 +166,7 @@ const DRAINED: &[(&str, WorkKind)] = &[
     ("picodata.task.finish", WorkKind::Request),
     ("picodata.task.fail", WorkKind::Request),
     (roles::call::ROLE_CALL_RPC, WorkKind::Program),
+    (vshard::rpc::VSHARD_RPC, WorkKind::Program),
     (query::lua::LUA_RPC, WorkKind::Program),
     (storage::procedure::PROCEDURE_RPC, WorkKind::Program),
     (query::scripts::SCRIPT_RPC, WorkKind::Request),

@@ -12,6 +12,7 @@
 //! | `admin` | status, settings, expel, switchover, recover, DDL without SQL, graceful shutdown |
 //! | `backup` | backup and restore of the whole cluster |
 //! | `tasks` | `picodata.task.*`, schedules, and their execution on masters |
+//! | `vshard` | the calls of `vshard.router` |
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
@@ -54,6 +55,7 @@ mod sessions;
 mod start;
 mod storage;
 mod tasks;
+mod vshard;
 
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
@@ -107,6 +109,9 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"group_state", roles::fibers::group_state),
                 (c"caller", roles::fibers::caller),
                 (c"role_metrics", roles::monitoring::role_metrics),
+                (c"vshard_call", vshard::call),
+                (c"vshard_map", vshard::map_call),
+                (c"vshard_route", vshard::route),
                 (c"check_login", access::logins::check_login),
                 (c"note_login", access::logins::note_login),
                 (c"read_yaml", start::functions::read_yaml),

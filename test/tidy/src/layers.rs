@@ -29,6 +29,7 @@ const LAYERS: [Layers; 4] = [
             "admin",
             "backup",
             "tasks",
+            "vshard",
             "roles",
             "query",
             "crud",

@@ -6,7 +6,7 @@ use super::{PULL_RPC, RELEASE_BUCKETS_RPC, check_tenure, delete_rows, intake, my
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
 use crate::node::{Node, Recipient};
-use crate::storage::{self, bucket_audit};
+use crate::storage::{self, bucket_audit, holds};
 use catalog::{Entry, Move, Op, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
@@ -133,6 +133,7 @@ impl IncomingMoveWorker {
 
     /// Pulls the next slice and stores its rows before the state machine takes its next step.
     fn pull(&self, machine: &mut Destination, pull: &PullRequest) -> Result<Option<DestinationCommand>> {
+        holds::await_released(self.record.id, Deadline::after_ms(CALL_TIMEOUT_MS))?;
         let part = self.request_part(pull, 0)?;
         let next = machine.on_response(&part.pulled);
         if let Some(DestinationCommand::Store { number }) = next {

@@ -89,7 +89,7 @@ fn run(Request(name, args, site, timeout_ms, caller): Request<'_>) -> Result<Vec
 }
 
 /// The client to name in audit events; None while auditing is off.
-fn client_of(caller: RoleId) -> Option<Client> {
+pub fn client_of(caller: RoleId) -> Option<Client> {
     audit::client()?;
     node::get().ok()?.state().access.roles.get(&caller).map(|user| Client::of_user(&user.name))
 }
@@ -97,7 +97,7 @@ fn client_of(caller: RoleId) -> Option<Client> {
 /// Waits for a ready version that has the function; with `is_placed`, also for it to be started on this instance.
 ///
 /// Errors: `NotReady`.
-fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
+pub fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
     let last_error = || super::agent(name.split_once('.')?.0)?.last_error();
     let ready = || {
         let loaded = super::serving_version(name)
@@ -115,7 +115,7 @@ fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
 /// Authorizes a call and returns the calling user. A function that calls another passes on its own caller.
 ///
 /// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
-fn authorize_call(session: &Session, node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
+pub fn authorize_call(session: &Session, node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
     items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} must be an array")))?;
     nested::check_depth(args)?;
     let check = || {

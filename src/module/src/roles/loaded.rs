@@ -316,7 +316,7 @@ impl LoadedRole {
     }
 
     /// Calls a function with a MessagePack array of arguments.
-    pub(super) fn call(&self, name: &str, args: &[u8], caller: Option<RoleId>, deadline: Deadline) -> Result<Vec<u8>> {
+    pub fn call(&self, name: &str, args: &[u8], caller: Option<RoleId>, deadline: Deadline) -> Result<Vec<u8>> {
         nested::check_depth(args)?;
         let result =
             self.run_counted((self.group, CallContext::of_caller(caller)), c"call", name, args.to_vec(), deadline);

@@ -10,6 +10,7 @@ pub mod columns;
 mod constraints;
 mod fragments;
 pub mod global;
+pub mod holds;
 mod in_flight;
 mod index_build;
 pub mod procedure;

@@ -45,40 +45,53 @@ pub fn mark_not_retryable(error: Error) -> Error {
 }
 
 impl Storage {
-    /// Runs a user's function while this instance owns the bucket. A writing function blocks moves of the bucket until
-    /// it returns.
-    ///
-    /// Errors: `NoMaster`, `WrongBucket`, `BucketLocked`, `NotReady`, and those of `run`.
+    /// Like `run_function_on`, for one bucket.
     pub fn run_function(
         &'static self,
         (bucket, switched): (BucketId, u64),
         is_write: bool,
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
+        self.run_function_on((&[BucketRange::new(bucket, bucket)], switched), is_write, run)
+    }
+
+    /// Runs a user's function while this instance owns the buckets. Until it returns, a writing function blocks their
+    /// moves, and a reading one the deletion of their rows after a move.
+    ///
+    /// Errors: `NoMaster`, `WrongBucket`, `BucketLocked`, `NotReady`, and those of `run`.
+    pub fn run_function_on(
+        &'static self,
+        (buckets, switched): (&[BucketRange], u64),
+        is_write: bool,
+        run: impl FnOnce() -> Result<Vec<u8>>,
+    ) -> Result<Vec<u8>> {
         let _tracked = drain::track_work(WorkKind::Program);
-        self.check_lease();
+        self.check_serving()?;
         super::relocating::check_function_call_allowed(switched)?;
         // The tables that a function uses are unknown, so all must be available.
         if !self.serves_all() {
             return Err(Error::new(Code::NotReady, "a table of this instance is being emptied"));
         }
         if !is_write {
-            self.guard.borrow_mut().begin_read(bucket)?;
+            self.guard.borrow_mut().begin_reads(buckets)?;
+            let _scan = self.begin_scan(buckets)?;
             let result = run()?;
-            self.await_replicated(&[BucketRange::new(bucket, bucket)])?;
+            self.await_replicated(buckets)?;
             return Ok(result);
         }
         acks::check_in_sync()?;
-        self.guard.borrow_mut().begin_write(bucket)?;
-        let _begun = self.in_flight.register_writing_function(bucket);
+        self.guard.borrow_mut().begin_writes(buckets)?;
+        let _begun = self.in_flight.register_writing_function(buckets);
         let function = acks::register_running_function();
         let result = run();
         drop(function);
         // Also after an error: the function may have committed before it failed.
         let acknowledged = acks::await_in_sync();
-        match &acknowledged {
-            Err(error) if error.code == Code::Unknown => self.guard.borrow_mut().end_write_in_doubt(bucket),
-            _ => self.guard.borrow_mut().end_write(bucket),
+        for bucket in buckets.iter().flat_map(|range| range.first..=range.last) {
+            match &acknowledged {
+                Err(error) if error.code == Code::Unknown => self.guard.borrow_mut().end_write_in_doubt(bucket),
+                _ => self.guard.borrow_mut().end_write(bucket),
+            }
         }
         self.operation_ended.notify_all();
         let result = result?;

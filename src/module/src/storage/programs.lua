@@ -88,14 +88,37 @@ local function packed(result, width, pause)
     return #bytes > RESULT_MIB_MAX * 2 ^ 20 and bytes or json_row(bytes, #bytes > SLICE_BYTES and pause or nil)
 end
 
---- Calls a function by its global name, which may have dots. Returns nothing when there is no such function.
-function programs.global(name, args)
+local function find_global(name)
     local func = _G
     for part in name:gmatch('[^.]+') do
         func = type(func) == 'table' and func[part] or nil
     end
-    if type(func) == 'function' then
+    return type(func) == 'function' and func or nil
+end
+
+--- Calls a function by its global name, which may have dots. Returns nothing when there is no such function.
+function programs.global(name, args)
+    local func = find_global(name)
+    if func then
         return script.pack(func(unpack((msgpack.decode(args)))))
+    end
+end
+
+local function array_of(...)
+    local results = setmetatable({...}, {__serialize = 'seq'})
+    for i = 1, select('#', ...) do
+        if results[i] == nil then
+            results[i] = msgpack.NULL
+        end
+    end
+    return results
+end
+
+--- Like `global`, but returns an array of all results.
+function programs.global_for_all_results(name, args)
+    local func = find_global(name)
+    if func then
+        return script.pack(array_of(func(unpack((msgpack.decode(args))))))
     end
 end
 

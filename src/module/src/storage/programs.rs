@@ -14,6 +14,7 @@ use model::{Code, Error, Result, RoleId, nested};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ffi::CStr;
 use std::rc::Rc;
 
 static LUA: Script = Script {
@@ -55,8 +56,17 @@ fn bodies() -> &'static RefCell<BTreeMap<String, Rc<CompiledProcedure>>> {
 /// Errors: `NoSuchFunction`; `LimitExceeded` for arguments that nest too deep; `Procedure` with the error that it
 /// raised. A picodata error that it rethrows keeps its code.
 pub fn call_global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
+    run_global(c"global", name, args)
+}
+
+/// Like `call_global`, but returns an array of all the function's results.
+pub fn call_global_for_all_results(name: &str, args: &[u8]) -> Result<Vec<u8>> {
+    run_global(c"global_for_all_results", name, args)
+}
+
+fn run_global(how: &'static CStr, name: &str, args: &[u8]) -> Result<Vec<u8>> {
     nested::check_depth(args)?;
-    match LUA.call(c"global", &[name.into(), Arg::Bytes(args)]) {
+    match LUA.call(how, &[name.into(), Arg::Bytes(args)]) {
         Ok(result) if result.is_empty() => {
             Err(Error::new(Code::NoSuchFunction, format!("there is no Lua function {name} on this instance"))
                 .with_hint("deploy it in a role, or define it as a global function on every instance"))

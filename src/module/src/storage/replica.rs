@@ -22,10 +22,13 @@ pub fn serve_replica_select(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(&args);
     reader.array_len()?;
     let (version, request) = (reader.uint()?, reader.raw()?);
-    if node::get()?.state().version < version {
-        return Err(refusal("its catalog is older than the router's"));
-    }
+    check_catalog_version(version)?;
     call.reply(&select::respond(request, Storage::select_as_replica)?)
+}
+
+/// Errors: `NotReady` unless this instance has the router's version of the catalog.
+pub fn check_catalog_version(version: u64) -> Result<()> {
+    if node::get()?.state().version < version { Err(refusal("its catalog is older than the router's")) } else { Ok(()) }
 }
 
 impl Storage {
@@ -39,16 +42,26 @@ impl Storage {
         buckets: &[BucketRange],
         count_only: bool,
     ) -> Result<FoundRows> {
+        if layout.table.is_relocating() {
+            return Err(refusal("rows of the table are moving to another tier"));
+        }
+        self.read_as_replica(buckets, || self.search(layout, selection, buckets, count_only, &Visibility::latest()))
+    }
+
+    /// Runs a read of these buckets, and discards its result if rows have moved meanwhile.
+    ///
+    /// Errors: `NotReady` when the rows may be incomplete; those of `read`.
+    pub fn read_as_replica<T>(&self, buckets: &[BucketRange], read: impl FnOnce() -> Result<T>) -> Result<T> {
         let node = node::get()?;
         let before = check_at_rest(node, buckets)?;
         let mut each_bucket = buckets.iter().flat_map(|range| range.first..=range.last);
         each_bucket.try_for_each(|bucket| self.guard.borrow().check_read(bucket, true))?;
-        let found = self.search(layout, selection, buckets, count_only, &Visibility::latest())?;
+        let found = read();
         // The master does not wait for this scan before it deletes the rows of buckets that have moved.
-        if check_at_rest(node, buckets)? != before || layout.table.is_relocating() {
+        if check_at_rest(node, buckets)? != before {
             return Err(refusal("rows have moved while they were read"));
         }
-        Ok(found)
+        found
     }
 }
 

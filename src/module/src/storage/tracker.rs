@@ -69,7 +69,7 @@ impl ChangeTracker {
     }
 
     fn barrier(&self) -> Barrier {
-        self.storage.in_flight.barrier(|bucket| self.buckets.contains(bucket))
+        self.storage.in_flight.barrier(|range| self.buckets.overlaps(range))
     }
 
     /// Waits for the writes in flight: those that began before `watch` were not reported.

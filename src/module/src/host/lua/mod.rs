@@ -159,3 +159,19 @@ pub unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
         })
     }
 }
+
+/// The body of a Lua C function that takes MessagePack arguments and runs `handler` behind the checks, the audit and
+/// the drain of the endpoint `name`.
+///
+/// # Safety
+/// `l` is the state that Tarantool passed in.
+pub unsafe fn call_with_handler(l: *mut lua_State, name: &str, handler: endpoint::Handler) -> c_int {
+    // SAFETY: the string is the first argument and stays on the stack until this function returns.
+    unsafe {
+        return_bytes(l, || {
+            let args = bytes_arg(l, 1).ok_or_else(|| Error::internal("the arguments are not MessagePack"))?;
+            let endpoint = endpoint::find(name).ok_or_else(|| endpoint::not_registered_error(name))?;
+            watchdog::throttle_if_yielded(|| endpoint.run_with(handler, args))
+        })
+    }
+}

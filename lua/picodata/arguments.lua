@@ -147,6 +147,7 @@ end
 -- Removes the address from the positional words and returns it.
 local function take_address(command, words)
     local slots = command.arguments or {}
+    if slots[1] and slots[1].is_address and #words == 1 then return nil end
     for at = #words, 1, -1 do
         if arguments.is_address(words[at]) then return table.remove(words, at) end
     end

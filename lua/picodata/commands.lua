@@ -205,6 +205,24 @@ return {
         arguments = {INSTANCES}, flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.recover,
     },
     {
+        name = 'adopt', summary = 'copy the spaces of a running Tarantool or vshard cluster into tables',
+        -- A single address is the source, and not the ADDRESS of this cluster.
+        arguments = {{
+            'SOURCE,...', field = 'sources', needed = 'the addresses of the masters to copy from', is_list = true,
+            is_address = true,
+        }},
+        flags = {
+            DRY_RUN,
+            {'--spaces', value = 'NAME,...', help = 'copy only these spaces'},
+            {'--shard-index', value = 'NAME', help = "vshard's shard_index, if it is not bucket_id"},
+        },
+        examples = {
+            'picodata adopt storage@10.0.0.1:3301,10.0.0.2:3301 --dry-run',
+            'picodata adopt reader@10.0.0.1:3301 10.0.1.1:3301 --spaces users,orders',
+        },
+        connects = true, run = function(args) return require('picodata.adopt').run(args) end,
+    },
+    {
         name = 'role new', summary = 'create a working role from a template',
         examples = {'picodata role new shop'},
         arguments = {FOLDER}, run = role.new,

@@ -121,11 +121,14 @@ class Instance:
         self.process = None
         self._connection = None
 
+    def startup_script(self):
+        return START.format(lua(self.config))
+
     def start(self):
         """Starts the process and does not wait for it."""
         assert not self.is_running()
         script = self.folder / f"{self.name}.lua"
-        script.write_text(START.format(lua(self.config)))
+        script.write_text(self.startup_script())
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.prefix, "tarantool", str(script)],

@@ -1,6 +1,7 @@
 -- The entry point of the CLI: finds the command in the table of commands.lua, runs it, and reports its errors.
 --
--- The exit status is 0 on success, 1 on failure, 2 for an invalid command line, and 3 for an unhealthy cluster or role.
+-- The exit status is 0 on success, 1 on failure, 2 for an invalid command line, 3 for an unhealthy cluster or role,
+-- and 4 for an import that has rejected rows.
 
 local arguments = require('picodata.arguments')
 local COMMANDS = require('picodata.commands')

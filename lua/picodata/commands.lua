@@ -17,6 +17,8 @@
 
 local backup = require('picodata.backup_cli')
 local cluster = require('picodata.cluster_cli')
+local export = require('picodata.export')
+local import = require('picodata.import')
 local instance = require('picodata.instance_cli')
 local output = require('picodata.output')
 local role = require('picodata.role_cli')
@@ -37,6 +39,7 @@ end
 local JSON_FIRST = {'json', 'table', 'csv'}
 
 local FOLDER = {'FOLDER', field = 'folder', needed = 'a folder'}
+local TABLE = {'TABLE', field = 'table', needed = 'the name of a table'}
 local ROLE = {'ROLE', field = 'role', needed = 'the name of a role'}
 local REPLICASET = {'REPLICASET', field = 'replicaset', needed = 'the name of a replicaset'}
 local INSTANCE = {'INSTANCE', field = 'instance'}
@@ -102,6 +105,21 @@ return {
             {'--dry-run', help = 'explain each statement instead of running it'},
         },
         connects = true, takes_host_alone = true, reads_script = true, run = cluster.sql,
+    },
+    {
+        name = 'import', summary = 'load a file of CSV or JSON Lines into a table; resumes if it was interrupted',
+        examples = {
+            'picodata import orders orders.csv --create --primary-key id',
+            'picodata import orders march.csv --decimal comma --date-order dmy --encoding windows-1252',
+        },
+        arguments = {TABLE, {'FILE', field = 'file', needed = 'a file, or - for standard input'}},
+        flags = import.FLAGS, connects = true, takes_host_alone = true, run = import.run,
+    },
+    {
+        name = 'export', summary = 'write the rows of a table as CSV or JSON Lines, to a file or to standard output',
+        examples = {'picodata export orders orders.csv --escape-formulas', 'picodata export orders --format json'},
+        arguments = {TABLE, {'FILE', field = 'file', is_never_numeric = true}}, formats = {'csv', 'json'},
+        flags = export.FLAGS, connects = true, run = export.run,
     },
     {
         name = 'status', summary = 'show instances, replicasets and jobs; exits with 3 while the cluster is unhealthy',

@@ -58,6 +58,8 @@ local FUNCTIONS = {
     {'crud.truncate', 'table[, opts]', 'deletes all rows'},
     {'call', "table, key, 'read'|'write', fn, args[, opts]", 'runs a stored function on the key\'s replicaset'},
     {'bucket_id', 'table, key', 'returns the bucket of a primary key'},
+    {'import_rows', 'table, rows[, opts]', 'inserts a batch of rows once, however often it is sent; returns bad rows'},
+    {'export_rows', 'table, opts', 'returns the next rows of a snapshot of a table, as CSV or JSON Lines'},
     {'set_labels', 'instance, labels', 'sets the labels of an instance, by which roles are placed'},
     {'role.deploy', 'folder or files[, {config=, settle=, draft=}]', 'deploys a role, one instance at a time'},
     {'role.configure', 'name, changes', 'changes the configuration of a role'},

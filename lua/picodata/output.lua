@@ -21,14 +21,19 @@ output.PIPE_CLOSED = 'the output cannot be written: its pipe is closed'
 -- The lines that `output.capture` is collecting.
 local captured
 
---- Prints a line. Raises on a write error, so that an export to a full disk fails.
-function output.line(text)
-    if captured then return table.insert(captured, text) end
+--- Prints strings. Raises on a write error, so that an export to a full disk fails.
+function output.write(...)
     progress.clear()
-    local is_written, reason, code = io.stdout:write(text, '\n')
+    local is_written, reason, code = io.stdout:write(...)
     if is_written then is_written, reason, code = io.stdout:flush() end
     if code == errno.EPIPE then error(output.PIPE_CLOSED, 0) end
     if not is_written then error('the output cannot be written: ' .. reason, 0) end
+end
+
+--- Prints a line.
+function output.line(text)
+    if captured then return table.insert(captured, text) end
+    output.write(text, '\n')
 end
 
 --- Calls a function, and returns the lines that it prints instead of printing them.

@@ -7,6 +7,7 @@
 use crate::access;
 use crate::admin;
 use crate::backup;
+use crate::bulk;
 use crate::crud;
 use crate::governor;
 use crate::host::drain::WorkKind;
@@ -72,6 +73,8 @@ const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
     ("picodata.crud.truncate", crud::call::truncate, access::defer_to_handler),
     ("picodata.call", roles::call::serve_call_by_key, access::defer_to_handler),
     ("picodata.bucket_id", crud::call::bucket_id, access::allow_any_user),
+    ("picodata.import_rows", bulk::import::serve_import_rows, access::defer_to_handler),
+    ("picodata.export_rows", bulk::export::serve_export_rows, access::defer_to_handler),
     ("picodata.set_labels", roles::labels::serve_set_labels, access::require_operator),
     ("picodata.role.deploy", roles::admin::serve_deploy, access::require_admin),
     ("picodata.role.configure", roles::admin::serve_configure, access::require_admin),

@@ -14,6 +14,7 @@
 //! | `tasks` | `picodata.task.*`, schedules, and their execution on masters |
 //! | `vshard` | the calls of `vshard.router` |
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
+//! | `bulk` | the functions behind `picodata import` and `picodata export` |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
 //! | `sessions` | interactive transactions: handles, streams, savepoints, BEGIN and COMMIT |
@@ -35,6 +36,7 @@ mod access;
 mod admin;
 mod backup;
 mod bridge;
+mod bulk;
 mod crud;
 mod functions;
 mod governor;
@@ -85,6 +87,9 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"space_truncated", storage::watching::space_truncated),
                 (c"index_begins", storage::undo::index_begins),
                 (c"execute", query::iproto::execute),
+                (c"infer_columns", bulk::files::infer_columns),
+                (c"open_batches", bulk::files::open_batches),
+                (c"next_batch", bulk::files::next_batch),
                 (c"atomic", crud::atomic::atomic),
                 (c"catalog_version", crud::compat::catalog_version),
                 (c"describe_table", crud::compat::describe_table),

@@ -81,7 +81,7 @@ pub enum Request {
         follow_ups: Vec<Task>,
     },
     /// Runs a row operation (`crud::wire`) at most once: it is skipped if its idempotency marker, the task row
-    /// `receipt`, already exists. Returns nil.
+    /// `receipt`, already exists. Returns whether it has run; nil on builds that had no imports.
     Once {
         receipt: TaskId,
         operation: ByteBuf,

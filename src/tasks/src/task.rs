@@ -29,7 +29,7 @@ pub enum TaskState {
     Outgoing = 7,
     /// A schedule's progress row, not a task: `at_us` is the time of its last period, and `link` is its last task.
     Cursor = 8,
-    /// Not a task: records that a statement of a migration has changed this bucket.
+    /// Not a task: records that a statement of a migration, or a part of an import, has been written.
     Receipt = 9,
 }
 

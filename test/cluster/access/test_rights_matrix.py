@@ -34,6 +34,7 @@ GRANTABLE = [
     ("crud.update", ("t", 1, ADDS), [UPDATE, READ]),
     ("crud.delete", ("t", 1), [DELETE, READ]),
     ("crud.truncate", ("t",), [TRUNCATE]),
+    ("import_rows", ("t", [ROW]), [INSERT]),
     ("call", ("t", 1, "read", "p"), [EXECUTE]),
     *[
         ("sql", (text,), rights)
@@ -149,6 +150,8 @@ def matrix(cluster):
 
 def test_the_privilege_matrix_covers_every_function_with_per_object_checks():
     tried = {call[0] for call in GRANTABLE + OWNER_ONLY} | set(PROGRAMS)
+    # This one needs a transaction; cli/test_import.py checks its privilege.
+    tried.add("export_rows")
     assert tried == {name for name, asks in functions() if asks == "defer_to_handler"}
 
 

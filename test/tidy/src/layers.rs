@@ -31,6 +31,7 @@ const LAYERS: [Layers; 4] = [
             "tasks",
             "vshard",
             "roles",
+            "bulk",
             "query",
             "crud",
             "sessions",

@@ -266,6 +266,11 @@ pub fn run_internal(
     })
 }
 
+/// Returns the source of sequence values and random numbers for defaults that are computed outside a statement.
+pub fn value_source() -> impl sql::cluster::DataWriter {
+    ClusterAdapter::default()
+}
+
 /// The deadline of a statement that begins now.
 fn deadline_of(session: &Session) -> Deadline {
     Deadline::after(session.settings().timeout.unwrap_or_else(|| {

@@ -9,6 +9,7 @@ pub mod coordinator;
 pub mod execute;
 pub mod fragments;
 pub mod global;
+pub mod imports;
 mod migrations;
 pub mod operations;
 pub mod outage;
@@ -19,6 +20,7 @@ pub mod scatter;
 mod sizes;
 pub mod stopping;
 pub mod submission;
+pub mod table_pages;
 mod task_homes;
 pub mod tasks;
 

@@ -284,7 +284,7 @@ fn split_retryable(
     (again, last)
 }
 
-fn select_at(
+pub(super) fn select_at(
     (site, within): (Site<'_>, Option<&Statement>),
     layout: &Layout,
     selection: &Selection,

@@ -181,8 +181,15 @@ impl Job {
                 return rules::submit_follow_ups(part, *at, follow_ups).map(|()| answer);
             }
             Request::Once { receipt, operation } => {
+                // A transaction may be about to commit the same receipt.
+                if crate::storage::transactions::locks::any_lock_in(part.effects.bucket(*receipt)).is_some() {
+                    return Err(Error::new(Code::RowLocked, "a row in the bucket is locked by a transaction"));
+                }
                 let is_new = rules::write_deduplication_receipt(part, *receipt)?;
-                return if is_new { (part.steps)(operation, &mut Vec::new()) } else { Ok(()) }.map(nothing);
+                if is_new {
+                    (part.steps)(operation, &mut Vec::new())?;
+                }
+                return encode(&is_new);
             }
             Request::ScheduleStatus(cursor) => {
                 return encode(&timetable::schedule_runner_of(part, *cursor)?.status(part)?);

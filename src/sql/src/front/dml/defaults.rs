@@ -129,28 +129,47 @@ pub(in crate::front) fn complete_rows(
     given: Vec<Vec<Option<Value>>>,
     generated: Vec<(usize, Vec<Value>)>,
 ) -> Result<Vec<Vec<Value>>> {
+    let rows = default_rows(table, columns, &given, generated);
+    rows.into_iter().zip(given).map(|(row, given)| assign(table, columns, row, given)).collect()
+}
+
+/// Returns for each given row the defaults that it needs, in a row of the table's width.
+pub(super) fn default_rows(
+    table: &Table,
+    columns: &[usize],
+    given: &[Vec<Option<Value>>],
+    generated: Vec<(usize, Vec<Value>)>,
+) -> Vec<Vec<Value>> {
     let pattern: Vec<Value> = table.columns.iter().map(|c| c.default.clone().unwrap_or(Value::Null)).collect();
     let mut rows = vec![pattern; given.len()];
     for (position, values) in generated {
-        let missing = rows.iter_mut().zip(&given).filter(|(_, given)| is_missing(given, columns, position));
+        let missing = rows.iter_mut().zip(given).filter(|(_, given)| is_missing(given, columns, position));
         missing.zip(values).for_each(|((row, _), value)| row[position] = value);
     }
-    for (row, given) in rows.iter_mut().zip(given) {
-        for (column, value) in columns.iter().zip(given) {
-            if let Some(value) = value {
-                row[*column] = coerce_to_column(table, *column, value)?;
-            }
-        }
-        let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
-        if let Some(column) = broken {
-            return Err(null_violation(table, column));
-        }
-        // Check here, because each storage checks only its own rows and the others would still write theirs.
-        if table.needs_row_checks() {
-            table.check_row(&CompleteRow(row))?;
+    rows
+}
+
+/// Puts the given values into a row of `default_rows`, and checks it. Errors: as `complete_rows`.
+pub(super) fn assign(
+    table: &Table,
+    columns: &[usize],
+    mut row: Vec<Value>,
+    given: Vec<Option<Value>>,
+) -> Result<Vec<Value>> {
+    for (column, value) in columns.iter().zip(given) {
+        if let Some(value) = value {
+            row[*column] = coerce_to_column(table, *column, value)?;
         }
     }
-    Ok(rows)
+    let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
+    if let Some(column) = broken {
+        return Err(null_violation(table, column));
+    }
+    // Check here, because each storage checks only its own rows and the others would still write theirs.
+    if table.needs_row_checks() {
+        table.check_row(&CompleteRow(&row))?;
+    }
+    Ok(row)
 }
 
 fn generated_always_error(table: &Table, position: usize) -> Error {

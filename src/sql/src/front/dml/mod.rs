@@ -14,6 +14,7 @@
 
 mod arbiter;
 mod attempts;
+pub mod bulk;
 mod conflict;
 mod defaults;
 mod insert;

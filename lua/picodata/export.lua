@@ -1,0 +1,114 @@
+-- `picodata export`: writes the rows of a table at one snapshot. The instance formats them, one page at a time.
+
+local fio = require('fio')
+local arguments = require('picodata.arguments')
+local client = require('picodata.client')
+local files = require('picodata.files')
+local output = require('picodata.output')
+local progress = require('picodata.progress')
+local text = require('picodata.text')
+
+local export = {}
+
+local BOM = '\239\187\191'
+local JSON_EXTENSIONS = {json = true, jsonl = true, ndjson = true}
+--- How long a slow reader of the output may keep the snapshot waiting.
+local IDLE_TIMEOUT_S = 3600
+local ATTEMPTS_MAX = 3
+local NO_SUCH_TABLE, LIMIT_EXCEEDED, CONFLICT = 20101, 20200, 20300
+
+local ADVICE = {
+    [NO_SUCH_TABLE] = 'for a view or a query, use picodata sql --format csv',
+    [LIMIT_EXCEEDED] = 'if some rows are very large, give --batch-rows 16',
+    [CONFLICT] = 'the snapshot was lost; export again when no buckets move and the table is written less',
+}
+
+export.FLAGS = {
+    {'--columns', value = 'NAME,...', help = 'the columns to write, in this order; all by default'},
+    {'--delimiter', value = 'CHARACTER|tab', help = 'a comma by default, and a tab for a .tsv file'},
+    {'--escape-formulas', help = "put ' before strings that a spreadsheet would compute, such as =A1"},
+    {'--bom', help = 'begin with a byte order mark, by which Excel recognizes UTF-8'},
+    {'--batch-rows', value = 'COUNT', type = 'count', help = 'the most rows in one request; 8192 by default'},
+}
+
+local function options_of(args)
+    local extension = ((args.file or ''):match('%.(%w+)$') or ''):lower()
+    local format = not args.is_format_given and JSON_EXTENSIONS[extension] and 'json' or args.format
+    if format ~= 'csv' and (args.delimiter or args.escape_formulas or args.bom) then
+        arguments.usage_error('--delimiter, --escape-formulas and --bom are for CSV')
+    end
+    return {
+        format = format, delimiter = args.delimiter or format == 'csv' and extension == 'tsv' and 'tab' or nil,
+        columns = args.columns and args.columns:split(','), escape_formulas = args.escape_formulas,
+        rows_max = args.batch_rows,
+    }
+end
+
+-- Passes the text of each page to `write`, and returns the number of rows.
+local function read_pages(args, options, write)
+    local connection, bar, count = client.connect(args.address), progress.new({label = args.table}), 0
+    local begin = 'BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY'
+    options = table.copy(options)
+    options.transaction = connection:call('picodata.sql', {begin, {}, {idle_timeout = IDLE_TIMEOUT_S}}).transaction
+    local is_read, err = pcall(function()
+        repeat
+            local page = connection:call('picodata.export_rows', {args.table, options})
+            write(args.bom and options.cursor == nil and BOM .. page.text or page.text)
+            count, options.cursor = count + page.row_count, page.cursor
+            bar:update(count)
+        until page.cursor == nil
+    end)
+    bar:finish()
+    -- This ends the transaction.
+    connection:close()
+    if not is_read then error(err, 0) end
+    return count
+end
+
+-- Writes under a temporary name, so that an incomplete export never looks complete. A lost snapshot is taken again.
+local function write_file(args, options)
+    local file, old = files.open(args.file .. '.partial', {'O_WRONLY', 'O_CREAT', 'O_APPEND'}), fio.stat(args.file)
+    if not file:try_lock() then error('another process is exporting to ' .. args.file, 0) end
+    local function attempt()
+        if old then file:check(fio.chmod(file.path, old.mode)) end
+        file:truncate(0)
+        local count = read_pages(args, options, function(bytes) file:write(bytes) end)
+        file:sync()
+        file:check(fio.rename(file.path, args.file))
+        files.sync_folder_of(args.file)
+        return count
+    end
+    for attempts = 1, ATTEMPTS_MAX do
+        local is_written, result = pcall(attempt)
+        if is_written then return result end
+        if attempts == ATTEMPTS_MAX or type(result) ~= 'cdata' or result.code ~= CONFLICT then
+            fio.unlink(file.path)
+            error(result, 0)
+        end
+        io.stderr:write('beginning again: ', text.printable(result.message), '\n')
+    end
+end
+
+local function write_rows(args, options)
+    if not args.file then return read_pages(args, options, output.write) end
+    local stat = fio.lstat(args.file)
+    if not stat or stat:is_reg() then return write_file(args, options) end
+    -- A rename would replace a pipe, a device or a link instead of writing to it.
+    local file = files.open(args.file, {'O_WRONLY', 'O_CREAT', 'O_TRUNC'})
+    return read_pages(args, options, function(bytes) file:write(bytes) end)
+end
+
+function export.run(args)
+    if args.file == '-' then args.file = nil end
+    local is_written, result = pcall(write_rows, args, options_of(args))
+    if not is_written then
+        if type(result) == 'cdata' and ADVICE[result.code] then io.stderr:write(ADVICE[result.code], '\n') end
+        error(result, 0)
+    end
+    if args.file then
+        io.stderr:write(('%.0f %s exported to %s\n'):format(result, result == 1 and 'row' or 'rows', args.file))
+    end
+    return 0
+end
+
+return export

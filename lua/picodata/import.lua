@@ -1,0 +1,257 @@
+-- `picodata import`: loads a file into a table. The Rust module parses the file into batches (src/import), and
+-- import_sender.lua sends them. This file creates the table, and keeps the journal and the rejected rows in step with
+-- the batches.
+
+local clock = require('clock')
+local digest = require('digest')
+local fio = require('fio')
+local msgpack = require('msgpack')
+local arguments = require('picodata.arguments')
+local client = require('picodata.client')
+local files = require('picodata.files')
+local Journal = require('picodata.import_journal')
+local Rejects = require('picodata.import_rejects')
+local Sender = require('picodata.import_sender')
+local output = require('picodata.output')
+local progress = require('picodata.progress')
+local text = require('picodata.text')
+
+local import = {}
+
+local EXIT_REJECTED = 4
+local TIMEOUT_S = 60
+local BATCH_ROWS_MAX = 100000
+local COPY_BYTES = 1024 * 1024
+local NO_SUCH_TABLE, INVALID_STATEMENT, IDEMPOTENCY_MISMATCH = 20101, 20106, 20116
+local RESTART_HINT = 'to begin again from the first row, give --restart'
+
+import.FLAGS = {
+    {'--create', help = 'create the table, with types that fit all values of the file'},
+    {'--primary-key', value = 'NAME,...', needs = '--create', help = 'the primary key of the new table'},
+    {'--rejects', value = 'FILE', help = 'where rejected rows go; by default NAME.rejected.csv in the current folder'},
+    {'--file-format', value = 'csv|json', choices = {'csv', 'json'}, help = 'CSV or JSON Lines; detected by default'},
+    {'--encoding', value = 'NAME', help = 'such as windows-1252; UTF-8 and UTF-16 are detected'},
+    {'--delimiter', value = 'CHARACTER|tab', help = 'a comma, a semicolon, a tab and | are detected'},
+    {'--skip', value = 'LINES', type = 'count', help = 'the number of lines above the header; detected by default'},
+    {'--columns', value = 'NAME,...', help = 'the columns of a file that has no header'},
+    {'--ignore-extra-columns', help = 'leave out the columns that the table lacks'},
+    {'--null', value = 'TEXT', field = 'nulls', repeats = true, help = 'a spelling of NULL, such as NA; repeatable'},
+    {'--trim', help = 'remove the spaces around strings'},
+    {'--decimal', value = 'point|comma', choices = {'point', 'comma'}, help = 'the decimal mark; detected by default'},
+    {'--date-order', value = 'dmy|mdy|ymd', choices = {'dmy', 'mdy', 'ymd'}, help = 'how to read 01/02/2024'},
+    {
+        '--first-year', value = 'YEAR', type = 'count', needs = '--date-order',
+        help = 'a year of two digits is within the hundred years from this one',
+    },
+    {'--unescape-formulas', help = 'undo the --escape-formulas of an export'},
+    {'--overriding-system-value', help = 'accept values for columns that are GENERATED ALWAYS'},
+    {'--restart', help = 'begin at the first row instead of resuming; rows that were imported stay'},
+    {'--journal', value = 'FILE', help = 'where progress is recorded; by default in ~/.local/state/picodata'},
+    {'--batch-rows', value = 'COUNT', type = 'count', help = 'the most rows in one request; 8192 by default'},
+    {'--timeout', value = 'TIME', type = 'duration', help = 'how long a batch is tried; 60 seconds by default'},
+}
+
+local function split_names(list)
+    local names = list:split(',')
+    for i, name in ipairs(names) do names[i] = name:strip() end
+    return names
+end
+
+local function check_arguments(args)
+    if args.first_year and (args.first_year < 1 or args.first_year > 9900) then
+        arguments.usage_error('--first-year takes a year, such as 1950')
+    end
+    if args.batch_rows and (args.batch_rows < 1 or args.batch_rows > BATCH_ROWS_MAX) then
+        arguments.usage_error('--batch-rows takes a number from 1 to %d', BATCH_ROWS_MAX)
+    end
+    for _, flag in ipairs({'rejects', 'journal'}) do
+        if args[flag] and files.is_same(args[flag], args.file) then
+            arguments.usage_error('--%s names the file that is imported', flag)
+        end
+    end
+end
+
+-- The input -----------------------------------------------------------------------------------------------------------
+
+-- Copies a pipe to a file without a name, because the input is read several times. Returns the file and a checksum.
+local function spool(path)
+    local pipe, reason = io.stdin, nil
+    if path ~= '-' then pipe, reason = io.open(path, 'rb') end
+    if not pipe then error(reason, 0) end
+    local copy, checksum = files.temporary(), digest.crc32.new()
+    while true do
+        local bytes, read_error = pipe:read(COPY_BYTES)
+        if read_error then error(('%s: %s'):format(path, read_error), 0) end
+        if not bytes then return copy, checksum:result() end
+        checksum:update(bytes)
+        copy:write(bytes)
+    end
+end
+
+-- Returns `{name=, path=, bytes=, identity=}`. A later run recognizes the input by its identity.
+local function open_input(path)
+    if path ~= '-' and not (fio.stat(path) or files.fail(path)):is_fifo() then
+        if not fio.path.is_file(path) then error(path .. ' is not a file', 0) end
+        return {name = path, path = path, bytes = fio.stat(path).size, identity = fio.abspath(path)}
+    end
+    local copy, checksum = spool(path)
+    -- `copy` must stay referenced, or the garbage collector closes it.
+    local input = {name = path == '-' and 'stdin' or path, path = copy.path, bytes = copy:size(), copy = copy}
+    input.identity = ('%.0f %.0f'):format(input.bytes, checksum)
+    return input
+end
+
+-- Calls a function of the Rust module that reads the input. Errors name the file.
+local function read(input, name, request)
+    local is_read, result = pcall(require('picodata.core')[name], request and msgpack.encode(request))
+    if not is_read then error(('%s: %s'):format(input.name, text.printable(tostring(result))), 0) end
+    return (msgpack.decode(result))
+end
+
+local function read_options(args)
+    return setmetatable({
+        file_format = args.file_format, encoding = args.encoding, delimiter = args.delimiter, skip = args.skip,
+        columns = args.columns and split_names(args.columns), nulls = args.nulls, trim = args.trim,
+        decimal = args.decimal, date_order = args.date_order, first_year = args.first_year,
+        ignore_extra_columns = args.ignore_extra_columns, unescape_formulas = args.unescape_formulas,
+        batch_rows = args.batch_rows,
+    }, {__serialize = 'map'})
+end
+
+local function note(line)
+    progress.clear()
+    io.stderr:write(text.printable(line), '\n')
+end
+
+-- The table -----------------------------------------------------------------------------------------------------------
+
+local function sql_name(name)
+    return '"' .. name:gsub('"', '""') .. '"'
+end
+
+local function create_table(args, connection, input)
+    local inferred, parts = read(input, 'infer_columns', {path = input.path, options = read_options(args)}), {}
+    -- The key can name a column as the file does, or as the table will.
+    local renamed = {}
+    for i, column in ipairs(inferred.columns) do
+        parts[i], renamed[column.name_in_file:strip()] = sql_name(column.name) .. ' ' .. column.type, column.name
+    end
+    if args.primary_key then
+        local names = split_names(args.primary_key)
+        for i, name in ipairs(names) do names[i] = sql_name(renamed[name] or name) end
+        table.insert(parts, ('PRIMARY KEY (%s)'):format(table.concat(names, ', ')))
+    end
+    local statement = ('CREATE TABLE %s (%s)'):format(sql_name(args.table), table.concat(parts, ', '))
+    note(statement)
+    for _, line in ipairs(inferred.notes) do note(line) end
+    connection:call('picodata.sql', {statement})
+end
+
+-- The batches ---------------------------------------------------------------------------------------------------------
+
+-- Reads the batches that an earlier run has imported, and checks that they are the same now.
+local function skip_imported(input, state)
+    local batch = {}
+    for _ = 1, state.batches do
+        batch = read(input, 'next_batch')
+        if batch == nil then break end
+    end
+    if batch == nil or batch.digest ~= state.digest then
+        error(('%s or the options have changed since the interruption; %s'):format(input.name, RESTART_HINT), 0)
+    end
+end
+
+-- Returns the rows of a batch that the reader or the cluster has rejected, in the order of the file.
+local function rejected_rows(batch, errors)
+    local rows, sources = batch.rejected, #errors > 0 and msgpack.decode(tostring(batch.sources))
+    for _, failure in ipairs(errors) do
+        local line, source = sources[failure.row * 2 - 1], sources[failure.row * 2]
+        table.insert(rows, {line = line, reason = failure.message, text = source})
+    end
+    table.sort(rows, function(one, other) return one.line < other.line end)
+    return rows
+end
+
+local function send_batches(args, sender, input, journal)
+    local state = journal.state
+    local rejects_path = args.rejects or state.rejects_path or fio.basename(input.name) .. '.rejected.csv'
+    local rejects = Rejects.new(rejects_path, state, note)
+    local bar = progress.new({label = args.table, unit = 'bytes', total = input.bytes})
+    local function next_batch()
+        local batch = read(input, 'next_batch')
+        return batch ~= nil and batch or nil
+    end
+    sender:send_all(next_batch, function(batch, result)
+        rejects:add(rejected_rows(batch, result.errors))
+        state.batches, state.digest, state.imported = state.batches + 1, batch.digest, state.imported + result.row_count
+        journal:record()
+        bar:update(batch.bytes_read, {detail = ('%.0f rows'):format(state.imported)})
+    end)
+    bar:finish()
+end
+
+local function load_input(args, connection, input, journal)
+    local state, is_resumed = journal.state, journal.is_resumed
+    if args.create and not is_resumed then create_table(args, connection, input) end
+    local sender = Sender.new({
+        address = args.address, connection = connection, table = args.table, id = state.id, sent = state.batches,
+        overrides = args.overriding_system_value, timeout_s = args.timeout or TIMEOUT_S, note = note,
+    })
+    local metadata = sender:begin(is_resumed)
+    local opened = read(input, 'open_batches', {path = input.path, options = read_options(args), metadata = metadata})
+    for _, line in ipairs(opened.notes) do note(line) end
+    if is_resumed then
+        skip_imported(input, state)
+        note(('resuming after %.0f rows'):format(state.imported + state.rejected))
+    end
+    journal:begin()
+    sender.columns = opened.columns
+    send_batches(args, sender, input, journal)
+end
+
+-- Says how to go on after a failure.
+local function advise(err, journal)
+    local code = type(err) == 'cdata' and err.code
+    if code == IDEMPOTENCY_MISMATCH or code == NO_SUCH_TABLE and journal.is_resumed then
+        note('an earlier import of this file was interrupted, and cannot be resumed; ' .. RESTART_HINT)
+    elseif code == NO_SUCH_TABLE then
+        note('to create the table from the file, give --create')
+    elseif code == INVALID_STATEMENT and err.message:find('GENERATED ALWAYS') then
+        note('to keep the values of the file, give --overriding-system-value')
+    elseif journal.has_begun then
+        note(('stopped after %.0f imported rows; run the same command again to resume'):format(journal.state.imported))
+    end
+end
+
+--- Imports a file; `args` has the fields of the command line. Returns `{table=, imported=, rejected=, rejects=}`, with
+--- the rows of earlier runs that were interrupted.
+function import.load(args)
+    local connection = client.connect(args.address)
+    local input = open_input(args.file)
+    local cluster = connection:call('picodata.status').cluster_id
+    local journal_path = args.journal or Journal.default_path(cluster, args.table, input.identity)
+    local journal = Journal.open(journal_path, args.restart)
+    local is_loaded, err = pcall(load_input, args, connection, input, journal)
+    journal:close(is_loaded)
+    if not is_loaded then
+        advise(err, journal)
+        error(err, 0)
+    end
+    local state = journal.state
+    return {table = args.table, imported = state.imported, rejected = state.rejected, rejects = state.rejects_path}
+end
+
+function import.run(args)
+    check_arguments(args)
+    local started = clock.monotonic()
+    local result = import.load(args)
+    local summary = ('%.0f %s imported into %s in %.1f s'):format(result.imported,
+        result.imported == 1 and 'row' or 'rows', text.printable(args.table), clock.monotonic() - started)
+    if result.rejected > 0 then
+        summary = ('%s; %.0f rejected, see %s'):format(summary, result.rejected, text.printable(result.rejects))
+    end
+    output.show(args, {value = result, columns = {'table', 'imported', 'rejected', 'rejects'}, text = summary})
+    return result.rejected > 0 and EXIT_REJECTED or 0
+end
+
+return import

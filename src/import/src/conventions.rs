@@ -1,0 +1,150 @@
+//! Finds out from its values whether a file has decimal commas, and whether its dates begin with the day.
+//!
+//! Each value is read both ways. One that has only one reading, such as `12,5` or `31/01/2024`, is evidence for the
+//! whole file. One that has two, such as `1,234` or `01/02/2024`, needs such evidence, or an option.
+
+use crate::options::{DateOrder, DecimalMark, ReadOptions};
+use crate::{dates, file_error, numbers, quoted};
+use model::Result;
+use std::borrow::Cow;
+
+pub const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
+pub const ORDERS: [DateOrder; 2] = [DateOrder::Dmy, DateOrder::Mdy];
+
+const MARK_HINT: &str = "give --decimal point or --decimal comma";
+const ORDER_HINT: &str = "give --date-order dmy or --date-order mdy";
+
+/// A value in both readings, in the order of `MARKS` or `ORDERS`.
+pub type Readings<'t> = [Option<Cow<'t, str>>; 2];
+
+/// A value with the number of its line.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    line: u64,
+    quoted: String,
+}
+
+impl Sample {
+    pub fn new(line: u64, text: &str) -> Self {
+        Self { line, quoted: quoted(text) }
+    }
+}
+
+impl std::fmt::Display for Sample {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} on line {}", self.quoted, self.line)
+    }
+}
+
+/// The values that bear on one choice between two readings.
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// For each reading, the first value that has only that one.
+    only: [Option<Sample>; 2],
+    ambiguous: Option<Sample>,
+}
+
+impl Evidence {
+    pub fn observe(&mut self, readings: &Readings<'_>, line: u64, text: &str) {
+        let sample = match readings {
+            [Some(_), None] => &mut self.only[0],
+            [None, Some(_)] => &mut self.only[1],
+            [first, second] if first != second => &mut self.ambiguous,
+            _ => return,
+        };
+        sample.get_or_insert_with(|| Sample::new(line, text));
+    }
+
+    /// Like `observe`. In a file that `prefers_point`, `1.234` has a decimal point unless other values contradict that.
+    pub fn observe_number(&mut self, readings: &Readings<'_>, line: u64, text: &str, prefers_point: bool) {
+        self.observe(readings, line, text);
+        if prefers_point && self.only[0].is_none() && readings[0].is_some() && text.contains('.') {
+            self.only[0] = Some(Sample::new(line, text));
+        }
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        let ([first, second], ambiguous) = (&mut self.only, &mut self.ambiguous);
+        for (own, others) in [(first, &other.only[0]), (second, &other.only[1]), (ambiguous, &other.ambiguous)] {
+            *own = own.take().or_else(|| others.clone());
+        }
+    }
+
+    /// Whether a value has two readings, and no other has decided between them.
+    pub fn is_needed(&self) -> bool {
+        self.ambiguous.is_some() && self.only.iter().all(Option::is_none)
+    }
+
+    /// Returns the reading of the file; None if no value has needed one.
+    fn decide<T: Copy>(&self, choices: [T; 2], question: &str, hint: &str) -> Result<Option<T>> {
+        let message = match (&self.only, &self.ambiguous) {
+            ([Some(_), None], _) => return Ok(Some(choices[0])),
+            ([None, Some(_)], _) => return Ok(Some(choices[1])),
+            (_, None) => return Ok(None),
+            ([Some(one), Some(other)], Some(value)) => {
+                format!("{value} is ambiguous: {question}? The file has both {one} and {other}")
+            }
+            (_, Some(value)) => format!("{value} is ambiguous: {question}? No other value shows it"),
+        };
+        Err(file_error(message).with_hint(hint))
+    }
+}
+
+/// How a file writes numbers and dates. With None, each value must have only one reading.
+#[derive(Clone, Copy, Debug)]
+pub struct Conventions {
+    pub mark: Option<DecimalMark>,
+    pub order: Option<DateOrder>,
+    prefers_point: bool,
+}
+
+impl Conventions {
+    /// Errors: `Argument` for an ambiguous value that neither the options nor the evidence decide.
+    pub fn new(options: &ReadOptions, marks: &Evidence, orders: &Evidence, prefers_point: bool) -> Result<Self> {
+        let mark = || marks.decide(MARKS, "is that a decimal mark, or a separator of thousands", MARK_HINT);
+        let order = || orders.decide(ORDERS, "does the day come first, or the month", ORDER_HINT);
+        Ok(Self {
+            mark: options.decimal.map_or_else(mark, |given| Ok(Some(given)))?,
+            order: options.date_order.map_or_else(order, |given| Ok(Some(given)))?,
+            prefers_point,
+        })
+    }
+
+    /// Returns a number in SQL's spelling, or the reason why it has none.
+    pub fn number<'t>(&self, text: &'t str) -> Result<Cow<'t, str>, String> {
+        let number = match (self.mark, numbers::respell(text, self.mark.unwrap_or(DecimalMark::Point))) {
+            (Some(_), number) => number,
+            (None, Some(number)) if self.prefers_point && text.contains('.') => Some(number),
+            (None, number) => match (number, numbers::respell(text, DecimalMark::Comma)) {
+                (Some(one), Some(other)) if one != other => return Err(format!("is ambiguous; {MARK_HINT}")),
+                (one, other) => one.or(other),
+            },
+        };
+        number.or_else(|| numbers::is_special(text).then_some(text.into())).ok_or_else(|| match self.mark {
+            Some(DecimalMark::Point) if text.contains(',') => "is not a number with a decimal point".to_owned(),
+            Some(DecimalMark::Comma) if text.contains('.') => "is not a number with a decimal comma".to_owned(),
+            _ => "is not a number".to_owned(),
+        })
+    }
+
+    /// Returns a date or a timestamp in SQL's spelling, or the reason why it has none.
+    pub fn date<'t>(&self, text: &'t str, options: &ReadOptions) -> Result<Cow<'t, str>, String> {
+        match (self.order, dates::respell(text, self.order.unwrap_or(DateOrder::Dmy), options)) {
+            (Some(_), date) | (None, date @ Ok(Cow::Borrowed(_))) => date.map_err(str::to_owned),
+            (None, date) => match (date, dates::respell(text, DateOrder::Mdy, options)) {
+                (Ok(one), Ok(other)) if one != other => Err(format!("is ambiguous; {ORDER_HINT}")),
+                (one, other) => one.or(other).map_err(str::to_owned),
+            },
+        }
+    }
+}
+
+/// Both readings of a number; with an option they are the same.
+pub fn number_readings<'t>(text: &'t str, options: &ReadOptions) -> Readings<'t> {
+    MARKS.map(|mark| numbers::respell(text, options.decimal.unwrap_or(mark)))
+}
+
+/// Both readings of a date; with an option they are the same.
+pub fn date_readings<'t>(text: &'t str, options: &ReadOptions) -> Readings<'t> {
+    ORDERS.map(|order| dates::respell(text, options.date_order.unwrap_or(order), options).ok())
+}

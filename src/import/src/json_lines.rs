@@ -1,0 +1,23 @@
+//! The form of a JSON column's value within a line of JSON Lines.
+//!
+//! The value is normally embedded as it is. That would lose three kinds of values: JSON's `null`, which would be read as
+//! NULL; text with line ends; and text with white space around it. These are wrapped in a string, and so is a string
+//! that could be mistaken for a wrapped value.
+
+use model::json;
+use std::borrow::Cow;
+
+/// Whether a valid JSON text must be wrapped in a string.
+pub fn needs_wrapping(text: &str) -> bool {
+    text == "null" || text.contains(['\n', '\r']) || text.trim_ascii() != text || wrapped_text(text).is_some()
+}
+
+fn wrapped_text(value: &str) -> Option<String> {
+    let content = value.starts_with('"').then(|| json::unquote(value))??;
+    (json::is_json(&content) && needs_wrapping(&content)).then_some(content)
+}
+
+/// Returns the JSON text that a value of a line stands for.
+pub fn unwrap(value: &str) -> Cow<'_, str> {
+    wrapped_text(value).map_or(Cow::Borrowed(value), Cow::Owned)
+}

@@ -1,0 +1,200 @@
+//! Files as people and spreadsheets save them, read for an existing table and for a new one.
+
+use import::{BatchReader, DateOrder, DecimalMark, ReadOptions, infer_columns};
+use model::msgpack::Reader;
+use model::{ColumnType, Result, Value, text};
+use std::io::Cursor;
+
+const PLAIN: &str = "id,name,unit_price,born\n1,Zoë,1234.5,2024-01-31\n2,,-7,2023-12-05\n";
+const ROWS: [&str; 2] = ["1 'Zoë' 1234.50 2024-01-31", "2 NULL -7.00 2023-12-05"];
+
+fn columns() -> Vec<(String, ColumnType)> {
+    let price = ColumnType::Decimal { precision: 10, scale: 2 };
+    let columns =
+        [("id", ColumnType::Integer), ("name", ColumnType::Text), ("unit_price", price), ("born", ColumnType::Date)];
+    columns.map(|(name, ty)| (name.to_owned(), ty)).into()
+}
+
+/// Returns each row of CSV as the cluster would store it, and then the rejected ones.
+fn read(file: impl AsRef<[u8]>, options: ReadOptions) -> Result<Vec<String>> {
+    let (mut reader, mut lines) = (BatchReader::open(Cursor::new(file), columns(), options)?, Vec::new());
+    let type_of = |name: &&str| columns().into_iter().find(|column| column.0 == *name).unwrap().1;
+    let types: Vec<ColumnType> = reader.columns().unwrap_or_default().iter().map(type_of).collect();
+    while let Some(batch) = reader.next_batch()? {
+        let mut rows = Reader::new(&batch.rows);
+        for _ in 0..rows.array_len()? {
+            let Value::Array(row) = rows.value()? else { panic!("a row is not an array") };
+            let stored =
+                row.into_iter().zip(&types).map(|(value, ty)| Ok(text::assignment_cast(value, *ty)?.to_string()));
+            lines.push(stored.collect::<Result<Vec<_>>>()?.join(" "));
+        }
+        lines.extend(batch.rejected.iter().map(|row| format!("line {}: {}", row.line, row.reason)));
+    }
+    Ok(lines)
+}
+
+fn error_of(file: impl AsRef<[u8]>) -> String {
+    read(file, ReadOptions::default()).unwrap_err().to_text(1000)
+}
+
+fn inferred(file: impl AsRef<[u8]>) -> Result<String> {
+    let columns = infer_columns(Cursor::new(file), &ReadOptions::default())?.columns;
+    Ok(columns.iter().map(|column| format!("{} {}", column.name, column.ty)).collect::<Vec<_>>().join(", "))
+}
+
+fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(bytes).collect()
+}
+
+#[test]
+fn every_way_to_save_a_table_gives_the_same_rows_and_types() {
+    let texts = [
+        PLAIN.to_owned(),
+        format!("\u{feff}{PLAIN}"),
+        PLAIN.replace('\n', "\r\n"),
+        PLAIN.replace('\n', "\r"),
+        PLAIN.trim_end().to_owned(),
+        PLAIN.replace(',', "\t"),
+        PLAIN.replace(',', ", "),
+        PLAIN.replace('\n', ",\n") + ",,,,\n  \n",
+        format!("sep=|\n{}", PLAIN.replace(',', "|")),
+        format!("Prices of 2024,,,\nExported,2024-02-01\n\nPeople,,Money,\n{PLAIN}"),
+        "ID;Name ;Unit Price (€);Born\n1;Zoë;1.234,5;31.01.2024\n2;;7-;05.12.2023\n".to_owned(),
+        "id,name,unit_price,born\n\"1\",\"Zoë\",\"1,234.5\",1/31/2024\n2,\\N,(7),12/5/2023\n".to_owned(),
+        "id,name,unit_price,born\n1,Zoë,\"1\u{a0}234,5\",31 Jan 2024\n2,,\u{2212}7,\"Dec 5, 2023\"\n".to_owned(),
+    ];
+    let encoded = [utf16(&format!("\u{feff}{PLAIN}"), u16::to_be_bytes), utf16(PLAIN, u16::to_le_bytes)];
+    for file in texts.map(String::into_bytes).into_iter().chain(encoded) {
+        let shown = String::from_utf8_lossy(&file);
+        assert_eq!(read(&file, ReadOptions::default()).unwrap(), ROWS, "{shown}");
+        assert_eq!(inferred(&file).unwrap(), "id bigint, name text, unit_price decimal(18,1), born date", "{shown}");
+    }
+}
+
+#[test]
+fn an_ambiguous_value_needs_evidence_or_an_option() {
+    let (numbers, dates) = ("id;unit_price\n1;1.234\n", "id,born\n1,01/02/2024\n");
+    assert!(error_of(numbers).contains("\"1.234\" on line 2 is ambiguous") && error_of(numbers).contains("--decimal"));
+    assert!(
+        error_of(dates).contains("\"01/02/2024\" on line 2 is ambiguous") && error_of(dates).contains("--date-order")
+    );
+    assert!(inferred(numbers).is_err() && inferred(dates).is_err());
+    assert!(error_of(format!("{dates}2,13/02/2024\n3,02/13/2024\n")).contains("both \"13/02/2024\" on line 3 and"));
+
+    let options =
+        ReadOptions { decimal: Some(DecimalMark::Comma), date_order: Some(DateOrder::Mdy), ..Default::default() };
+    assert_eq!(read(numbers, options.clone()).unwrap(), ["1 1234.00"]);
+    assert_eq!(read(dates, options).unwrap(), ["1 2024-01-02"]);
+    assert_eq!(read(numbers.replace(';', ","), ReadOptions::default()).unwrap(), ["1 1.23"]);
+
+    let far_evidence = format!("{numbers}{}3;0,5\n", "2;7\n".repeat(20_000));
+    assert_eq!(read(far_evidence, ReadOptions::default()).unwrap()[0], "1 1234.00");
+    let late_value = format!("id,born\n{}2,01/02/2024\n", "1,2024-01-01\n".repeat(10_000));
+    assert!(read(late_value, ReadOptions::default()).unwrap()[10_000].contains("is ambiguous; give --date-order"));
+}
+
+#[test]
+fn a_bad_row_is_rejected_with_its_line_and_takes_no_other_with_it() {
+    let file =
+        "id,name,unit_price,born\n1,\"two\nlines\",1,\n2,\"open,1,\n3,\"c\",1,\n4,a, b,1,\n5,e\n6,f,$5,\n7,g,1,45322";
+    let lines = read(file, ReadOptions::default()).unwrap();
+    assert_eq!(lines[..2], ["1 'two\nlines' 1.00 NULL", "3 'c' 1.00 NULL"]);
+    let reasons = ["4: a quoted value", "6: expected 4 values, found 5", "7: expected", "\"$5\" is not", "day number"];
+    assert_eq!(lines.len(), 2 + reasons.len());
+    lines[2..].iter().zip(reasons).for_each(|(line, reason)| assert!(line.contains(reason), "{line}"));
+}
+
+#[test]
+fn rows_are_the_same_wherever_a_read_of_the_file_ends() {
+    let rows = "7,\"é\"\"\r\n😀\"\r\n".repeat(22_000);
+    for padding in 0..15 {
+        let file = format!("id,name{}\r\n{rows}x", " ".repeat(padding));
+        for file in [utf16(&file, u16::to_le_bytes), file.into_bytes()] {
+            let mut lines = read(file, ReadOptions::default()).unwrap();
+            assert_eq!(lines.pop().unwrap(), "line 44002: expected 2 values, found 1");
+            assert!(lines.len() == 22_000 && lines.iter().all(|line| line == "7 'é\"\r\n😀'"));
+        }
+    }
+}
+
+#[test]
+fn spaces_and_empty_strings_are_kept_with_a_remark() {
+    let file = "id,name\n1, a \n\"2\",\"\"\n";
+    assert_eq!(read(file, ReadOptions::default()).unwrap(), ["1 ' a '", "2 ''"]);
+    let notes = BatchReader::open(Cursor::new(file), columns(), ReadOptions::default()).unwrap().notes().concat();
+    assert!(notes.contains("--trim") && notes.contains("--null"), "{notes}");
+    let options = ReadOptions { trim: true, nulls: vec![String::new()], ..Default::default() };
+    assert_eq!(read(file, options).unwrap(), ["1 'a'", "2 NULL"]);
+}
+
+#[test]
+fn another_encoding_must_be_named() {
+    let (file, named) =
+        (b"id,name\n1,Zo\xeb\n", |name: &str| ReadOptions { encoding: Some(name.into()), ..Default::default() });
+    assert!(error_of(file).contains("line 2 is not valid Unicode") && error_of(file).contains("--encoding"));
+    assert_eq!(read(file, named("latin1")).unwrap(), ["1 'Zoë'"]);
+    assert_eq!(read(file, named("utf-8")).unwrap(), ["line 2: the row is not valid UTF-8"]);
+    assert!(read(file, named("klingon")).unwrap_err().message.contains("no encoding"));
+}
+
+#[test]
+fn a_file_that_is_not_for_the_table_is_refused() {
+    let one_line = "x".repeat(17 << 20);
+    for (file, reason) in [
+        (&b""[..], "empty"),
+        (b"PK\x03\x04\x14\0", "workbook"),
+        (b"\x1f\x8b\x08\0", "gzip"),
+        (b"\x7fELF\x02\x01\x01\0", "binary data"),
+        (b"<!DOCTYPE html>\n<p>id</p>", "HTML"),
+        (b"[\n  {\"id\": 1}\n]", "JSON array"),
+        (b"{\n  \"id\": 1\n}", "several lines"),
+        (b"1,Ann\n2,Bob\n", "no line names a column"),
+        (b"id,nme\n1,Ann\n", "did you mean \"name\""),
+        (b"id,ID\n1,2\n", "twice"),
+        (b"{\"key\": 1}\n", "no column \"key\""),
+        (one_line.as_bytes(), "longer than 16 MiB"),
+    ] {
+        assert!(error_of(file).contains(reason), "{reason}: {}", error_of(file));
+    }
+}
+
+#[test]
+fn rows_are_not_taken_for_a_title_or_a_header() {
+    assert_eq!(inferred("name\nAnn\nBob;Eve\n").unwrap(), "name text");
+    for file in
+        ["1,Ann\n2,Bob\n", "name\nLee, Ann\nRay, Bob\n", "a,b\nc,d\ne,f,g\nh,i,j\nk,l,m\n", "a,,b\n1,2,3\n4,5,6\n"]
+    {
+        assert!(inferred(file).unwrap_err().to_text(1000).contains("--skip"), "{file}");
+    }
+}
+
+#[test]
+fn an_inferred_type_keeps_every_value() {
+    for (values, ty) in [
+        ("TRUE;false", "boolean"),
+        ("1;-9223372036854775808", "bigint"),
+        ("1;9223372036854775808", "decimal(19,0)"),
+        ("1.5;-22.125", "decimal(18,3)"),
+        ("1e-9;NaN", "double"),
+        ("0.30000000000000004;1", "double"),
+        ("0.1234567890123456789012;1", "decimal(23,22)"),
+        ("1;007", "text"),
+        ("1;+4915112345678", "text"),
+        ("1;n/a", "text"),
+        ("Nan;Inf", "text"),
+        ("20240131;20240201", "bigint"),
+        ("2024-01-31;2024-01-31 05:00", "timestamp"),
+        ("2024-01-31T05:00:00Z;2024-01-31 05:00+02", "timestamptz"),
+        ("2024-01-31;2024-02-31", "text"),
+        ("05:00;23:59:59.5", "time"),
+        ("64d22e4d-ac92-4a23-899a-e59f34af5479;", "uuid"),
+        (";", "text"),
+    ] {
+        let file = format!("k,v\nx,{}\n", values.replace(';', "\nx,"));
+        assert_eq!(inferred(file).unwrap(), format!("k text, v {ty}"), "{values}");
+    }
+    let lines =
+        "{\"a\": 1, \"b\": \"1\", \"A b\": [1]}\n{\"a\": 2.5, \"A b\": 3, \"d\": \"2024-01-31\", \"b\": null}\n";
+    assert_eq!(inferred(lines).unwrap(), "a decimal(18,1), b text, a_b json, d date");
+    assert_eq!(inferred(",Cost $,Cost %\nx,1,2\n").unwrap(), "column_1 text, Cost $ bigint, Cost % bigint");
+}

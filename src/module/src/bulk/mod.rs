@@ -1,0 +1,53 @@
+//! The functions behind `picodata import` and `picodata export`.
+//!
+//! `import` and `export` run on an instance. `files` runs in the process of the command, which loads this library to
+//! parse its file.
+
+pub mod export;
+pub mod files;
+pub mod import;
+
+use crate::access;
+use crate::host::{Deadline, Session};
+use crate::router::{self, TableRoute};
+use crud::Layout;
+use model::msgpack::Reader;
+use model::options::{self, Options};
+use model::{Code, Error, Result, Rights};
+use std::rc::Rc;
+
+const TIMEOUT_DEFAULT_MS: u64 = 60_000;
+
+/// Errors: `NoSuchTable`, `AccessDenied`.
+fn table_route(session: &Session, name: &str, needed: Rights) -> Result<Rc<TableRoute>> {
+    let route = Rc::clone(router::get()?.snapshot().table(name)?);
+    access::check(session, &route.layout.table, needed).map(|()| route)
+}
+
+fn deadline_of(options: &Options<'_>) -> Result<Deadline> {
+    Ok(Deadline::after_ms(options.duration_ms("timeout", 0.001..=86_400.0)?.unwrap_or(TIMEOUT_DEFAULT_MS)))
+}
+
+/// Returns the positions of the columns that the option `columns` names; by default all.
+///
+/// Errors: `Argument`, `NoSuchColumn`.
+fn chosen_columns(options: &Options<'_>, layout: &Layout) -> Result<Vec<usize>> {
+    if options.raw("columns").is_none() {
+        return Ok(layout.visible.clone());
+    }
+    let mut columns = Vec::new();
+    for name in options::items(options.array("columns")?)? {
+        let name = Reader::new(name).str()?;
+        let position = layout.require_column(name)?;
+        if columns.contains(&position) {
+            return Err(Error::new(Code::Argument, format!("column \"{name}\" is given twice")));
+        }
+        columns.push(position);
+    }
+    if columns.is_empty() { Err(Error::new(Code::Argument, "option \"columns\" is empty")) } else { Ok(columns) }
+}
+
+/// Returns the content of a string or of a binary value: Lua sends both as strings before Tarantool 3.
+fn bytes_of(value: &[u8]) -> Option<&[u8]> {
+    Reader::new(value).str_bytes().or_else(|_| Reader::new(value).bin()).ok()
+}

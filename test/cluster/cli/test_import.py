@@ -1,0 +1,206 @@
+"""`picodata import` and `picodata export` on a healthy cluster. src/import/tests has the many spellings of a file."""
+
+import csv
+import io
+import json
+
+import pytest
+
+from harness import ROOT, users
+from harness.cli import run_examples
+from harness.errors import expect_error
+from harness.imports import Files
+from harness.placement import add_tier
+
+# Three values of each type, as SQL.
+VALUES = {
+    "BOOLEAN": ("true", "false", "true"),
+    "SMALLINT": ("-32768", "0", "32767"),
+    "BIGINT": ("'-9223372036854775808'", "9007199254740993", "9223372036854775807"),
+    "UNSIGNED": ("0", "1", "9223372036854775807"),
+    "REAL": ("0.1", "'-Infinity'", "'3.4028235e38'"),
+    "DOUBLE": ("'NaN'", "'5e-324'", "'0.30000000000000004'"),
+    "DECIMAL(38,3)": ("1.234", "-0.05", "99999999999999999999999999999999999.999"),
+    "CHAR(4)": ("''", "'a'", "' é'"),
+    "VARCHAR(9)": ("'\\N'", "'NULL'", "'a;b,\"c\"'"),
+    "TEXT": ("''", "E' two\\r\\nlines\\t'", "'=1+😀'"),
+    "VARBINARY": ("x''", "x'00ff0a'", "x'5c78'"),
+    "UUID": ("'64d22e4d-ac92-4a23-899a-e59f34af5479'",) * 3,
+    "DATE": ("'0001-01-01'", "'2024-02-29'", "'9999-12-31'"),
+    "TIME": ("'00:00'", "'12:00:00.5'", "'23:59:59.999999'"),
+    "TIMESTAMP": ("'1969-12-31 23:59:59.999999'", "'2024-01-02 03:04'", "'0001-01-01'"),
+    "TIMESTAMPTZ": ("'2024-01-02 03:04+05:30'", "'1900-01-01'", "'9999-12-31 23:59:59Z'"),
+    "JSON": ("'null'", "'\"null\"'", 'E\'{"a":\\n[1.0, ""]} \''),
+    "JSONB": ("'{\"a\": 1}'", "'\"12\"'", "'\"\"'"),
+}
+
+
+@pytest.fixture(scope="module")
+def db(cluster):
+    # A bucket move would end the snapshot of an export.
+    cluster[0].call("balance", "off")
+    return cluster[0]
+
+
+@pytest.fixture
+def files(tmp_path, db):
+    return Files(tmp_path, db)
+
+
+def rows(db, text):
+    return db.call("sql", text)["rows"]
+
+
+def texts(db, table):
+    """Returns all rows of a table in some order, in a form in which NaN equals itself."""
+    return sorted(map(repr, rows(db, f"SELECT * FROM {table}")))
+
+
+@pytest.mark.parametrize("name", ["all.csv", "all.jsonl"])
+def test_an_export_imports_as_the_same_rows(db, files, name):
+    columns = ", ".join(f'"c {at}," {kind}' for at, kind in enumerate(VALUES))
+    db.sql(f"DROP TABLE IF EXISTS source, copy; CREATE TABLE source ({columns}); CREATE TABLE copy ({columns})")
+    for row in [*zip(*VALUES.values(), strict=True), ["NULL"] * len(VALUES)]:
+        db.sql(f"INSERT INTO source VALUES ({', '.join(row)})")
+    assert files.run("export", "source", name) == (0, "", f"4 rows exported to {name}\n")
+    assert files.load("copy", name) == (4, 0)
+    assert texts(db, "copy") == texts(db, "source")
+    assert sorted(path.name for path in files.folder.iterdir()) == [name, "state"] and not files.journals()
+
+
+def test_rows_get_the_defaults_and_checks_of_insert(db, files):
+    db.sql("""CREATE TABLE orders (
+        id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, item VARCHAR(5) NOT NULL, count INT CHECK (count > 0),
+        state TEXT DEFAULT 'new', token UUID DEFAULT gen_random_uuid(), at TIMESTAMPTZ DEFAULT now())""")
+    files.write("o.csv", 'Count,Item\n1,a\n0,b\n2,\n3,too long\n=4,"x""y"\n1.5,c\n5,d\n6,e\n')
+    assert files.load("orders", "o.csv", "--batch-rows", "2") == (3, 5)
+    assert rows(db, "SELECT item, state FROM orders ORDER BY id") == [["a", "new"], ["d", "new"], ["e", "new"]]
+    assert rows(db, "SELECT count(DISTINCT token), count(at) FROM orders") == [[3, 3]]
+    expected = [(3, "orders_count_check"), (4, "cannot be null"), (5, "too long"), (6, "not a number"), (7, "1.5")]
+    for (line, reason, _), (expected_line, words) in zip(files.rejected("o.csv"), expected, strict=True):
+        assert line == expected_line and words in reason
+    assert files.rejected("o.csv")[3][2] == '\'=4,"x""y"'
+
+    files.write("ids.jsonl", '{"id": 1000, "item": "f", "state": null}\n{"id": 1001, "item": "g"}\n[1]\n')
+    assert "--overriding-system-value" in files.error("import", "orders", "ids.jsonl")
+    assert files.load("orders", "ids.jsonl", "--overriding-system-value", "--rejects", "/dev/null") == (2, 1)
+    assert rows(db, "SELECT id, state FROM orders WHERE id >= 1000 ORDER BY id") == [[1000, None], [1001, "new"]]
+
+
+@pytest.mark.parametrize("clause", ["", "USING vinyl", "DISTRIBUTED GLOBALLY"])
+def test_of_rows_with_one_key_the_first_is_imported(db, files, clause):
+    db.sql(f"DROP TABLE IF EXISTS keyed; CREATE TABLE keyed (id INT PRIMARY KEY, line INT) {clause}")
+    files.write("k.csv", "id,line\n" + "".join(f"{line % 25},{line}\n" for line in range(2, 42)))
+    assert files.load("keyed", "k.csv", "--batch-rows", "30") == (25, 15)
+    assert rows(db, "SELECT min(line), max(line) FROM keyed") == [[2, 26]]
+    assert [line for line, _, _ in files.rejected("k.csv")] == list(range(27, 42))
+    status, out, _ = files.run("export", "keyed", "--columns", "line", "--batch-rows", "3")
+    assert status == 0 and sorted(map(int, out.split()[1:])) == list(range(2, 27))
+
+
+def test_foreign_keys_and_unique_indexes_reject_only_their_rows(db, files):
+    db.sql("""CREATE TABLE staff (
+        id INT PRIMARY KEY, mail TEXT UNIQUE, boss INT REFERENCES staff DEFERRABLE INITIALLY DEFERRED)""")
+    files.write("s.csv", "id,mail,boss\n1,a,\n2,b,1\n3,a,1\n4,d,99\n5,e,2\n6,f,5\n")
+    assert files.load("staff", "s.csv", "--batch-rows", "5") == (4, 2)
+    assert rows(db, "SELECT id FROM staff ORDER BY id") == [[1], [2], [5], [6]]
+    assert [line for line, _, _ in files.rejected("s.csv")] == [4, 5]
+
+
+def test_a_table_is_created_for_a_spreadsheet_from_a_pipe(db, files):
+    sheet = 'Report;;\r\n\r\nOrder No.;"Sum; ""net""";Day\r\n7;1.234,5;01/02/2024\r\n8;-0,25;13/02/2024\r\n'
+    assert "--create" in files.error("import", 'My "sheet"', "-", text=sheet)
+    assert files.load('My "sheet"', "-", "--create", "--primary-key", "Order No.", text=sheet) == (2, 0)
+    found = rows(db, 'SELECT order_no, sum_net::text, day FROM "My ""sheet""" ORDER BY 1')
+    assert found == [[7, "1234.50", "2024-02-01"], [8, "-0.25", "2024-02-13"]]
+
+
+@pytest.mark.parametrize(
+    ("content", "words"), [(b"PK\x03\x04\0", "workbook"), (b"", "empty"), (b"day\n01/02/2024\n", "--date-order")]
+)
+def test_a_file_that_cannot_be_read_changes_nothing(db, files, content, words):
+    assert words in files.error("import", "nothing", files.write("f.csv", content), "--create")
+    expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM nothing")
+    assert not files.journals()
+
+
+def test_formulas_are_escaped_on_request_and_restored(db, files):
+    cells = ["=1+1", "+1", "-x", "@a", "\t=1", "'=1", "'a", "a;=1"]
+    db.sql('CREATE TABLE cells (id INT PRIMARY KEY, "=v" TEXT); CREATE TABLE restored (id INT PRIMARY KEY, "=v" TEXT)')
+    db.call("crud.insert_many", "cells", [[-at, cell] for at, cell in enumerate(cells, 1)])
+    _, out, _ = files.run("export", "cells", "--escape-formulas", "--bom")
+    header, *lines = csv.reader(io.StringIO(out))
+    assert header == ["\ufeffid", "'=v"] and '"a;=1"' in out
+    assert sorted(lines) == [[str(-at), "'" * (at <= 6) + cell] for at, cell in enumerate(cells, 1)]
+    assert files.load("restored", "-", "--unescape-formulas", text=out) == (len(cells), 0)
+    assert texts(db, "restored") == texts(db, "cells")
+
+
+def test_privileges_are_those_of_insert_and_select(db, files):
+    db.sql("CREATE TABLE private (id SERIAL PRIMARY KEY, v INT)")
+    db.sql(f"CREATE USER loader PASSWORD '{users.PASSWORD}'")
+    login, name = f"loader:{users.PASSWORD}@{db.address}", files.write("p.csv", "v\n1\n")
+    assert "20003" in files.error("import", "private", name, login=login)
+    db.sql("GRANT INSERT ON private TO loader")
+    assert files.load("private", name, login=login) == (1, 0)
+    files.write("old.csv", "old")
+    assert "20003" in files.error("export", "private", "old.csv", login=login)
+    assert (files.folder / "old.csv").read_text() == "old" and not list(files.folder.glob("*.partial"))
+    db.sql("GRANT SELECT ON private TO loader")
+    assert files.run("export", "private", "--columns", "v", login=login)[:2] == (0, "v\n1\n")
+    assert "20101" in files.error("export", "_pico_task_row")
+
+
+def test_a_repeated_batch_changes_nothing_and_has_the_same_result(cluster):
+    first, second = cluster[0], cluster[3]
+    first.sql("CREATE TABLE once (id SERIAL PRIMARY KEY, v INT NOT NULL)")
+    batch, options = [{"v": v} for v in range(40)] + [{"id": 10**6, "v": 0}] * 2 + [{}], {"idempotency_key": "a"}
+    for db in (first, second):
+        result = db.call("import_rows", "once", batch, options)
+        errors = [(error["row"], error["code"]) for error in result["errors"]]
+        assert (result["row_count"], errors) == (41, [(42, 20109), (43, 20108)])
+    assert rows(first, "SELECT count(*) FROM once") == [[41]]
+    expect_error("IDEMPOTENCY_MISMATCH", first.call, "import_rows", "once", batch[:1], options)
+    expect_error("IDEMPOTENCY_MISMATCH", first.call, "import_rows", "once", batch, {"after": "b"})
+    for rows_given in ([[1]], [{"w": 1}], [5], "text"):
+        expect_error(
+            "NO_SUCH_COLUMN" if "w" in str(rows_given) else "ARGUMENT", first.call, "import_rows", "once", rows_given
+        )
+    for change in ("TRUNCATE once", "DROP TABLE once; CREATE TABLE once (id SERIAL PRIMARY KEY, v INT NOT NULL)"):
+        first.sql(change)
+        assert first.call("import_rows", "once", batch, options)["row_count"] == 41
+        assert rows(first, "SELECT count(*) FROM once") == [[41]]
+
+
+def test_an_export_reads_one_snapshot_in_pages(cluster, db):
+    db.sql("CREATE TABLE paged (k INT, id INT, gone INT, PRIMARY KEY (k, id)) DISTRIBUTED BY (k)")
+    db.call("crud.insert_many", "paged", [[min(id, 60), id, 0] for id in range(100)])
+    db.sql("ALTER TABLE paged DROP COLUMN gone, ADD COLUMN v INT DEFAULT 7")
+    expect_error("ARGUMENT", db.call, "export_rows", "paged")
+    options = {"transaction": db.call("sql", "BEGIN ISOLATION LEVEL REPEATABLE READ")["transaction"]}
+    options |= {"format": "json", "rows_max": 9}
+    expect_error("ARGUMENT", db.call, "export_rows", "paged", {**options, "cursor": "x"})
+    pages = [db.call("export_rows", "paged", options)]
+    cluster[1].sql("UPDATE paged SET id = id + 1000, v = 8")
+    while pages[-1]["cursor"]:
+        pages.append(db.call("export_rows", "paged", {**options, "cursor": pages[-1]["cursor"]}))
+    db.call("sql", "COMMIT", [], {"transaction": options["transaction"]})
+    found = [json.loads(line) for page in pages for line in page["text"].splitlines()]
+    assert sorted(found, key=lambda row: row["id"]) == [{"k": min(id, 60), "id": id, "v": 7} for id in range(100)]
+    assert max(page["row_count"] for page in pages) == 9
+
+
+def test_rows_of_all_tiers_are_imported_and_exported(factory, tmp_path):
+    cluster = factory.cluster(1, bucket_count=300).start()
+    add_tier(cluster, "eu", 1, "bucket_count = 70000")
+    db, files = cluster[0], Files(tmp_path, cluster[0])
+    db.sql("CREATE TABLE split (id INT PRIMARY KEY); CREATE TABLE far (id INT) DISTRIBUTED BY (id) IN TIER eu")
+    db.sql("ALTER TABLE split ADD RULE high WHERE id > 50 IN TIER eu WAIT APPLIED GLOBALLY")
+    lines = ["id", *map(str, range(100))]
+    for table in ("split", "far"):
+        assert files.load(table, "-", text="\n".join(lines)) == (100, 0)
+        assert sorted(files.run("export", table)[1].split()) == sorted(lines)
+
+
+def test_the_examples_of_the_manual_work(db, tmp_path):
+    run_examples((ROOT / "docs" / "import.md").read_text(), db, tmp_path)

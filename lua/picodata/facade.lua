@@ -28,6 +28,8 @@ local FUNCTIONS = {
     {'reset_statements', '', 'discards the statistics in _pico_statement on all instances'},
     {'status', '', 'the cluster as this instance sees it: leader, catalog version, instances, replicasets,'
         .. ' moves'},
+    {'load', '', 'counts of requests, errors and latencies, the memory and the lag of each instance'},
+    {'sizes', '', 'the rows and bytes of each table on each replicaset'},
     {'create_table', '{name=, columns=, primary_key=[, distribution=][, sharding_key=][, tier=][, engine=]'
         .. '[, durability=][, if_not_exists=][, timeout=]}', "creates a table without SQL; a column is"
         .. " {name=, type=[, nullable=]}, and distribution 'sharded' or 'global'"},

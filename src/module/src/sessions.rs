@@ -238,7 +238,10 @@ fn open_interactive(
     let interactive = Rc::new(Interactive {
         transaction,
         connection: session.origin().id,
-        opened_by: (session::is_connected(), drain::current_work()),
+        opened_by: (
+            session::is_connected() || drain::current_work_kind() == Some(drain::WorkKind::Client),
+            drain::current_work(),
+        ),
         idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
         expires_at: Cell::new(Deadline::NEVER),
         ends_at,

@@ -73,6 +73,7 @@ trampolines! {
     import_rows export_rows
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
     reset_statements rotate_secret
+    load sizes
     plan balance
     backup_step restore_step
     set_setting settings cancel options backup set_labels

@@ -15,6 +15,8 @@ pub struct User {
     pub name: String,
     /// The login is valid while the catalog has this hash.
     pub password_hash: String,
+    /// The number of the login's session, as in `picodata.queries`. The next 65,535 numbers belong to it too.
+    pub session: u64,
 }
 
 /// The methods that need the tx thread fail with `NotReady` while the instance starts, or that thread is unresponsive.

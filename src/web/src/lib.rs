@@ -1,14 +1,17 @@
-//! The HTTP server: metrics and health checks. It runs on its own threads, and reaches the instance only through the
-//! trait `Backend`, so it keeps answering while the tx thread does not.
+//! The HTTP server: metrics, health checks and the console. It runs on its own threads, and reaches the instance only
+//! through the trait `Backend`, so it keeps answering while the tx thread does not.
 //!
 //! | | |
 //! |---|---|
 //! | `server`, `connections`, `tls` | the listener, the limit on connections, and certificates |
 //! | `routes`, `limits`, `response` | the paths; the limits on a request's body; errors as JSON |
 //! | `health`, `scrape` | `/health/*` and `/metrics` |
+//! | `api`, `console` | the JSON API with its sessions; the files of the web console |
 
+mod api;
 pub mod backend;
 mod connections;
+mod console;
 pub mod health;
 mod limits;
 pub mod response;

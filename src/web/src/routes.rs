@@ -2,7 +2,7 @@
 
 use crate::limits::{self, BodyBudget};
 use crate::scrape::{self, Scrapes};
-use crate::{Backend, health, response};
+use crate::{Backend, api, console, health, response};
 use axum::Router;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{from_fn_with_state, map_response};
@@ -28,6 +28,8 @@ pub(crate) fn router(context: Context) -> Router {
         .route("/health/live", get(health::live))
         .route("/health/ready", get(health::ready))
         .route("/metrics", get(scrape::serve))
+        .merge(api::routes())
+        .merge(console::routes())
         .fallback(not_found)
         .layer(from_fn_with_state(BodyBudget::default(), limits::read_body))
         .layer(map_response(add_headers))

@@ -138,7 +138,7 @@ fn with_status(denied: StatusCode, error: Error) -> (StatusCode, Error) {
 }
 
 /// Returns the user's name and the password of HTTP's basic authentication (RFC 7617).
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
     let (name, password) = decoded.split_at(decoded.iter().position(|byte| *byte == b':')?);

@@ -240,6 +240,7 @@ def test_every_function_authorizes_its_caller(shop):
     may = {
         "allow_any_user": set(grants),
         "defer_to_handler": {"boss", "member"},
+        "require_monitor": {"boss", "member"},
         "require_operator": {"operator", "boss", "member"},
     }
     may["require_admin"] = {"boss", "member"}

@@ -198,6 +198,11 @@ pub fn is_operator(session: &Session) -> Result<bool> {
     is_member(session, OPERATOR)
 }
 
+/// The access check for functions that need the role `pg_monitor`.
+pub fn require_monitor(session: &Session, function: &str) -> Result<()> {
+    if is_monitor(session)? { Ok(()) } else { Err(denied(function, "pg_monitor")) }
+}
+
 /// The access check for functions that need the role `pico_operator`.
 pub fn require_operator(session: &Session, function: &str) -> Result<()> {
     if is_operator(session)? { Ok(()) } else { Err(denied(function, "pico_operator")) }

@@ -10,3 +10,4 @@ pub mod shutdown;
 pub mod status;
 pub mod tables;
 pub mod topology;
+pub mod usage;

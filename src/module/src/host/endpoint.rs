@@ -58,15 +58,20 @@ impl Endpoint {
     }
 
     /// Like `run`, for a client that has no IPROTO connection. A graceful shutdown treats it as if it had one.
-    pub fn run_for_client(&self, args: &[u8]) -> Result<Vec<u8>> {
+    /// Calls with the same `session_id` belong to one connection.
+    pub fn run_for_client(&self, session_id: u64, args: &[u8]) -> Result<Vec<u8>> {
         let _tracked = self.work.get().map(drain::admit_remote).transpose()?;
-        self.run(args)
+        self.run_in(|| Session::of_running_fiber().with_id(session_id), self.handler.get(), args)
     }
 
     /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
     pub fn run_with(&self, handler: Handler, args: &[u8]) -> Result<Vec<u8>> {
+        self.run_in(Session::of_running_fiber, handler, args)
+    }
+
+    fn run_in(&self, session: impl FnOnce() -> Session, handler: Handler, args: &[u8]) -> Result<Vec<u8>> {
         guard::catch_panic(|| {
-            let session = &Session::of_running_fiber();
+            let session = &session();
             let mut call = Call { args, name: self.name, session, replied: false, sink: Sink::Bytes(Vec::new()) };
             self.enter(handler, &mut call)?;
             match call.sink {

@@ -18,6 +18,7 @@ use model::{Code, Error, Result};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Semaphore, oneshot};
 use web::backend::logged_out_error;
 use web::health::{Problem, TX_TIMEOUT};
@@ -26,6 +27,8 @@ use web::{Backend, User};
 /// Both are far below the limit on connections, so that some are always left for health checks.
 static LOGINS: FiberLimit = FiberLimit::new(256, "logins");
 static CALLS: FiberLimit = FiberLimit::new(128, "calls");
+/// Starts above the ids that Tarantool's sessions can reach.
+static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
 
 pub struct InstanceBackend {
     process: Arc<Process>,
@@ -44,7 +47,10 @@ impl Backend for InstanceBackend {
 
     fn log_in(&self, name: String, password: Vec<u8>, peer: SocketAddr) -> BoxFuture<'static, Result<User>> {
         let password_hash = wire::verifier::chap_sha1(password);
-        let log_in = move || Ok(User { id: logins::log_in(&name, &password_hash, peer)?, name, password_hash });
+        let log_in = move || {
+            let id = logins::log_in(&name, &password_hash, peer)?;
+            Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(1 << u16::BITS, Ordering::Relaxed) })
+        };
         LOGINS.run(log_in).boxed()
     }
 
@@ -60,7 +66,7 @@ impl Backend for InstanceBackend {
             let endpoint = endpoint::find(function).filter(|_| endpoint::is_user_callable(function));
             let endpoint =
                 endpoint.ok_or_else(|| Error::internal(format!("{function} is not a function for users")))?;
-            as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(&args)))
+            as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(user.session, &args)))
         };
         CALLS.run(call).boxed()
     }

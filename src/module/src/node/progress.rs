@@ -150,6 +150,9 @@ fn error(node: &Node) -> Option<String> {
     if let Err(error) = node.raft.check_running() {
         return Some(error.to_string());
     }
+    if disk_full::is_full() {
+        return Some("its disk is full or fails".into());
+    }
     if !node.status.lacks_memory_until.get().has_passed() {
         return Some("its memtx_memory is too small for its master's rows; delete rows, or increase it".into());
     }

@@ -17,16 +17,18 @@ use tlua::ffi::{self as lua, lua_State};
 /// The functions besides `picodata.crud.*` whose work becomes part of the caller's transaction.
 const TRANSACTIONAL: [&str; 3] = ["picodata.sql", "picodata.call", "picodata.task.submit"];
 /// The functions that commit nothing, and run outside the caller's transaction.
-const INDEPENDENT: [&str; 12] = [
+const INDEPENDENT: [&str; 14] = [
     "picodata.bucket_id",
     "picodata.cancel",
     "picodata.crud.cut_rows",
     "picodata.help",
+    "picodata.load",
     "picodata.options",
     "picodata.plan",
     "picodata.queries",
     "picodata.role.status",
     "picodata.settings",
+    "picodata.sizes",
     "picodata.status",
     "picodata.task.get",
     "picodata.task.wait",

@@ -83,6 +83,11 @@ impl Session {
         Self { user, is_acting: acting.is_some(), settings: Settings::default(), origin: OnceCell::new() }
     }
 
+    /// Returns the same session with another id, for a client whose calls run on different fibers.
+    pub(in crate::host) fn with_id(self, id: u64) -> Self {
+        Self { origin: SessionOrigin { id, ..self.origin().clone() }.into(), ..self }
+    }
+
     /// Returns the same session with other settings, for a call that has options.
     pub fn with_settings(&self, settings: Settings) -> Self {
         Self { settings, ..self.clone() }

@@ -1,0 +1,94 @@
+// The view Activity: running statements, transactions, lock waits, and the slowest statements.
+
+import {get, post, select} from './api.js';
+import {h, render} from './dom.js';
+import {Feed, watchAll} from './feed.js';
+import {count, duration, names, relative} from './format.js';
+import {act, badge, button, code, confirmed, loaded, muted, panel, segments, table} from './widgets.js';
+
+const ROWS_MAX = 200;
+const ORDERS = {'Longest': 'max_ms', 'Mean': 'mean_ms', 'Total time': 'total_ms'};
+const STATE_TONES = {active: 'good', aborted: 'bad', committing: 'accent'};
+
+const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT ${ROWS_MAX}`;
+const WAITS = `SELECT * FROM _pico_lock WHERE NOT granted ORDER BY transaction_id LIMIT ${ROWS_MAX}`;
+// Without the filter, the console's own queries would fill the list of an idle cluster.
+const statementsBy = column =>
+  `SELECT * FROM _pico_statement WHERE strpos(text, ' _pico_') = 0 ORDER BY ${column} DESC LIMIT 25`;
+
+function running({queries, instances, session}, instance, cancel) {
+  const others = queries.filter(query => query.session !== session || query.instance !== instance);
+  const silent = instances.filter(it => it.error != null).map(it => it.name);
+  const stop = it => cancel(it.id, `Cancel statement ${it.id}?`, code(it.text), 'Cancel statement');
+  return [
+    silent.length > 0 && h('p.notice', `No answer from ${names(silent)}: statements there are not listed.`),
+    table(others.sort((a, b) => b.seconds - a.seconds).slice(0, ROWS_MAX), [
+      ['Id', it => it.id],
+      ['User', it => it.user],
+      ['Running for', it => duration(it.seconds), 'number'],
+      ['Statement', it => code(it.text), 'wide'],
+      ['Action', it => button('Cancel', () => stop(it), {'aria-label': `Cancel ${it.id}`}), 'action'],
+    ], {key: it => it.id, none: 'No long statement is running.'}),
+  ];
+}
+
+function transactions(rows, waits, cancel) {
+  const blockers = new Set(waits.flatMap(wait => wait.blocked_by.split(', ')));
+  const stop = it => cancel(it.id, `Roll back transaction ${it.id}?`,
+    h('p', `The uncommitted changes of ${it.user_name} are discarded.`), 'Roll back');
+  return table(rows, [
+    ['Id', it => code(it.id)],
+    ['User', it => it.user_name],
+    ['Instance', it => it.coordinator],
+    ['Isolation', it => it.isolation],
+    ['Began', it => relative(it.started_at)],
+    ['State', it => [badge(it.state, STATE_TONES[it.state]), ' ', blockers.has(it.id) && badge('blocking', 'warn')],
+      'wide'],
+    ['Action', it => button('Roll back', () => stop(it), {'aria-label': `Roll back ${it.id}`}), 'action'],
+  ], {key: it => it.id, none: 'No transaction is open.'});
+}
+
+function lockWaits(rows) {
+  return table(rows, [
+    ['Waiting', it => code(it.transaction_id)],
+    ['Blocked by', it => code(it.blocked_by)],
+    ['Table', it => it.table_name],
+    ['Mode', it => it.mode],
+    ['Instance', it => it.instance],
+    ['Key', it => code(it.key), 'wide'],
+  ], {key: it => `${it.transaction_id} ${it.instance} ${it.key}`, none: 'No transaction is waiting for a lock.'});
+}
+
+function statements(rows) {
+  const time = field => it => duration(it[field] / 1000);
+  return table(rows, [
+    ['Statement', it => code(it.text), 'wide'],
+    ['User', it => it.user_name],
+    ['Calls', it => count(it.calls), 'number'],
+    ['Errors', it => it.errors > 0 ? count(it.errors) : muted('0'), 'number'],
+    ['Mean', time('mean_ms'), 'number'],
+    ['Longest', time('max_ms'), 'number'],
+    ['Total time', time('total_ms'), 'number'],
+  ], {key: it => `${it.user_name} ${it.text}`, none: 'No statement has run yet.'});
+}
+
+export function show(root, {status, signal}) {
+  let order = 'Longest';
+  const queries = new Feed(() => get('queries'), 2000);
+  const open = new Feed(() => select(TRANSACTIONS), 3000);
+  const waits = new Feed(() => select(WAITS), 3000);
+  const slow = new Feed(() => select(statementsBy(ORDERS[order])), 10000);
+  const cancel = async (id, ...question) => {
+    if (!await confirmed(...question)) return;
+    const send = async () => await post('cancel', {id}) ? `${id} was cancelled.`
+      : `${id} was not cancelled: it has ended, or it belongs to another user.`;
+    act(send, queries, open, waits);
+  };
+  const reorder = chosen => { order = chosen; draw(); slow.refresh(); };
+  const draw = () => render(root,
+    panel('Running statements', null, loaded(queries, value => running(value, status.value?.name, cancel))),
+    panel('Transactions', null, loaded(open, rows => transactions(rows, waits.value ?? [], cancel))),
+    panel('Lock waits', null, loaded(waits, lockWaits)),
+    panel('Slowest statements', segments('Order', Object.keys(ORDERS), order, reorder), loaded(slow, statements)));
+  watchAll(signal, [queries, open, waits, slow], draw);
+}

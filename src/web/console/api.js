@@ -1,0 +1,74 @@
+// The client of /api/v1 (docs/http-api.md).
+
+const TOKEN_KEY = 'picodata.token';
+/** The timeout of everything but the editor's statements. It is longer than any wait of the server. */
+const TIMEOUT_MS = 15000;
+const SYSTEM_QUERY_TIMEOUT_S = 5;
+
+/** Fires `expired` when the server no longer accepts the session. */
+export const sessionEvents = new EventTarget();
+
+// Tabs share the session. After a login or logout in another, this one must not go on under the name that it shows.
+addEventListener('storage', event => event.key === TOKEN_KEY && location.reload());
+
+export class ApiError extends Error {
+  constructor({code, message, hint}) {
+    super(message);
+    Object.assign(this, {code, hint});
+  }
+}
+
+/** Parses JSON, and returns a number as a string if a double would change its digits. */
+export function parseExact(json) {
+  const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+  const protect = token => token[0] === '"' || String(Number(token)) === token ? token : `"${token}"`;
+  return JSON.parse(json.replace(stringOrNumber, protect));
+}
+
+/** Sends a request. Throws an `ApiError`. */
+export async function request(method, path, body, {channel = 0, timeoutMs = TIMEOUT_MS, parse = JSON.parse} = {}) {
+  const token = localStorage.getItem(TOKEN_KEY);
+  const headers = {'Content-Type': 'application/json', 'X-CSRF-Token': token ?? '', 'X-Channel': channel};
+  let response, text;
+  try {
+    const signal = timeoutMs ? AbortSignal.timeout(timeoutMs) : null;
+    response = await fetch(`api/v1/${path}`, {method, headers, body: body && JSON.stringify(body), signal});
+    text = await response.text();
+  } catch {
+    const hint = 'Check that its process runs, or open the console of another instance';
+    throw new ApiError({code: 'NO_RESPONSE', message: `The instance at ${location.host} does not respond`, hint});
+  }
+  if (response.ok) return parse(text);
+  const isOfSession = path !== 'session' && token === localStorage.getItem(TOKEN_KEY);
+  if (response.status === 401 && isOfSession) sessionEvents.dispatchEvent(new Event('expired'));
+  // A proxy's error is not JSON.
+  const isOurs = response.headers.get('Content-Type') === 'application/json' && JSON.parse(text).error;
+  throw new ApiError(isOurs || {code: `HTTP ${response.status}`, message: text.slice(0, 200) || response.statusText});
+}
+
+export const get = path => request('GET', path);
+export const post = (path, body) => request('POST', path, body);
+
+/** Queries system tables, and returns the rows as objects. */
+export async function select(text, ...params) {
+  const {metadata, rows} = await post('sql', {text, params, options: {timeout: SYSTEM_QUERY_TIMEOUT_S}});
+  return rows.map(row => Object.fromEntries(metadata.map(({name}, at) => [name, row[at]])));
+}
+
+/** Returns the current session, or null. */
+export async function currentSession() {
+  if (!localStorage.getItem(TOKEN_KEY)) return null;
+  return get('session').catch(() => null);
+}
+
+export async function logIn(user, password) {
+  // After wrong passwords the server delays its response by up to 30 s.
+  const session = await request('POST', 'session', {user, password}, {timeoutMs: 45000});
+  localStorage.setItem(TOKEN_KEY, session.csrf_token);
+  return session;
+}
+
+export async function logOut() {
+  await request('DELETE', 'session');
+  localStorage.removeItem(TOKEN_KEY);
+}

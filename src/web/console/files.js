@@ -1,0 +1,36 @@
+// Converts the rows of a result to text, for cells and for files.
+
+const NUMERIC = ['smallint', 'integer', 'bigint', 'unsigned', 'real', 'double', 'decimal'];
+
+export const isNumeric = column => NUMERIC.includes(column.type);
+
+/** Returns the text of a value that is not NULL. Arrays are written as in SQL. */
+export function textOf(value) {
+  if (!Array.isArray(value)) return String(value);
+  const quoted = item => /^$|^null$|[\s,{}"\\]/i.test(item) ? `"${item.replace(/["\\]/g, '\\$&')}"` : item;
+  return `{${value.map(item => item === null ? 'NULL' : typeof item === 'string' ? quoted(item) : textOf(item))}}`;
+}
+
+/** NULL is an empty field. A text that a spreadsheet would run as a formula gets an apostrophe in front. */
+export function toCsv({metadata, rows}) {
+  const field = (value, isNumber) => {
+    if (value === null) return '';
+    const text = isNumber ? textOf(value) : textOf(value).replace(/^[=+\-@\t\r]/, "'$&");
+    return /^$|[",;\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+  };
+  const lines = rows.map(row => row.map((value, at) => field(value, isNumeric(metadata[at]))));
+  return [metadata.map(column => field(column.name, false)), ...lines].map(fields => `${fields}\r\n`).join('');
+}
+
+/** Numbers keep all their digits. Columns with equal names get the suffixes _2, _3 and so on. */
+export function toJsonLines({metadata, rows}) {
+  const keys = new Set();
+  for (const {name} of metadata) {
+    let key = name;
+    for (let number = 2; keys.has(key); number++) key = `${name}_${number}`;
+    keys.add(key);
+  }
+  const names = [...keys].map(key => JSON.stringify(key));
+  const json = (value, at) => isNumeric(metadata[at]) && /^-?\d/.test(value) ? value : JSON.stringify(value);
+  return rows.map(row => `{${row.map((value, at) => `${names[at]}:${json(value, at)}`)}}\n`).join('');
+}

@@ -1,0 +1,91 @@
+// Splits SQL text into tokens and statements. It does not parse: the server reports all syntax errors.
+
+export const KEYWORDS = new Set(`ADD ALL ALTER ANALYZE AND ANY AS ASC BEGIN BETWEEN BIGINT BOOLEAN BY CALL CASCADE CASE
+  CAST CHECK COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS DATE DECIMAL DEFAULT DELETE DESC DISTINCT DISTRIBUTED DO
+  DOUBLE DROP ELSE END EXCEPT EXISTS EXPLAIN FALSE FILTER FOR FOREIGN FROM FULL FUNCTION GLOBALLY GRANT GROUP HAVING IF
+  ILIKE IN INDEX INNER INSERT INT INTEGER INTERSECT INTERVAL INTO IS JOIN JSON KEY LATERAL LEFT LIKE LIMIT NOT NULL
+  OFFSET ON OR ORDER OUTER OVER PARTITION PASSWORD PRIMARY PROCEDURE RECURSIVE REFERENCES RETURNING REVOKE RIGHT ROLE
+  ROLLBACK SAVEPOINT SELECT SEQUENCE SET TABLE TEXT THEN TIER TIMESTAMP TIMESTAMPTZ TO TRUE TRUNCATE UNION UNIQUE UPDATE
+  USER USING UUID VALUES VARCHAR VIEW WHEN WHERE WINDOW WITH`.split(/\s+/));
+
+/** An unterminated string or name extends to the end of the text. */
+const PATTERNS = [
+  ['space', /\s+/y],
+  ['comment', /--.*/y],
+  ['string', /[eE]'(?:[^'\\]+|\\[^]?|'')*'?|'[^']*'?|(\$(?:[A-Za-z_]\w*)?\$)[^]*?(?:\1|$)/y],
+  ['name', /"[^"]*"?/y],
+  ['number', /\d+\.?\d*(?:[eE][+-]?\d+)?/y],
+  ['word', /[\p{L}_][\p{L}\p{N}_$]*/uy],
+  ['symbol', /[^]/uy],
+];
+
+/** Returns the end of the block comment at `start`. Block comments nest. */
+function commentEnd(text, start) {
+  const marks = /\/\*|\*\//g;
+  marks.lastIndex = start;
+  for (let depth = 0, mark; (mark = marks.exec(text));) {
+    depth += mark[0] === '/*' ? 1 : -1;
+    if (depth === 0) return marks.lastIndex;
+  }
+  return text.length;
+}
+
+function tokenAt(text, start) {
+  if (text.startsWith('/*', start)) return ['comment', commentEnd(text, start)];
+  const [kind, pattern] = PATTERNS.find(([, pattern]) => {
+    pattern.lastIndex = start;
+    return pattern.test(text);
+  });
+  return [kind, pattern.lastIndex];
+}
+
+/** Returns `{kind, text, start, end}` for each token, including white space. */
+export function tokenize(source) {
+  const tokens = [];
+  for (let start = 0; start < source.length; start = tokens.at(-1).end) {
+    const [kind, end] = tokenAt(source, start);
+    const text = source.slice(start, end);
+    tokens.push({kind: kind === 'word' && KEYWORDS.has(text.toUpperCase()) ? 'keyword' : kind, text, start, end});
+  }
+  return tokens;
+}
+
+/** Returns `{text, start, end, words}` for each statement; `words` are its first three tokens in upper case. */
+export function splitStatements(source) {
+  const groups = [[]];
+  for (const token of tokenize(source)) {
+    if (token.text === ';') groups.push([]);
+    else if (token.kind !== 'space' && token.kind !== 'comment') groups.at(-1).push(token);
+  }
+  return groups.filter(tokens => tokens.length > 0).map(tokens => {
+    const [start, end] = [tokens[0].start, tokens.at(-1).end];
+    return {text: source.slice(start, end), start, end, words: tokens.slice(0, 3).map(it => it.text.toUpperCase())};
+  });
+}
+
+export const endsTransaction = ({words}) => ['COMMIT', 'END', 'ROLLBACK'].includes(words[0]) && !words.includes('TO');
+
+/**
+ * Returns the calls that run a script: one for each statement, except that a complete `BEGIN; ...; COMMIT` with
+ * schema changes is one call, because only that makes them atomic.
+ */
+export function splitCalls(source) {
+  const statements = splitStatements(source);
+  const calls = [];
+  for (let at = 0; at < statements.length; at++) {
+    const first = statements[at];
+    const begins = ['BEGIN', 'START'].includes(first.words[0]);
+    const last = begins ? statements.findIndex((it, index) => index > at && endsTransaction(it)) : -1;
+    const isBatch = statements.slice(at, Math.max(last, at)).some(changesSchema);
+    calls.push(isBatch ? {...first, text: source.slice(first.start, statements[last].end)} : first);
+    if (isBatch) at = last;
+  }
+  return calls;
+}
+
+export const changesSchema = ({words}) => ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT'].includes(words[0]);
+
+export function quoteName(name) {
+  const isPlain = /^[a-z_][a-z0-9_]*$/.test(name) && !KEYWORDS.has(name.toUpperCase());
+  return isPlain ? name : `"${name.replaceAll('"', '""')}"`;
+}

@@ -1,0 +1,134 @@
+//! Finds the user of a request: by the session of a browser, or by the Basic credentials of a script. Also serves
+//! `/api/v1/session`, which opens and closes sessions.
+
+use super::sessions::{Secrets, Sessions};
+use super::{Failure, JSON, header};
+use crate::backend::User;
+use crate::scrape::basic_credentials;
+use crate::{Context, Peer, lock};
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, post};
+use axum::{Extension, Json};
+use model::{Code, Error, Result};
+use serde::Deserialize;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
+
+const TOKEN_HEADER: &str = "x-csrf-token";
+
+#[derive(Clone, Default)]
+pub(super) struct Logins(Arc<Mutex<Sessions>>);
+
+impl Logins {
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        lock(&self.0)
+    }
+
+    pub async fn authenticate(
+        &self,
+        context: &Context,
+        peer: SocketAddr,
+        headers: &HeaderMap,
+    ) -> Result<User, Failure> {
+        // The console always sends the token header, so it never acts with a password that the browser remembers.
+        match basic_credentials(headers).filter(|_| !headers.contains_key(TOKEN_HEADER)) {
+            Some((name, password)) => check_password(context, peer, name, password).await,
+            None => self.resume(headers),
+        }
+    }
+
+    fn resume(&self, headers: &HeaderMap) -> Result<User, Failure> {
+        secrets_of(headers).and_then(|secrets| self.sessions().resume(&secrets, Instant::now())).ok_or_else(|| {
+            let hint = "send Basic credentials, or the cookie and the X-CSRF-Token of POST /api/v1/session";
+            Failure(StatusCode::UNAUTHORIZED, Error::new(Code::AccessDenied, "you are not logged in").with_hint(hint))
+        })
+    }
+
+    /// Ends the session of a request, if it has one.
+    pub fn close(&self, headers: &HeaderMap) {
+        secrets_of(headers).inspect(|secrets| self.sessions().close(secrets));
+    }
+}
+
+pub(super) fn methods() -> MethodRouter<Context> {
+    post(log_in).get(describe).delete(log_out)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Credentials {
+    user: String,
+    password: String,
+}
+
+async fn log_in(
+    State(context): State<Context>,
+    Extension(logins): Extension<Logins>,
+    Extension(Peer(peer)): Extension<Peer>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    // The parser's own message could quote the password.
+    let usage = |_| Error::new(Code::Argument, "the request must be a JSON object with the strings user and password");
+    let Credentials { user, password } = serde_json::from_slice(&body).map_err(usage)?;
+    let user = check_password(&context, peer, user, password.into_bytes()).await?;
+    let secrets = Secrets { cookie: random_secret()?, csrf_token: random_secret()? };
+    let cookie = cookie(&context, &headers, &secrets.cookie);
+    let body = Json(json!({"user": user.name, "csrf_token": secrets.csrf_token}));
+    logins.sessions().open(secrets, user, Instant::now());
+    Ok(([(SET_COOKIE, cookie)], body).into_response())
+}
+
+/// Does not need the tx thread, so that a reloaded page keeps its session on a hung instance.
+async fn describe(Extension(logins): Extension<Logins>, headers: HeaderMap) -> Result<Response, Failure> {
+    Ok(Json(json!({"user": logins.resume(&headers)?.name})).into_response())
+}
+
+async fn log_out(State(context): State<Context>, Extension(logins): Extension<Logins>, headers: HeaderMap) -> Response {
+    logins.close(&headers);
+    let cookie = cookie(&context, &headers, "") + "; Max-Age=0";
+    ([(SET_COOKIE, cookie.as_str()), (CONTENT_TYPE, JSON)], "null").into_response()
+}
+
+async fn check_password(context: &Context, peer: SocketAddr, name: String, password: Vec<u8>) -> Result<User, Failure> {
+    context.backend.log_in(name, password, peer).await.map_err(|error| match error.code {
+        Code::AccessDenied => Failure(StatusCode::UNAUTHORIZED, error),
+        _ => error.into(),
+    })
+}
+
+/// Cookies are shared by all ports of a host, so the name has the port to keep the sessions of its instances apart.
+fn cookie_name(headers: &HeaderMap) -> String {
+    let port = header(headers, "host").and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
+    port.map_or_else(|| "picodata_session".into(), |port| format!("picodata_session_{port}"))
+}
+
+/// The cookie has no `Path`, so it applies to the API alone, under whichever prefix a proxy serves it.
+fn cookie(context: &Context, headers: &HeaderMap, value: &str) -> String {
+    let is_behind_tls_proxy = header(headers, "origin").is_some_and(|origin| origin.starts_with("https:"));
+    let secure = if context.is_tls || is_behind_tls_proxy { "; Secure" } else { "" };
+    format!("{}={value}; HttpOnly; SameSite=Strict{secure}", cookie_name(headers))
+}
+
+fn secrets_of(headers: &HeaderMap) -> Option<Secrets> {
+    let prefix = cookie_name(headers) + "=";
+    // Other applications of the host may have set cookies that are not ASCII.
+    let pairs = headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let cookie =
+        pairs.filter_map(|pair| str::from_utf8(pair).ok()).find_map(|pair| pair.trim().strip_prefix(&prefix))?;
+    Some(Secrets { cookie: cookie.into(), csrf_token: header(headers, TOKEN_HEADER)?.into() })
+}
+
+fn random_secret() -> Result<String> {
+    let mut bytes = [0; 16];
+    #[expect(deprecated, reason = "only its key exchange is outdated, not its source of random numbers")]
+    let random = tokio_rustls::rustls::crypto::ring::default_provider().secure_random;
+    random.fill(&mut bytes).map_err(|_| Error::internal("cannot get random numbers from the operating system"))?;
+    Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+}

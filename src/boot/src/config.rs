@@ -201,7 +201,7 @@ impl Config {
         let cluster_secret_file = table.path("cluster_secret_file")?;
         let secrets = table.cluster_secrets(cluster_secret_file.as_deref(), read_file)?;
         check_safety(&listen, admin_password.as_deref(), secrets.as_ref().map(|secrets| secrets[0].as_str()))?;
-        let log = table.path("log")?;
+        let log = table.path("log")?.map(check_log).transpose()?;
         let tier = table.string("tier")?.unwrap_or_else(|| "default".into());
         check_name("tier", &tier)?;
         let config = Self {
@@ -253,6 +253,14 @@ fn check_safety(listen: &Address, admin_password: Option<&str>, secret: Option<&
         }
     }
     Ok(())
+}
+
+/// Refuses the names that Tarantool does: it reads the text before a colon as the kind of the log.
+fn check_log(log: String) -> Result<String> {
+    if log.contains(':') && !["|", "file:", "pipe:", "syslog:"].iter().any(|kind| log.starts_with(kind)) {
+        return Err(option_error("log", "has a colon, so it must begin with 'file:', 'pipe:' or 'syslog:'"));
+    }
+    Ok(log)
 }
 
 fn check_name(key: &str, name: &str) -> Result<()> {

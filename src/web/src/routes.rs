@@ -25,8 +25,9 @@ pub struct Peer(pub SocketAddr);
 
 pub(crate) fn router(context: Context) -> Router {
     Router::new()
-        .route("/health/live", get(health::live))
-        .route("/health/ready", get(health::ready))
+        // HAProxy checks with OPTIONS unless it is given another method.
+        .route("/health/live", get(health::live).options(health::live))
+        .route("/health/ready", get(health::ready).options(health::ready))
         .route("/metrics", get(scrape::serve))
         .merge(api::routes())
         .merge(console::routes())

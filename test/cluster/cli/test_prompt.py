@@ -1,8 +1,10 @@
 """Logging in from the command line, and completion and reconnection at the SQL prompt."""
 
+import re
+
 import pytest
 
-from harness import PASSWORD, environment, wait_until
+from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, Terminal, run, sql_prompt
 from harness.transactions import wait_blocked
 
@@ -100,9 +102,13 @@ def test_names_are_completed_by_their_context(db):
     assert db.eval(COMPLETE, COMPLETIONS) == [COMPLETIONS]
 
 
-def test_the_completed_system_tables_exist(db):
+def test_all_system_tables_are_completed_and_documented(db):
     (names,) = db.eval(COMPLETE, {"\\d _pico|": []})[0].values()
-    assert "_pico_task" in names and all(db.sql(f"SELECT * FROM {name} LIMIT 0") == [] for name in names)
+    assert all(db.sql(f"SELECT * FROM {name} LIMIT 0") == [] for name in names)
+    # No query lists the system tables, so their names are taken from the source.
+    source = "".join(path.read_text() for path in (ROOT / "src/catalog/src/system").glob("*.rs"))
+    documented = re.findall(r"`(_pico_\w+)`", (ROOT / "docs/system-tables.md").read_text())
+    assert set(names) == {"_pico_task", *re.findall(r'"(_pico_\w+)"', source)} == set(documented)
 
 
 def test_tab_completes_at_the_prompt(db, tmp_path):

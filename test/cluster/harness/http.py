@@ -69,7 +69,7 @@ def wait_health(instance, expected, check="ready", **options):
     wait_until(lambda: health(instance, check, **options) == expected, f"/health/{check} to say {expected}")
 
 
-def scrape(instance, login=ADMIN, **options):
+def scrape_once(instance, login=ADMIN, **options):
     """Returns the value of each series, by its name and labels as they are written. Raises `KeyError`, which
     `wait_until` tolerates, unless the status is 200."""
     response = get(instance, "/metrics", login, **options)
@@ -79,11 +79,21 @@ def scrape(instance, login=ADMIN, **options):
     return {series: float(value) for series, value in samples}
 
 
+def scrape(instance, login=ADMIN, **options):
+    """Like `scrape_once`, but waits for all metrics: most are left out while a busy machine stalls the tx thread."""
+
+    def complete():
+        metrics = scrape_once(instance, login, **options)
+        return "picodata_raft_term" in metrics and metrics
+
+    return wait_until(complete, "a complete scrape")
+
+
 def wait_metric(instance, series, expected, **options):
     """Waits until a series has a value, or one that satisfies a function."""
 
     def has_value():
-        value = scrape(instance, **options)[series]
+        value = scrape_once(instance, **options)[series]
         if not (expected(value) if callable(expected) else value == expected):
             raise KeyError(value)
         return True

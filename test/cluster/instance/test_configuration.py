@@ -60,6 +60,7 @@ def test_check_accepts_a_valid_file_and_creates_nothing(tmp_path):
         ("failure_domain: {zone: ''}", "value of a failure domain"),
         ("data_dir: i1.yaml/data", "cannot be created"),
         ("log: missing/i1.log", "missing/i1.log"),
+        ("log: 'i1-12:00.log'", "must begin with 'file:'"),
         ("http: {listen: '127.0.0.1:1', certificate: i1.yaml, key: i1.yaml}", "not a certificate"),
         ("audit: ..", "Is a directory"),
     ],

@@ -96,6 +96,13 @@ def test_instances_restart_and_join_with_both_secrets(factory):
     cluster.add(cluster_secret=[OLD, NEW]).start()
     cluster.wait_ready()
     assert_accepts_only(cluster, NEW)
+
+
+def test_an_instance_with_a_wrong_secret_is_told_so_after_many_refused_logins(factory):
+    cluster = factory.cluster(1, cluster_secret=NEW).start()
+    # A user's next response would be delayed by 8 s.
+    for _ in range(8):
+        assert_accepts_only(cluster, NEW)
     stranger = factory.instance(name="i9", cluster="test", peers=cluster.peers).start()
     assert stranger.exit_code() == 1 and "cluster_secret" in stranger.log()
 

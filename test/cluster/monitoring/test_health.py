@@ -7,7 +7,7 @@ import pytest
 
 from harness import ports, wait_until
 from harness.errors import expect_error
-from harness.http import ADMIN, get, health, scrape, wait_health, wait_metric, with_http
+from harness.http import ADMIN, get, request, scrape, scrape_once, wait_health, wait_metric, with_http
 from harness.programs import Client, deploy, notes
 from harness.users import PASSWORD
 
@@ -43,6 +43,8 @@ def assert_problem(instance, reason, live="ok"):
 def test_an_instance_that_waits_for_its_cluster_is_live_but_not_ready(factory):
     [instance] = with_http([factory.instance(peers=[f"127.0.0.1:{ports.take()}"])], metrics="open")
     assert_problem(instance.start(), "starting")
+    for method in ("HEAD", "OPTIONS"):
+        assert [request(instance, method, f"/health/{check}").status for check in ("live", "ready")] == [200, 503]
 
 
 def test_a_stopping_master_is_unready_before_it_hands_over(cluster, tmp_path):
@@ -86,7 +88,7 @@ def test_a_hung_tx_thread_is_reported_by_the_checks_and_to_known_scrapers(cluste
         hang = pool.submit(instance.eval, HANG, str(flag))
         try:
             assert_problem(instance, "unresponsive", live="unresponsive")
-            metrics = scrape(instance)
+            metrics = scrape_once(instance)
             assert metrics["picodata_ready"] == 0 and metrics["process_resident_memory_bytes"] > 0
             assert "picodata_raft_term" not in metrics
             refused = get(instance, "/metrics", (ADMIN[0], "wrong"))
@@ -95,7 +97,8 @@ def test_a_hung_tx_thread_is_reported_by_the_checks_and_to_known_scrapers(cluste
             flag.unlink()
         hang.result()
     wait_health(instance, "ok")
-    assert health(instance, "live") == "ok" and "picodata_raft_term" in scrape(instance)
+    wait_health(instance, "ok", "live")
+    wait_metric(instance, "picodata_raft_term", lambda term: term > 0)
 
 
 def test_a_full_disk_makes_an_instance_unready_until_space_is_freed(factory, disk):

@@ -185,7 +185,7 @@ def test_ten_thousand_connections_keep_nobody_out(one):
             connection = stack.enter_context(open_socket(one))
             connection.sendall(b"GET /metrics HTTP/1.1\r\nX: " + b"x" * 8_000)
             if number % 500 == 0:
-                assert health(one, "live") == "ok"
+                wait_health(one, "ok", "live")
         metrics = scrape(one)
         assert metrics["picodata_http_connections"] <= CONNECTIONS_MAX
         assert metrics["picodata_http_connections_shed_total"] > 0

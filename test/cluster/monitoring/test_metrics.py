@@ -43,6 +43,8 @@ def pair(shared_factory):
     """A master and its replica, with a table t and the role shop."""
     cluster = with_http(shared_factory.cluster(2, replication_factor=2)).start()
     cluster.wait_in_sync()
+    # The tests know which instance is the master, so a busy machine must not cause a failover.
+    cluster[0].call("set_setting", "offline_after_ms", 60_000)
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     deploy(cluster[0], "shop", SHOP)
     for instance in cluster:

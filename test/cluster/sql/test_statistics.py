@@ -69,6 +69,21 @@ def test_writes_transactions_and_locking_queries_count_once(db):
     ]
 
 
+def test_generated_savepoints_and_lists_share_a_row(db):
+    handle = db.call("sql", "BEGIN")["transaction"]
+    for count in (2, 3):
+        for text in ["SAVEPOINT", "ROLLBACK TO SAVEPOINT", "RELEASE"]:
+            db.sql(f'{text} "s1403_x{count}"', transaction=handle)
+        db.sql(f"SELECT id FROM orders WHERE id IN ({', '.join(['CAST(1 AS INT)'] * count)})")
+    db.sql("COMMIT", transaction=handle)
+    assert [row[1] for row in db.sql(COUNTS, "%") if row[2] == 2] == [
+        "RELEASE ?",
+        "ROLLBACK TO SAVEPOINT ?",
+        "SAVEPOINT ?",
+        "SELECT id FROM orders WHERE id IN (CAST(? AS INT), ...)",
+    ]
+
+
 def test_users_see_their_own_statements_and_only_operators_reset_them(shop, db):
     text = "SELECT id FROM orders"
     for user, instance in [("ann", shop[0]), ("ann", shop[1]), ("bob", shop[1])]:
@@ -90,13 +105,23 @@ def test_no_value_reaches_the_statistics_or_the_slow_log(shop, db):
         db.sql(f"SELECT length('{'hush ' * 10_000}')")
         for text in ["ALTER USER carl PASSWORD hush", "SELECT 'it's hush'", "hush", "SELECT 'hush'::INT"]:
             error_of(db.sql, text)
+        # A value in double quotes, or in none, looks like a name.
+        for value in ['"hush"', "hush"]:
+            for text in ["INSERT INTO orders VALUES (7, {})", "UPDATE orders SET note = {}", "SELECT {} FROM missing"]:
+                error_of(db.sql, text.format(value))
+        handle = db.call("sql", "BEGIN")["transaction"]
+        error_of(db.sql, "SELECT 1 / 0", transaction=handle)
+        expect_error("TRANSACTION_ABORTED", db.sql, "SELECT 'a'hush'b'", transaction=handle)
+        db.sql("ROLLBACK", transaction=handle)
         # This takes more than a millisecond on any machine.
         db.sql("SELECT count(*) FROM generate_series(1, 987654) AS s(n) WHERE n::TEXT <> 'hush'")
     finally:
         set_everywhere(shop, "sql_slow_ms", None)
     slow = "SELECT count(*) FROM generate_series(?, ?) AS s(n) WHERE n::TEXT <> ?"
     rows = dict(db.sql("SELECT text, slow_calls FROM _pico_statement"))
-    assert rows[slow] == 1 and {"CREATE USER carl PASSWORD ...", "<syntax error>"} <= set(rows)
+    assert rows[slow] == 1 and {"CREATE USER carl PASSWORD ...", "<error SYNTAX>", "<error NO_SUCH_COLUMN>"} <= set(
+        rows
+    )
     line = rf'W> picodata: slow statement: [\d.]+ ms, user "admin", rows 1: {re.escape(slow)}\n'
     wait_until(lambda: re.search(line, db.log()), "the line of the slow statement")
     assert not re.search("hush|87654", "\n".join([*rows, *re.findall("slow statement: .*?ms,(.*)", db.log())]))

@@ -11,6 +11,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The rest of a longer text is ignored, which bounds the time and the size of the result.
 const READ_BYTES_MAX: usize = 8 << 10;
+/// The most tokens in an item of a list that is shortened, as in `CAST(? AS VARCHAR(?))`.
+const ITEM_PIECES_MAX: usize = 12;
 const VALUE: &str = "?";
 const ELLIPSIS: &str = "...";
 
@@ -50,12 +52,13 @@ pub fn redact(text: &str) -> Option<RedactedText> {
         let keyword = (0..count).find(|at| lexed.is_any(*at, &BEFORE_PASSWORD) || lexed.literal(*at).is_some());
         count = keyword.map_or(count, |at| at + 1);
     }
-    let (mut pieces, mut end) = (Pieces::default(), 0);
+    let (mut pieces, mut end, savepoint) = (Pieces::default(), 0, savepoint_position(&lexed));
     for (at, range) in lexed.ranges[..count].iter().enumerate() {
         let (source, follows_space) = (&read[range.clone()], range.start > end);
         end = range.end;
         let follows_number = !follows_space && at > 0 && matches!(lexed.tokens[at - 1].token, Token::Number(..));
         match lexed.tokens[at].token {
+            _ if Some(at) == savepoint => pieces.push_value(follows_space),
             // The rest of a number such as `0b101`.
             Token::Word(_) if follows_number => {}
             Token::Word(_) if !(lexed.is_any(at, &["null", "true", "false"]) && pieces.expects_operand(0)) => {
@@ -71,6 +74,13 @@ pub fn redact(text: &str) -> Option<RedactedText> {
         pieces.end_with_ellipsis();
     }
     Some(pieces.finish())
+}
+
+/// The position of a savepoint's name. It counts as a value, because drivers generate a new one for each savepoint.
+fn savepoint_position(lexed: &Lexed<'_>) -> Option<usize> {
+    let has_name = lexed.is_any(0, &["savepoint", "release"])
+        || lexed.is_any(0, &["rollback"]) && (1..=2).any(|at| lexed.is_any(at, &["to"]));
+    lexed.tokens.iter().rposition(|it| it.token != Token::SemiColon).filter(|_| has_name)
 }
 
 impl<'t> Pieces<'t> {
@@ -104,13 +114,16 @@ impl<'t> Pieces<'t> {
         }
     }
 
-    /// Replaces the values after the first with an ellipsis, in `IN (...)` and `ARRAY[...]`.
+    /// Replaces the items after the first with an ellipsis if all are alike, in `IN (...)` and `ARRAY[...]`.
     fn shorten_list(&mut self, start: usize, end: usize) {
         let keyword = start.checked_sub(1).map_or("", |at| self.all[at].text);
         let is_list = ["in", "array"].iter().any(|known| keyword.eq_ignore_ascii_case(known));
-        if is_list && end > start + 2 && self.all[start + 1..end].iter().all(|piece| matches!(piece.text, VALUE | ","))
-        {
-            self.all.splice(start + 3..end, [Piece { text: ELLIPSIS, follows_space: true }]);
+        let list = &self.all[start + 1..end];
+        let first_comma = list.iter().take(ITEM_PIECES_MAX + 1).position(|piece| piece.text == ",");
+        let Some(step) = first_comma.filter(|_| is_list).map(|at| at + 1) else { return };
+        let mut pairs = list.iter().zip(&list[step..]);
+        if (list.len() + 1).is_multiple_of(step) && pairs.all(|(one, next)| one.text == next.text) {
+            self.all.splice(start + 1 + step..end, [Piece { text: ELLIPSIS, follows_space: true }]);
         }
     }
 
@@ -218,12 +231,27 @@ mod tests {
             ("a in (1,-2,'3') AND f(1, 2)", "a in (?, ...) AND f(?, ?)"),
             ("ARRAY[1, 2, 3]", "ARRAY[?, ...]"),
             ("a IN (1, b)", "a IN (?, b)"),
+            ("a IN ($1::uuid, $2::uuid, $3::uuid)", "a IN (?::uuid, ...)"),
+            ("a IN (CAST(1 AS TEXT), CAST(2 AS TEXT))", "a IN (CAST(? AS TEXT), ...)"),
+            ("a IN (DATE '2020-01-01', DATE '2020-01-02')", "a IN (DATE ?, ...)"),
+            ("a IN (1 + 2, 3)", "a IN (? + ?, ?)"),
+            ("(a, b) IN ((1, 2), (3, 4), (5, 6))", "(a, b) IN ((?, ?), ...)"),
             ("VALUES (1, 'a'), (2, NULL)", "VALUES (?, ?), ..."),
             ("VALUES (1, now()), (2, now()), (3, now()) RETURNING a", "VALUES (?, now()), ... RETURNING a"),
             ("VALUES (1, a), (2, b)", "VALUES (?, a), (?, b)"),
         ] {
             assert_eq!(shown(text), expected);
         }
+    }
+
+    #[test]
+    fn the_name_of_a_savepoint_is_a_value() {
+        for statement in ["SAVEPOINT", "RELEASE", "release savepoint", "ROLLBACK TO", "ROLLBACK WORK TO SAVEPOINT"] {
+            for name in ["s1", "\"s1403_x2\";", "savepoint"] {
+                assert_eq!(shown(&format!("{statement} {name}")), format!("{statement} ?"));
+            }
+        }
+        assert_eq!(shown("ROLLBACK AND CHAIN"), "ROLLBACK AND CHAIN");
     }
 
     #[test]

@@ -22,9 +22,20 @@ const ENTRIES_MAX: usize = 5_000;
 const TEXT_BYTES_MAX: usize = 4 << 20;
 /// The number of keys at which all are forgotten. Their entries stay.
 const KEYS_MAX: usize = 4 * ENTRIES_MAX;
-/// The text of all statements with syntax errors. Any of their words may be part of a wrongly quoted value.
-const INVALID_TEXT: &str = "<syntax error>";
-const INVALID_FINGERPRINT: u64 = 0;
+/// The errors that refuse a statement before all its names are resolved. Any of its words may then be a wrongly quoted
+/// value, as in `WHERE token = "abc"`, so only the error is shown.
+const REFUSALS: [Code; 10] = [
+    Code::Syntax,
+    Code::Argument,
+    Code::AccessDenied,
+    Code::Unsupported,
+    Code::NoSuchTable,
+    Code::NoSuchColumn,
+    Code::NoSuchFunction,
+    Code::InvalidStatement,
+    Code::TransactionAborted,
+    Code::NoSuchTransaction,
+];
 
 /// One finished execution of a statement.
 pub struct Execution<'e> {
@@ -70,12 +81,16 @@ pub struct Statistics {
 impl Execution<'_> {
     /// The text without its values.
     pub fn redacted(&self) -> RedactedText {
-        let redacted = if self.outcome == Err(Code::Syntax) { None } else { redact(self.text) };
-        redacted.unwrap_or_else(|| RedactedText { text: INVALID_TEXT.into(), fingerprint: INVALID_FINGERPRINT })
+        let of_error = |code: Code| RedactedText { text: format!("<error {}>", code.name()), fingerprint: code as u64 };
+        self.refusal().map_or_else(|| redact(self.text).unwrap_or_else(|| of_error(Code::Syntax)), of_error)
+    }
+
+    fn refusal(&self) -> Option<Code> {
+        self.outcome.err().filter(|code| REFUSALS.contains(code))
     }
 
     fn key_hash(&self) -> Option<u64> {
-        let normalized = self.normalized.filter(|_| self.outcome != Err(Code::Syntax))?;
+        let normalized = self.normalized.filter(|_| self.refusal().is_none())?;
         Some(xxh3_64_with_seed(normalized.key().as_bytes(), self.user.into()))
     }
 }

@@ -40,7 +40,7 @@ fn statements_with_syntax_errors_share_one_entry_without_text() {
     let mut statistics = Statistics::default();
     record(&mut statistics, 1, "SELECT 'a'hush'b'", Err(Code::Syntax), 1);
     record(&mut statistics, 1, "SELECT 'it's hush'", Err(Code::Timeout), 1);
-    assert_eq!(rows(&[&statistics], None), ["1, '<syntax error>', 2, 2, 0, 2, 1, 1, 0"]);
+    assert_eq!(rows(&[&statistics], None), ["1, '<error SYNTAX>', 2, 2, 0, 2, 1, 1, 0"]);
 }
 
 #[test]

@@ -13,6 +13,9 @@ local authentication = {}
 --- dropped when the newer is full.
 local failures, older_failures, failures_count = {}, {}, 0
 local FAILURES_FREE, FAILURES_MAX, FAILURE_S, DELAY_S_MAX = 5, 10000, 600, 30
+--- An instance must get the refusal of a wrong secret before its handshake times out, or it would retry forever. A
+--- longer delay would not slow down guessing, because the right secret is answered at once.
+local INSTANCE_DELAY_S_MAX = 0.5
 
 local function recent_failures(key)
     local failure = failures[key] or older_failures[key]
@@ -21,9 +24,9 @@ end
 
 --- Returns the delay of the next login response: 1 s from the sixth wrong password on, doubling each time. Nobody is
 --- locked out.
-local function delay_of(key)
+local function delay_of(key, delay_s_max)
     local count = recent_failures(key)
-    return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), DELAY_S_MAX)
+    return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), delay_s_max)
 end
 
 local function count_login(key, is_known)
@@ -57,8 +60,9 @@ end
 --- Called after a password from the address `peer` was checked. Raises if the catalog rejects the login.
 local function on_login(name, is_known, peer)
     local core = require('picodata.core')
+    local is_instance = name == users.SERVICE or name == users.REPLICATION
     -- Instances are never delayed by others' failures from the same address: the cluster would lose its connections.
-    if is_known and (name == users.SERVICE or name == users.REPLICATION) then
+    if is_known and is_instance then
         core.note_login(name, peer, 'yes')
         return
     end
@@ -72,7 +76,7 @@ local function on_login(name, is_known, peer)
     local user = box.session.su('admin', find)
     -- All unknown names share one key, so that they cannot fill the table of failures.
     local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
-    local delay = delay_of(key)
+    local delay = delay_of(key, is_instance and INSTANCE_DELAY_S_MAX or DELAY_S_MAX)
     -- This applies to any password, so that an immediate response reveals nothing about it.
     if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
         refuse('too many log-ins are waiting after wrong passwords: try again later')

@@ -201,8 +201,12 @@ end
 
 function Restore:attempt(request)
     local has_begun = self.record ~= nil
-    self.record = self.session:call('restore_step', 'begin', request)
-    if self.record.is_finished and not has_begun then
+    -- A second `begin` would create the table again if it was dropped.
+    local await_record = has_begun and self:step('resume', {}) or self.session:start('restore_step', 'begin', request)
+    self.record = await_record()
+    if self.record == nil then
+        error('the restore is cancelled, because its table was dropped', 0)
+    elseif self.record.is_finished and not has_begun then
         error('this backup was restored here already, with the same options; nothing was changed', 0)
     elseif not self.record.is_finished then
         self:load_files()
@@ -235,7 +239,7 @@ function commands.restore(args)
     local ok, failure = pcall(session.retry, session,
         function() restore:attempt(request) end,
         function(reason) restore.bar:note('the restore continues after an error: ' .. reason) end)
-    if not ok and restore.record and not restore.record.is_finished then
+    if not ok and restore.record ~= nil and not restore.record.is_finished then
         restore.bar:note('The restore is not finished. Remove the cause below, and run the same command to continue.')
     end
     if not ok then error(failure, 0) end

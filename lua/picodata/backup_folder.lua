@@ -34,7 +34,7 @@ local function rows_file_name(number)
     return ('rows-%06d.bin'):format(number)
 end
 
-local function sync(path)
+local function sync_folder(path)
     local file = checked(path, fio.open(path, {'O_RDONLY'}))
     checked(path, file:fsync())
     file:close()
@@ -70,8 +70,10 @@ end
 
 function Writer:close()
     local current = self.current
-    self.current = nil
+    -- Only the descriptor that has written the data is sure to learn that it did not reach the disk.
+    checked(current.path, current.file:fsync())
     local size = checked(current.path, current.file:stat()).size
+    self.current = nil
     checked(current.path, current.file:close())
     if size ~= current.entry.bytes then fail('%s was not written completely; is the disk full?', current.path) end
     current.entry.sha256 = current.hash:result():hex()
@@ -113,12 +115,11 @@ end
 function Writer:finish(manifest)
     if self.current then self:close() end
     manifest.format, manifest.catalog, manifest.files = FORMAT, self.catalog, self.files
-    for _, entry in ipairs(backup_folder.entries(manifest)) do sync(fio.pathjoin(self.partial, entry.name)) end
     local written = self:write_file(MANIFEST, json.encode(manifest) .. '\n')
     self:write_file(MANIFEST_DIGEST, ('%s  %s\n'):format(written.sha256, MANIFEST))
-    for _, name in ipairs({MANIFEST, MANIFEST_DIGEST, '.'}) do sync(fio.pathjoin(self.partial, name)) end
+    sync_folder(self.partial)
     checked(self.path, fio.rename(self.partial, self.path))
-    sync(fio.dirname(self.path))
+    sync_folder(fio.dirname(self.path))
 end
 
 --- Removes a backup that has failed.
@@ -149,6 +150,22 @@ function backup_folder.read_file(path, name)
     return bytes
 end
 
+--- The types of the fields that are read from a manifest. A list has the shape of its items.
+local MANIFEST_SHAPE = {
+    id = 'string', cluster = 'string', taken_at = 'string', catalog = {bytes = 'number', sha256 = 'string'},
+    tables = {{id = 'number', name = 'string', rows = 'number', digest = 'string'}},
+    files = {{bytes = 'number', sha256 = 'string', tables = {'number'}}},
+}
+
+local function has_shape(value, shape)
+    if type(shape) == 'string' then return type(value) == shape end
+    if type(value) ~= 'table' then return false end
+    for key in pairs(shape[1] and value or shape) do
+        if not has_shape(value[key], shape[1] or shape[key]) then return false end
+    end
+    return true
+end
+
 --- Returns the manifest of a complete backup.
 function backup_folder.read_manifest(path)
     checked(path, fio.listdir(path))
@@ -165,6 +182,8 @@ function backup_folder.read_manifest(path)
     elseif manifest.format ~= FORMAT then
         fail('the backup in %s has format %s, and this release reads format %d; use the release that made it', path,
             manifest.format, FORMAT)
+    elseif not has_shape(manifest, MANIFEST_SHAPE) then
+        fail('the backup in %s is damaged: a field of %s is missing or has the wrong type', path, MANIFEST)
     end
     -- The names follow from the format, so a manifest cannot name a file outside its folder.
     manifest.catalog.name = CATALOG

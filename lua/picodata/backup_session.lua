@@ -26,6 +26,7 @@ local TRANSIENT = {
     [20301] = true, -- NO_LEADER
     [20302] = false, -- NO_MASTER
     [20303] = false, -- WRONG_BUCKET
+    [20304] = false, -- BUCKET_LOCKED
     [20305] = true, -- UNREACHABLE
     [20306] = false, -- SCHEMA_CHANGED
     [20312] = false, -- TOO_FEW_IN_SYNC

@@ -294,7 +294,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                 Ok(())
             }
             OpKind::Transaction => Err(Error::internal("transactions cannot be nested")),
-            OpKind::InsertAbsent => Err(Error::internal("InsertAbsent is only valid in a Changes operation")),
+            OpKind::InsertAbsent | OpKind::Restore => {
+                Err(Error::internal(format!("{:?} is only valid in a Changes operation", op.verb)))
+            }
             OpKind::Rows | OpKind::Upserts => self.rows(layout, op.verb, payload, out),
             OpKind::Changes => {
                 let count = self.atomically(|batch| batch.changes(layout, payload))?;
@@ -592,6 +594,11 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             let changed = match verb {
                 OpKind::Insert | OpKind::InsertAbsent | OpKind::Replace | OpKind::InsertOrSkip => {
                     self.write_row(layout, verb, payload.raw()?)?
+                }
+                OpKind::Restore => {
+                    let tuple = payload.raw()?;
+                    self.begin_write(layout, RowRef::Tuple(tuple))?;
+                    self.store.replace(layout.table.id, tuple).map(|()| true)?
                 }
                 OpKind::Update | OpKind::Delete => {
                     let (key, expected, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);

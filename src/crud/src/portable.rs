@@ -1,5 +1,5 @@
 //! The form of rows in a backup, which does not depend on the shape of a cluster: a MessagePack array of the stored
-//! values of all columns, without the bucket.
+//! values, without the bucket. Like its tuple, a row lacks the columns that were added after it was written.
 
 use crate::layout::Layout;
 use crate::rebucket::sharding_key_reader;
@@ -7,13 +7,11 @@ use crate::row::RowWriter;
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{BucketId, Result};
 
-/// Appends a stored tuple as a portable row. Columns that were added after the tuple was written get their values, as
-/// they do when the row is stored again.
+/// Appends a stored tuple as a portable row.
 ///
 /// Errors: `Argument` for broken bytes.
 pub fn write_portable(layout: &Layout, tuple: &[u8], out: &mut Vec<u8>) -> Result<()> {
-    let padded = layout.padded(tuple)?;
-    let mut fields = Reader::new(padded.as_deref().unwrap_or(tuple));
+    let mut fields = Reader::new(tuple);
     let (len, skipped) = (fields.array_len()?, layout.table.first_column_field());
     (0..skipped).try_for_each(|_| fields.skip())?;
     write_array_len(out, len - skipped);

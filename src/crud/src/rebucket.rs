@@ -87,7 +87,7 @@ impl RowWriter<'_> {
                 (&self.layout.sharding, 1)
             }
             OpKind::Upsert => (&self.layout.sharding, 2),
-            OpKind::Rows | OpKind::Upserts | OpKind::Changes | OpKind::Transaction => {
+            OpKind::Rows | OpKind::Upserts | OpKind::Changes | OpKind::Transaction | OpKind::Restore => {
                 return Err(Error::internal("expected a single-row operation"));
             }
         };

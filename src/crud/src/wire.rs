@@ -35,12 +35,15 @@ pub enum OpKind {
     InsertAbsent = 10,
     /// `[operation, ...]` -> `[[response, ...]]`; atomic, and each operation sees the changes of the previous ones
     Transaction = 11,
+    /// Stores a tuple of a backup as it is. With the values of columns that were added after it was written, it might
+    /// be too large. Valid only inside a `Changes` operation, from format 10 on.
+    Restore = 12,
 }
 
 impl OpKind {
     fn from_number(number: u64) -> Option<OpKind> {
         use OpKind::*;
-        const ALL: [OpKind; 12] = [
+        const ALL: [OpKind; 13] = [
             Get,
             Insert,
             Replace,
@@ -53,6 +56,7 @@ impl OpKind {
             Changes,
             InsertAbsent,
             Transaction,
+            Restore,
         ];
         ALL.get(usize::try_from(number).ok()?).copied()
     }

@@ -150,13 +150,13 @@ impl Task {
     /// Returns the row as a backup stores it, if an instance is running the task. The restored cluster may have an
     /// instance of that name and incarnation, so the row names incarnation 0, which no process has.
     ///
-    /// Errors: `Corrupted`.
-    pub fn orphan_tuple(tuple: &[u8]) -> Result<Option<Vec<u8>>> {
-        let (task, mut orphaned) = (Task::from_tuple(tuple)?, Vec::new());
-        if task.state != TaskState::Running || task.incarnation.is_none() {
+    /// Errors: as `write_tuple`.
+    pub fn orphan_tuple(self) -> Result<Option<Vec<u8>>> {
+        if self.state != TaskState::Running || self.incarnation.is_none() {
             return Ok(None);
         }
-        Task { incarnation: Some(0), ..task }.write_tuple(&mut orphaned).map(|()| Some(orphaned))
+        let mut orphaned = Vec::new();
+        Task { incarnation: Some(0), ..self }.write_tuple(&mut orphaned).map(|()| Some(orphaned))
     }
 
     pub fn id(&self) -> TaskId {

@@ -26,12 +26,13 @@ pub enum Problem {
     DiskFull,
     NoLeader,
     Offline,
+    Restoring,
 }
 
 impl Problem {
-    pub const ALL: [Problem; 6] = {
+    pub const ALL: [Problem; 7] = {
         use Problem::*;
-        [Starting, Stopping, Unresponsive, DiskFull, NoLeader, Offline]
+        [Starting, Stopping, Unresponsive, DiskFull, NoLeader, Offline, Restoring]
     };
 
     /// The stable name, as documented.
@@ -43,6 +44,7 @@ impl Problem {
             Self::DiskFull => "disk_full",
             Self::NoLeader => "no_leader",
             Self::Offline => "offline",
+            Self::Restoring => "restoring",
         }
     }
 
@@ -54,6 +56,7 @@ impl Problem {
             Self::DiskFull => "the disk is full or fails; free some space on the file system of data_dir",
             Self::NoLeader => "the instance has no contact with a Raft leader; check that a majority of voters is up",
             Self::Offline => "the cluster does not count this instance as online; see picodata status",
+            Self::Restoring => "a backup is being restored; if picodata restore has stopped, run it again",
         }
     }
 }

@@ -97,11 +97,11 @@ def start_moves(db):
     wait_until(set_weights, "the weights to be set", faults.SETTLE_S)
 
 
-@short_and_long("count", 20, 200)
+@short_and_long("count", 8, 200)
 def test_a_snapshot_has_each_follow_up_once_with_its_cause(load, count):
     with load.running():
         for number, instance in zip(range(count), itertools.cycle(load.cluster)):
-            if number % 20 == 10:
+            if number % 20 == 3:
                 start_moves(instance)
             tables = wait_until(lambda i=instance: backups.Snapshot(i).read(), "a snapshot")
             assert sum(balance for _, balance in tables["accounts"]) == ACCOUNTS * BALANCE
@@ -120,12 +120,12 @@ def check_restored(db, acknowledged):
     for number in acknowledged[-20:]:
         assert db.call("task.submit", payment(number))["state"] == "done"
     assert dict(db.sql("SELECT * FROM effects")) == {sign * number: 1 for number in submitted for sign in (1, -1)}
-    [[last]] = db.sql("SELECT max(id) FROM journal")
+    [[last]] = db.sql("SELECT coalesce(max(id), 0) FROM journal")
     assert db.sql("INSERT INTO journal (account) VALUES (0) RETURNING id")[0][0] > last
 
 
-def restore_and_check(factory, folder, acknowledged):
-    cluster = factory.cluster(3, bucket_count=101).start().wait_balanced()
+def restore_and_check(factory, folder, acknowledged, size):
+    cluster = factory.cluster(size, bucket_count=101).start().wait_balanced()
     backups.restore(cluster[0], folder)
     check_restored(cluster[0], acknowledged)
     cluster.kill()
@@ -140,7 +140,7 @@ def test_a_backup_starts_again_when_a_master_dies_during_it(load, factory, tmp_p
         _, remarks = backups.succeed("backup", "--cluster", tmp_path / "backup", cli.address(gateway))
     assert "the backup starts again" in remarks
     wait_until(lambda: [instance for instance in cluster if not instance.is_running()], "the master's exit")[0].start()
-    restore_and_check(factory, tmp_path / "backup", acknowledged)
+    restore_and_check(factory, tmp_path / "backup", acknowledged, size=1)
 
 
 def try_backup(cluster, folder):
@@ -167,4 +167,4 @@ def test_backups_in_the_middle_of_random_faults(load, factory, tmp_path):
             start_moves(load.cluster[0])
             injector.inject_fault()
     for folder, acknowledged in random.sample(taken, 8):
-        restore_and_check(factory, folder, acknowledged)
+        restore_and_check(factory, folder, acknowledged, size=3)

@@ -2,6 +2,7 @@
 
 import collections
 import json
+import os
 import subprocess
 
 import msgpack
@@ -39,6 +40,12 @@ def start(*words):
     return subprocess.Popen(
         [cli.PROGRAM, *map(str, words)], env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
+
+
+def write_to_pipe(path, data):
+    """Raises `OSError` unless a process has the named pipe open. Returns whether the data has fit in its buffer."""
+    with open(os.open(path, os.O_WRONLY | os.O_NONBLOCK), "wb", buffering=0) as pipe:
+        return pipe.write(data) == len(data)
 
 
 class Snapshot:

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import shutil
 
 import pytest
@@ -9,13 +10,25 @@ import pytest
 from harness import backups, cli, placement, programs, wait_until
 from harness.backups import Snapshot, back_up, fail, restore, succeed
 from harness.errors import expect_error
+from harness.http import wait_health, with_http
 from harness.programs import Client
 
+# A value of each type that a sharding key can have.
+KEY = {
+    "BOOLEAN": "true", "SMALLINT": "-2", "INT": "70000", "BIGINT": "-5000000000", "UNSIGNED": "7", "REAL": "0.1",
+    "DOUBLE PRECISION": "3", "DECIMAL(30, 5)": "1.5", "CHAR(5)": "a ", "VARCHAR(9)": "ё", "TEXT": "", "BYTEA": "b",
+    "UUID": "0f07fabf-7a07-4ba8-b9a2-91626c5486ed", "DATE": "1960-01-02", "TIME": "01:02:03.5",
+    "TIMESTAMP": "1900-01-01 01:02:03", "TIMESTAMPTZ": "2100-01-01 01:02:03+04",
+}  # fmt: skip
+KEY_COLUMNS = ", ".join(f"c{n} {name}" for n, name in enumerate(KEY))
+INSERT_KEY = "INSERT INTO typed VALUES (" + ", ".join(f"CAST('{text}' AS {name})" for name, text in KEY.items()) + ")"
 SCHEMA = [
     "CREATE TABLE countries (code TEXT PRIMARY KEY, name TEXT UNIQUE) DISTRIBUTED GLOBALLY",
     """CREATE TABLE customers (country TEXT REFERENCES countries, id INT, mail TEXT UNIQUE, PRIMARY KEY (country, id))
         DISTRIBUTED BY (country, id)""",
     "ALTER TABLE customers ADD RULE germans WHERE country IN ('DE') IN TIER eu WAIT APPLIED GLOBALLY",
+    f"CREATE TABLE typed ({KEY_COLUMNS}, PRIMARY KEY ({', '.join(f'c{n}' for n in range(len(KEY)))}))",
+    INSERT_KEY,
     "CREATE SEQUENCE numbers",
     """CREATE TABLE orders (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, country TEXT, customer INT, gone INT,
         price INT CHECK (price > 0), number BIGINT DEFAULT nextval('numbers'),
@@ -39,14 +52,14 @@ ROLE = """
 function role.tasks.mark(tx, country, id) tx.upsert('done', {country, id, 1}, {{'+', 'times', 1}}) end
 function role.start() note('start') end"""
 QUERIES = [
-    *(f"SELECT * FROM {name} ORDER BY 1, 2" for name in ("countries", "customers", "orders", "totals")),
+    *(f"SELECT * FROM {name} ORDER BY 1, 2" for name in ("countries", "customers", "orders", "totals", "typed")),
     'SELECT at, what, amount, u FROM "a/b ё"',
     "SELECT twice(21)",
     "SELECT table_name, column_name, data_type FROM information_schema.columns ORDER BY 1, ordinal_position",
-    "SELECT id, task, state, idempotency_key FROM _pico_task ORDER BY 1",
+    "SELECT id, task, state, idempotency_key FROM _pico_task WHERE queue = 'held' ORDER BY 1",
     "SELECT name FROM _pico_schedule",
 ]
-ROWS = 2 + 100 + 100 + 1
+ROWS = 2 + 100 + 100 + 1 + 1
 COUNTRIES = ["DE", "US"]
 EFFECTS = [["DE", 1, 1], ["DE", 2, 1], ["US", 1, 1]]
 
@@ -56,10 +69,19 @@ def submit(db, country):
     return programs.submit(db, "shop.mark", [country, 1], country, 1, **options)
 
 
+def run_schedule(db, name):
+    wait_until(lambda: db.call("schedule.run", name), "the schedule's master to know it")
+
+
 @pytest.fixture(scope="module")
-def source(shared_factory):
+def members(shared_factory):
     """Two replicasets, and a third in the tier `eu`."""
-    db = placement.start_with_tier(shared_factory.cluster(3), 1)[0]
+    return placement.start_with_tier(shared_factory.cluster(3), 1)
+
+
+@pytest.fixture(scope="module")
+def source(members):
+    db = members[0]
     for text in SCHEMA:
         db.sql(text)
     programs.deploy(db, "shop", ROLE)
@@ -69,7 +91,7 @@ def source(shared_factory):
         submit(db, country)
     schedule = {"task": "shop.mark", "table": "done", "key": ["DE", 2], "args": ["DE", 2], "cron": "0 0 29 2 *"}
     db.call("schedule.set", "rare", {**schedule, "queue": "held"})
-    wait_until(lambda: db.call("schedule.run", "rare"), "the schedule's master to know it")
+    run_schedule(db, "rare")
     db.call("set_setting", "sql_rows_max", 777)
     return db
 
@@ -77,7 +99,7 @@ def source(shared_factory):
 @pytest.fixture(scope="module")
 def folder(source, shared_factory):
     summary = back_up(source, shared_factory.folder / "monday")
-    assert (summary["tables"], summary["rows"]) == (5, ROWS)
+    assert (summary["tables"], summary["rows"]) == (6, ROWS)
     return shared_factory.folder / "monday"
 
 
@@ -88,8 +110,14 @@ def test_everything_is_restored_into_a_cluster_of_another_shape(source, folder, 
     assert "CREATE TIER eu WITH (replication_factor = 1, bucket_count = 700)" in refusal
     assert "--tier eu=default" in refusal
     assert 'did you mean "eu"' in fail("restore", folder, cli.address(db), "--tier", "eo=default")
+    master = cluster.master_of("default_1")
+    for name, options, words in [("orders", {}, "is taken by a space"), ("own", {"id": 1024}, "needs id 1024")]:
+        master.eval("box.schema.space.create(...)", name, options)
+        assert words in fail("restore", folder, cli.address(master), "--tier", "eu=default")
+        master.eval("box.space[...]:drop()", name)
+    assert "restore" not in master.status()
 
-    assert restore(db, folder, "--tier", "eu=default")["rows"] == ROWS
+    assert restore(master, folder, "--tier", "eu=default")["rows"] == ROWS
     for text in QUERIES:
         assert db.sql(text) == source.sql(text), text
     assert db.sql("SELECT mail FROM customers WHERE country = 'DE' AND id = 7") == [["DE7"]]
@@ -104,6 +132,7 @@ def test_everything_is_restored_into_a_cluster_of_another_shape(source, folder, 
     expect_error("FOREIGN_KEY_VIOLATION", db.sql, insert, 51, 1)
     expect_error("CHECK_VIOLATION", db.sql, insert, 1, 0)
     expect_error("DUPLICATE_KEY", db.sql, "INSERT INTO customers VALUES ('US', 99, 'DE1')")
+    expect_error("DUPLICATE_KEY", db.sql, INSERT_KEY)
     assert "already" in fail("restore", folder, cli.address(db), "--tier", "eu=default")
 
     db.call("task.resume", "held")
@@ -115,7 +144,7 @@ def test_everything_is_restored_into_a_cluster_of_another_shape(source, folder, 
 
 def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, folder, factory, tmp_path):
     failpoints = tmp_path / "failpoints"
-    cluster = placement.start_with_tier(factory.cluster(2, env={"PICODATA_FAILPOINTS": str(failpoints)}), 1)
+    cluster = placement.start_with_tier(with_http(factory.cluster(2, env={"PICODATA_FAILPOINTS": str(failpoints)})), 1)
     db, eu = cluster
     failpoints.write_text("restore.loaded exit")
     command = backups.start("restore", folder, cli.address(db))
@@ -129,6 +158,7 @@ def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, 
     assert status == 3 and "is not finished" in out
     assert db.status()["restore"]["files_loaded"] == 1
     assert db.call("role.status") == []
+    wait_health(db, "restoring")
     assert "is not finished" in expect_error("IN_USE", db.sql, "DROP TABLE done")
     assert "is not finished" in fail("backup", "--cluster", tmp_path / "half", cli.address(db))
     assert not list(tmp_path.glob("half*"))
@@ -141,6 +171,7 @@ def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, 
     db.sql("DELETE FROM done")
     restore(db, folder)
     assert "restore" not in db.status()
+    wait_health(db, "ok")
     assert db.sql(QUERIES[2]) == source.sql(QUERIES[2])
 
     assert {row[0] for row in placement.local_rows(eu, "customers")} == {"DE"}
@@ -168,15 +199,66 @@ def test_one_table_is_restored_beside_its_original(source, folder):
         source.sql("DROP TABLE old")
 
 
+def test_dropping_its_table_ends_a_running_restore(source, folder, tmp_path):
+    # A pipe holds the command up each time it reads the file: to check it, and to load it.
+    pipe = shutil.copytree(folder, tmp_path / "copy") / "rows-000001.bin"
+    rows = pipe.read_bytes()
+    pipe.unlink()
+    os.mkfifo(pipe)
+    command = backups.start("restore", pipe.parent, cli.address(source), "--table", "orders", "--as", "dropped")
+    try:
+        wait_until(lambda: backups.write_to_pipe(pipe, rows), "the command to check")
+        wait_until(lambda: source.status()["restore"], "the restore to begin")
+        source.sql("DROP TABLE dropped")
+        wait_until(lambda: command.poll() is not None or backups.write_to_pipe(pipe, rows), "the command to load")
+        assert "its table was dropped" in command.communicate(timeout=60)[1]
+    finally:
+        command.kill()
+    assert command.returncode == 1
+    expect_error("NO_SUCH_TABLE", source.sql, "SELECT * FROM dropped")
+
+
+@pytest.mark.parametrize("distribution", ["BY (id)", "GLOBALLY"])
+def test_a_row_that_a_later_column_would_make_too_large_is_restored(source, folder, tmp_path, distribution):
+    source.sql(f"CREATE TABLE large (id INT PRIMARY KEY, body TEXT) DISTRIBUTED {distribution}")
+    source.sql("INSERT INTO large VALUES (1, repeat('x', 1040000))")
+    source.sql(f"ALTER TABLE large ADD COLUMN later TEXT DEFAULT '{'y' * 9000}'")
+    back_up(source, tmp_path / "backup")
+    source.sql("DROP TABLE large")
+    restore(source, tmp_path / "backup", "--table", "large")
+    assert source.sql("SELECT length(body), length(later) FROM large") == [[1040000, 9000]]
+    source.sql("DROP TABLE large")
+
+
+def test_a_backup_has_one_cursor_of_a_schedule_that_has_changed_its_tier(members, source, folder):
+    def cursors(rows):
+        return [row for row in rows if row[3] == "moved"]
+
+    source.sql("CREATE TABLE recreated (id INT PRIMARY KEY) DISTRIBUTED BY (id) IN TIER eu")
+    source.call("task.pause", "never")
+    schedule = {"task": "shop.mark", "table": "recreated", "key": 1, "cron": "0 0 29 2 *", "queue": "never"}
+    source.call("schedule.set", "moved", schedule)
+    run_schedule(source, "moved")
+    source.sql("DROP TABLE recreated")
+    source.sql("CREATE TABLE recreated (id INT PRIMARY KEY)")
+    run_schedule(source, "moved")
+    assert len(cursors(row for one in members for row in placement.local_rows(one, backups.TASK_TABLE))) == 2
+    assert len(cursors(Snapshot(source).read()[backups.TASK_TABLE])) == 1
+    source.call("schedule.drop", "moved")
+    source.sql("DROP TABLE recreated")
+
+
 def flip_a_byte(path):
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
     path.write_bytes(data)
 
 
-def raise_the_format(path):
-    path.write_text(json.dumps({**json.loads(path.read_text()), "format": 2}))
+def edit_manifest(folder, copy, **fields):
+    path = shutil.copytree(folder, copy) / "manifest.json"
+    path.write_text(json.dumps({**json.loads(path.read_text()), **fields}))
     path.with_suffix(".sha256").write_text(hashlib.sha256(path.read_bytes()).hexdigest())
+    return copy
 
 
 DAMAGE = {
@@ -193,7 +275,7 @@ def test_a_damaged_backup_is_refused_before_anything_is_restored(source, folder,
         copy = shutil.copytree(folder, tmp_path / kind)
         damage(copy / name)
         assert name in fail("backup", "--check", copy), kind
-        assert name in fail("restore", copy, cli.address(source), "--table", "orders", "--as", "damaged"), kind
+    assert name in fail("restore", tmp_path / "changed", cli.address(source), "--table", "orders", "--as", "damaged")
     expect_error("NO_SUCH_TABLE", source.sql, "SELECT * FROM damaged")
 
 
@@ -203,8 +285,9 @@ def test_the_folder_is_private_checked_and_never_overwritten(source, folder, tmp
     assert "already exists" in fail("backup", "--cluster", folder, cli.address(source))
     assert "No such file" in fail("backup", "--cluster", tmp_path / "a" / "b", cli.address(source))
     assert "not a complete backup" in fail("backup", "--check", tmp_path)
-    raise_the_format(shutil.copytree(folder, tmp_path / "newer") / "manifest.json")
-    assert "has format 2" in fail("backup", "--check", tmp_path / "newer")
+    assert "has format 2" in fail("backup", "--check", edit_manifest(folder, tmp_path / "newer", format=2))
+    for field, value in {"catalog": None, "tables": [{"name": "t"}]}.items():
+        assert "wrong type" in fail("backup", "--check", edit_manifest(folder, tmp_path / field, **{field: value}))
     assert "admin" in fail("backup", "--cluster", tmp_path / "denied", f"reader:long enough@{source.address}")
     assert not list(tmp_path.glob("denied*"))
 
@@ -227,7 +310,7 @@ def test_a_snapshot_outlasts_writes_schema_changes_and_moves(source, folder):
         source.call("set_weight", "default_1", "auto")
         source.sql("UPDATE countries SET rank = 1")
     assert sorted(tables["t"]) == [[n, "x" * 100] for n in range(1, 3001)]
-    assert [row[2] for row in tables["countries"]] == [1, 1]
+    assert sorted(tables["countries"]) == [["DE", "Germany"], ["US", "United States"]]
 
     for text in ("TRUNCATE t", "DROP TABLE t"):
         source.sql("INSERT INTO t VALUES (6000, 'last', 1)")

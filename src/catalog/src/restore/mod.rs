@@ -160,10 +160,10 @@ impl Restores {
 }
 
 impl State {
-    /// Returns the operations that begin a restore from the encoded catalog of a backup. They succeed on this state.
+    /// Returns the operations that begin a restore from the encoded catalog of a backup, and the state after them.
     ///
     /// Errors: `Corrupted`; `InUse` for a cluster that is not new; `Config` for a missing tier; those of a new table.
-    pub fn plan_restore(&self, request: &RestoreRequest, catalog: &[u8]) -> Result<Vec<RestoreOp>> {
+    pub fn plan_restore(&self, request: &RestoreRequest, catalog: &[u8]) -> Result<(Vec<RestoreOp>, State)> {
         let steps = match &request.table {
             Some((name, new_name)) => {
                 let table = self.plan_table(&self.decode_backup(catalog)?, (name, new_name), &request.tiers)?;
@@ -179,7 +179,7 @@ impl State {
             }
         };
         let mut trial = self.clone();
-        steps.iter().try_for_each(|step| trial.apply_restore_op(step).map(drop)).map(|()| steps)
+        steps.iter().try_for_each(|step| trial.apply_restore_op(step).map(drop)).map(|()| (steps, trial))
     }
 
     pub(crate) fn apply_restore_op(&mut self, op: &RestoreOp) -> Changes {

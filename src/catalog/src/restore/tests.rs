@@ -44,7 +44,7 @@ fn request(table: Option<(&str, &str)>) -> RestoreRequest {
 }
 
 fn begin(state: &mut State, backup: &State, request: &RestoreRequest) -> Result<u64> {
-    for step in state.plan_restore(request, &backup.to_bytes().unwrap())? {
+    for step in state.plan_restore(request, &backup.to_bytes().unwrap())?.0 {
         apply(state, Op::Restore(step)).unwrap();
     }
     Ok(state.restores.unfinished().unwrap().id)

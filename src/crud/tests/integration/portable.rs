@@ -26,9 +26,9 @@ fn a_restored_row_is_the_tuple_that_an_insert_writes_with_any_bucket_count() {
 }
 
 #[test]
-fn a_column_that_was_added_later_gets_its_value() {
+fn a_row_does_not_grow_by_a_column_that_was_added_later() {
     let mut table = Table::clone(&users().table);
     table.columns.push(Column { added: Some(int(9)), ..Column::new("later", ColumnType::BigInt, true) });
     let row = portable(&Layout::new(Arc::new(table)), &user(1, "a", int(5)));
-    assert_eq!(row, pack(&[int(1), text("a"), int(5), int(9)]));
+    assert_eq!(row, pack(&[int(1), text("a"), int(5)]));
 }

@@ -1,7 +1,7 @@
 //! Stores the rows of a backup: computes their buckets in this cluster, and sends them to the owners in slices.
 //!
-//! Rows are replaced, so a slice can be sent again after any failure. Constraints between rows are not checked: they
-//! held in the backup's snapshot, and hold again when all rows are there.
+//! Rows are replaced, so a slice can be sent again after any failure. Constraints are not checked: they held in the
+//! backup's snapshot, and hold again when all rows are there.
 
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
@@ -36,6 +36,7 @@ type Row<'a> = (BucketId, &'a [u8]);
 /// Errors: `Conflict` when that restore is not under way; `Storage` when a replicaset is full; `Timeout`.
 pub(super) fn load(id: u64, table: TableId, rows: &[u8], deadline: Deadline) -> Result<()> {
     let (router, state) = (router::get()?, node::get()?.state());
+    state.restores.running(id)?;
     let routes = router.snapshot();
     let route = routes.table_by_id(table)?;
     check_restoring(&state, id, &route.layout.table)?;
@@ -51,7 +52,9 @@ pub(super) fn load(id: u64, table: TableId, rows: &[u8], deadline: Deadline) -> 
         return router.with_retries(deadline, false, || send(id, &route.layout, &mut left, deadline));
     }
     slices(&left).try_for_each(|slice| {
-        router::global::write_rows(&route.layout, OpKind::Replace, slice.iter().map(|(_, row)| *row), deadline)
+        // A call that was held up must not overwrite a row after the restore.
+        node::get()?.state().restores.running(id)?;
+        router::global::write_rows(&route.layout, OpKind::Restore, slice.iter().map(|(_, row)| *row), deadline)
             .map(drop)
     })
 }
@@ -128,7 +131,7 @@ fn encode_slice(id: u64, layout: &Layout, rows: &[Row<'_>]) -> Result<Vec<u8>> {
     write_array_len(&mut args, rows.len());
     for (bucket, row) in rows {
         write_array_len(&mut args, 2);
-        args.push(OpKind::Replace as u8);
+        args.push(OpKind::Restore as u8);
         write_stored(row, *bucket, &mut args)?;
     }
     Ok(args)

@@ -6,11 +6,12 @@ use super::{loading, read_step, required_bytes, required_number, unknown_step_er
 use crate::host::{Call, Deadline, failpoint};
 use crate::node::{self, Node, propose, schema_change};
 use crate::roles;
-use catalog::Op;
+use crate::storage::spaces;
 use catalog::op::FORMAT_WITH_OPERATIONS;
 use catalog::restore::{RestoreOp, RestoreRequest};
+use catalog::{Op, State};
 use model::options::{Options, string_map};
-use model::{Code, Error, Result, SchemaChange};
+use model::{Code, Error, Result, SchemaChange, Table};
 use wire::message::encode;
 
 const STEP_MS: u64 = 30_000;
@@ -22,6 +23,7 @@ pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
     let propose = |op| node.propose(Op::Restore(op), deadline).map(drop);
     match step {
         "begin" => call.reply(&begin(node, &read(&["backup", "catalog", "files", "table", "as", "tiers"])?, deadline)?),
+        "resume" => call.reply(&resume(node, required_number(&read(&["id"])?, "id")?, deadline)?),
         "rows" => {
             let options = read(&["id", "table", "rows"])?;
             let (id, table) = (required_number(&options, "id")?, required_number(&options, "table")?);
@@ -45,11 +47,11 @@ pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
             }
             roles::await_everywhere(node, true, deadline)
         }
-        _ => Err(unknown_step_error(step, &["begin", "rows", "loaded", "reload", "finish"])),
+        _ => Err(unknown_step_error(step, &["begin", "resume", "rows", "loaded", "reload", "finish"])),
     }
 }
 
-/// Begins a restore, unless the last one has the same options. Returns its record, when the masters have its spaces.
+/// Begins a restore, unless the last one has the same options. Returns as `resume` does.
 fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Result<Vec<u8>> {
     let request = read_request(options)?;
     propose::await_format(node, FORMAT_WITH_OPERATIONS, deadline)?;
@@ -57,16 +59,33 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
     let find = || node.state().restores.last.clone().filter(|last| last.request == request);
     if find().is_none() {
         let state = node.state();
-        for step in state.plan_restore(&request, required_bytes(options, "catalog")?)? {
-            if let RestoreOp::BeginTable(_, restored) = &step {
-                let table = restored.definition.clone();
-                node::names::check_schema_change(&SchemaChange::CreateTable { table }, &state)?;
-            }
+        let (steps, after) = state.plan_restore(&request, required_bytes(options, "catalog")?)?;
+        let mut restored = after.schema.tables.values().filter(|table| !state.schema.is_allocated_table_id(table.id));
+        restored.try_for_each(|table| check_space_is_free(table, &state))?;
+        for step in steps {
             node.propose(Op::Restore(step), deadline)?;
         }
     }
     schema_change::await_spaces(node, deadline)?;
-    encode(&find().ok_or_else(|| Error::new(Code::Conflict, "the restored table was dropped"))?)
+    encode(&find())
+}
+
+/// Returns the record of a restore, when the masters have its spaces; nil if its table was dropped, which cancels it.
+fn resume(node: &'static Node, id: u64, deadline: Deadline) -> Result<Vec<u8>> {
+    node.catch_up(deadline)?;
+    schema_change::await_spaces(node, deadline)?;
+    encode(&node.state().restores.last.as_ref().filter(|last| last.id == id))
+}
+
+/// A restore is not rolled back when a master cannot create a space, so it must not begin.
+fn check_space_is_free(table: &Table, state: &State) -> Result<()> {
+    let hint = "drop or rename that space on all masters; --as renames a single table";
+    let named = node::names::check_schema_change(&SchemaChange::CreateTable { table: table.clone() }, state);
+    named.map_err(|error| if error.code == Code::AlreadyExists { error.with_hint(hint) } else { error })?;
+    let Some(space) = spaces::find_space(table.id)? else { return Ok(()) };
+    let message =
+        format!("table \"{}\" needs id {}, which space \"{}\" has", table.name, table.id, spaces::name_of(&space)?);
+    Err(Error::new(Code::AlreadyExists, message).with_hint("drop that space on all masters, and run the command again"))
 }
 
 fn read_request(options: &Options<'_>) -> Result<RestoreRequest> {

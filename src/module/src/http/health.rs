@@ -50,6 +50,8 @@ fn check_on_tx() -> Result<(), Problem> {
         Err(Problem::Offline)
     } else if !lease::was_valid_within(ELECTION_GRACE) {
         Err(Problem::NoLeader)
+    } else if node.state().restores.unfinished_cluster().is_some() {
+        Err(Problem::Restoring)
     } else {
         Ok(())
     }

@@ -4,13 +4,13 @@ use super::{Site, Statement};
 use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
 use crate::node;
-use crate::router::{self, MasterRoute};
+use crate::router::{self, MasterRoute, RoutingSnapshot};
 use crate::storage::transactions::export::{EXPORT_RPC, ExportRequest, ExportScope};
 use crate::storage::transactions::messages::TARGETS_MAX;
 use catalog::State;
 use model::{Code, Error, InstanceName, Result, TableId};
 use sharding::BucketRange;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wire::message::encode;
 
@@ -60,7 +60,8 @@ impl Statement {
             // This instance reads the global tables.
             let own = tables().filter(|it| if it.is_global() { *name == node.me.name } else { !buckets.is_empty() });
             let tables = own.map(|table| (table.id, table.version)).collect();
-            let open = Some(ExportScope { tables, buckets: buckets.clone(), with_rows });
+            let foreign_schedules = foreign_schedules(&before, &routes, name);
+            let open = Some(ExportScope { tables, buckets: buckets.clone(), with_rows, foreign_schedules });
             (name.clone(), ExportRequest { id: self.transaction.id, snapshot: snapshot.reference, open })
         };
         ask_all(buckets.iter().map(request).collect(), deadline)?;
@@ -86,6 +87,14 @@ impl Statement {
             deadline,
         )
     }
+}
+
+fn foreign_schedules(state: &State, routes: &RoutingSnapshot, instance: &InstanceName) -> BTreeSet<String> {
+    let own = state.topology.instances.get(instance).map(|instance| &instance.tier);
+    let foreign = state.programs.schedules.iter().filter(|(_, schedule)| {
+        routes.tier_of_tasks(state.schedule_key(schedule)).zip(own).is_some_and(|(its, own)| its.tier != *own)
+    });
+    foreign.map(|(name, _)| name.clone()).collect()
 }
 
 fn ask_all(requests: Vec<(InstanceName, ExportRequest)>, deadline: Deadline) -> Result<Vec<Vec<u8>>> {

@@ -19,9 +19,10 @@ use model::{Code, Engine, Error, Result, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use sharding::BucketRange;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::Task;
+use tasks::{Task, TaskState};
 use transactions::participant::{Horizon, ReadScope};
 use transactions::protocol::SnapshotRef;
 use wire::message::{decode, encode};
@@ -57,6 +58,8 @@ pub struct ExportScope {
     pub buckets: Vec<BucketRange>,
     /// Whether chunks have rows, and not only their counts and digests.
     pub with_rows: bool,
+    /// The schedules that fire in other tiers than that of this instance.
+    pub foreign_schedules: BTreeSet<String>,
 }
 
 #[derive(Default, Serialize)]
@@ -82,6 +85,7 @@ pub(super) struct Export {
     /// The position in `scans` of the one that is being read.
     at: usize,
     with_rows: bool,
+    foreign_schedules: BTreeSet<String>,
     _attachment: Attachment,
     _kept_buckets: Option<ScanRegistration>,
 }
@@ -120,7 +124,7 @@ impl Export {
     fn open(
         (all, storage): (&Transactions, &'static Storage),
         pinned: &PinnedSnapshot,
-        ExportScope { tables, buckets, with_rows }: ExportScope,
+        ExportScope { tables, buckets, with_rows, foreign_schedules }: ExportScope,
         deadline: Deadline,
     ) -> Result<Self> {
         buckets.iter().try_for_each(|range| storage.guard.borrow().check_no_missing_data(*range))?;
@@ -159,7 +163,7 @@ impl Export {
             // A backup must not have rows that a failover can still take back.
             acks::await_visible_rows_replicated()?;
         }
-        Ok(Self { scans, at: 0, with_rows, _attachment: attachment, _kept_buckets: kept_buckets })
+        Ok(Self { scans, at: 0, with_rows, foreign_schedules, _attachment: attachment, _kept_buckets: kept_buckets })
     }
 
     fn next_chunk(&mut self, storage: &Storage) -> Result<Chunk> {
@@ -174,7 +178,12 @@ impl Export {
             let mut part = chunk.parts.pop_if(|part| part.table == id).unwrap_or(Part { table: id, ..Part::default() });
             let mut start = 0;
             for end in &ends {
-                part.add(&table.layout, &tuples[start..*end as usize])?;
+                match &tuples[start..*end as usize] {
+                    tuple if table.layout.table.is_internal() => {
+                        part.add_task(&table.layout, tuple, &self.foreign_schedules)?
+                    }
+                    tuple => part.add(&table.layout, tuple)?,
+                }
                 start = *end as usize;
             }
             if !self.with_rows {
@@ -213,10 +222,19 @@ impl TableScan {
 }
 
 impl Part {
+    fn add_task(&mut self, layout: &Layout, tuple: &[u8], foreign_schedules: &BTreeSet<String>) -> Result<()> {
+        let task = Task::from_tuple(tuple)?;
+        // A schedule whose table was recreated in another tier has left a cursor here. Its id is that of the cursor
+        // in use, so a restore would store only one of the two.
+        if task.state == TaskState::Cursor && foreign_schedules.contains(&task.name) {
+            return Ok(());
+        }
+        self.add(layout, task.orphan_tuple()?.as_deref().unwrap_or(tuple))
+    }
+
     fn add(&mut self, layout: &Layout, tuple: &[u8]) -> Result<()> {
-        let orphaned = if layout.table.is_internal() { Task::orphan_tuple(tuple)? } else { None };
         let start = self.rows.len();
-        crud::portable::write_portable(layout, orphaned.as_deref().unwrap_or(tuple), &mut self.rows)?;
+        crud::portable::write_portable(layout, tuple, &mut self.rows)?;
         self.count += 1;
         self.digest = self.digest.wrapping_add(xxh3_64(&self.rows[start..]));
         Ok(())

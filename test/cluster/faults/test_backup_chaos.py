@@ -163,7 +163,8 @@ def test_backups_in_the_middle_of_random_faults(load, factory, tmp_path):
 
     # An instance dies with the thread that has started it, so this thread injects the faults.
     with load.running(), Loop(back_up):
-        for _ in range(8):
+        while injector.injected.total() < 8 or len(taken) < 8:
+            assert injector.injected.total() < 100, f"only {len(taken)} backups were made"
             start_moves(load.cluster[0])
             injector.inject_fault()
     for folder, acknowledged in random.sample(taken, 8):

@@ -107,15 +107,29 @@ local function spread_failure(group, opts)
     end
 end
 
---- Sends the items that have not failed, and records the outcome of each.
+local function write_objects(space, verb, elements, opts)
+    space:check_unchanged()
+    return picodata.crud[verb .. '_object_many'](space.name, elements, opts)
+end
+
+--- Returns the failure of one of `count` items that were sent together. A global table takes all inserts or none, and
+--- does not tell which key exists. Reporting each as a duplicate would tell the caller that it is stored.
+local function failure_among(space, verb, count, failure)
+    local is_shared = space.is_global and verb ~= 'upsert' and count > 1
+    if not is_shared or errors.code_of(failure) ~= errors.DUPLICATE_KEY then return failure end
+    local message = '%s: a global table takes all tuples or none, and one of them is a duplicate'
+    return errors.new(NOT_PERFORMED.class_name, errors.CANCELLED, message:format(NOT_PERFORMED.err))
+end
+
+--- Sends the items that have not failed, and records the outcome of each. If one is invalid, none is written: then it
+--- returns the items that were sent and the position of that one.
 local function send(space, verb, items, opts)
     local sent, elements = {}, {}
     for _, item in ipairs(items) do
         if item.failure == nil then sent[#sent + 1], elements[#sent + 1] = item, item.element end
     end
     if #sent == 0 then return end
-    space:check_unchanged()
-    local is_answered, result = pcall(picodata.crud[verb .. '_object_many'], space.name, elements, {
+    local is_answered, result = pcall(write_objects, space, verb, elements, {
         timeout = opts.timeout,
         noreturn = opts.noreturn,
         stop_on_error = opts.stop_on_error,
@@ -124,19 +138,36 @@ local function send(space, verb, items, opts)
     })
     if not is_answered then
         -- An invalid row fails the whole call, whose message begins with the row's number.
-        local invalid = tonumber(tostring(result):match('^row (%d+):'))
-        for position, item in ipairs(sent) do
-            item.failure = invalid and position ~= invalid and NOT_PERFORMED or result
-        end
-        return
+        local number, reason = tostring(result):match('^row (%d+): (.*)$')
+        local failure = number and NOT_PERFORMED or failure_among(space, verb, #sent, result)
+        for _, item in ipairs(sent) do item.failure = failure end
+        if number == nil then return end
+        sent[tonumber(number)].failure = {code = errors.code_of(result), message = reason}
+        return sent, tonumber(number)
     end
     for _, failure in ipairs(result.errors) do
-        sent[failure.row].failure = failure.code == errors.CANCELLED and NOT_PERFORMED or failure
+        sent[failure.row].failure = failure.code == errors.CANCELLED and NOT_PERFORMED
+            or failure_among(space, verb, #sent, failure)
     end
     local written = 0
     for _, item in ipairs(sent) do
         if item.failure == nil then written, item.row = written + 1, result.rows[written + 1] end
     end
+end
+
+--- Like `send`, but an invalid item does not keep the others from being written. Those after it are sent in two halves,
+--- so that many invalid items do not take quadratic time.
+local function send_valid(space, verb, items, opts)
+    local sent, invalid = send(space, verb, items, opts)
+    -- The error has aborted the caller's transaction.
+    if invalid == nil or core.is_in_transaction() or box.is_in_txn() then return end
+    local middle = math.floor((invalid + #sent) / 2)
+    for _, range in ipairs({{1, invalid - 1}, {invalid + 1, middle}, {middle + 1, #sent}}) do
+        local part = table.move(sent, range[1], range[2], 1, {})
+        for _, item in ipairs(part) do item.failure = nil end
+        send_valid(space, verb, part, opts)
+    end
+    fiber.yield()
 end
 
 --- Sends the items of one replicaset again, unless one of them may have been written or has stopped the others.
@@ -156,7 +187,7 @@ local function resend(space, verb, group, opts)
 end
 
 local function write_items(space, verb, items, opts)
-    if not opts.stop_on_error and not opts.rollback_on_error then return send(space, verb, items, opts) end
+    if not opts.stop_on_error and not opts.rollback_on_error then return send_valid(space, verb, items, opts) end
     for _, group in ipairs(first_failed(items) and by_replicaset(space, items) or {}) do spread_failure(group, opts) end
     local valid, failed = {}, {}
     for _, item in ipairs(items) do

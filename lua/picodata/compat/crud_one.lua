@@ -51,10 +51,12 @@ end
 --- Returns update operations as `picodata.crud` takes them, or nil if one works inside a JSON value, which it cannot
 --- do. `key` has the values of the row's key by field position.
 function one.to_stored_operations(space, operations, key)
-    if type(operations) ~= 'table' then errors.raise(errors.ARGUMENT, 'update operations must be an array') end
+    if type(operations) ~= 'table' or not options.is_array(operations) then
+        errors.raise(errors.ARGUMENT, 'update operations must be an array')
+    end
     local stored = {}
     for _, operation in ipairs(operations) do
-        if type(operation) ~= 'table' or table.maxn(operation) < 2 then
+        if type(operation) ~= 'table' or table.maxn(operation) < 3 then
             errors.raise(errors.ARGUMENT, 'an update operation must be an array of an operator, a field and a value')
         end
         local fieldno, path = target_of(space, operation[2])

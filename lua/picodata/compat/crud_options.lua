@@ -17,6 +17,17 @@ local TYPES = {
     mode = 'string', fields = 'table',
 }
 
+--- Applications write `math.huge` for no limit, which `picodata.crud` does not take.
+local MAXIMUM = {timeout = 1e9, request_timeout = 1e9, batch_size = 1e9}
+
+--- Whether a table has only numbers as keys. Reading a map as an array would silently skip its entries.
+function options.is_array(value)
+    for key in pairs(value) do
+        if type(key) ~= 'number' then return false end
+    end
+    return true
+end
+
 --- Returns the set of the options that a function takes: those in a list separated by spaces, and the common ones.
 function options.known(names)
     local known = {timeout = true, vshard_router = true}
@@ -46,14 +57,20 @@ function options.read(name, position, given, known)
                 errors.raise(errors.ARGUMENT, 'bad argument opts.%s to crud.%s (%s expected, got %s)', option, name,
                     TYPES[option], type(value))
             end
-            read[option] = value
+            read[option] = MAXIMUM[option] and math.min(value, MAXIMUM[option]) or value
         end
+    end
+    if read.fields ~= nil and not options.is_array(read.fields) then
+        errors.raise(errors.ARGUMENT, 'bad argument opts.fields to crud.%s (array expected, got map)', name)
     end
     return read
 end
 
 --- Returns the options of `picodata.crud` for a read.
 function options.of_read(opts)
+    if opts.mode ~= nil and opts.mode ~= 'read' and opts.mode ~= 'write' then
+        errors.raise(errors.ARGUMENT, [[option "mode" must be 'read' or 'write']])
+    end
     return {
         timeout = opts.timeout,
         request_timeout = opts.request_timeout,

@@ -9,6 +9,7 @@
 
 local errors = require('picodata.compat.crud_errors')
 local field_types = require('picodata.compat.field_types')
+local options = require('picodata.compat.crud_options')
 local paths = require('picodata.compat.crud_paths')
 local rows = require('picodata.compat.crud_rows')
 
@@ -56,6 +57,7 @@ local function parse(space, position, given)
         condition.index = name == (space.fields[fieldno] or {}).name and index_beginning_with(space, fieldno) or nil
     end
     if type(value) == 'table' and (condition.index ~= nil or not (space.fields[fieldno] or {}).is_json) then
+        if not options.is_array(value) then malformed('the value of condition %d is a map', position) end
         -- The value of a field that begins an index may have further parts of that index.
         if #value > 1 and condition.index ~= nil then condition.fields = condition.index.fields end
         condition.values = value
@@ -117,7 +119,7 @@ end
 function plans.make(space, given, opts)
     if given == nil then given = {} end
     if #given > CONDITIONS_MAX then malformed('there are %d, and at most %d are allowed', #given, CONDITIONS_MAX) end
-    if next(given) ~= nil and #given == 0 then malformed('they must be an array') end
+    if not options.is_array(given) then malformed('they must be an array') end
     local conditions, scanned = {}, nil
     for position = 1, #given do
         conditions[position] = parse(space, position, given[position])

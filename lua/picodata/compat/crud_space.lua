@@ -5,7 +5,7 @@
 --
 -- A space has these members:
 --
---   name, bucket_count
+--   name, bucket_count, is_global
 --   fields         {{name=, type=, is_nullable=, has_default=, is_json=, codec=}, ...}; `codec` is from `field_types`
 --   format         the same as results have it
 --   fieldno_of     the position of each field, by name. The members below hold such positions
@@ -155,7 +155,7 @@ local function build(name, described)
         signature[fieldno] = msgpack.encode({column.name, column.sql_type})
     end
     space.signature, space.bucket_count = table.concat(signature), described.bucket_count
-    space.stored_key = positions(space, described.primary_key)
+    space.stored_key, space.is_global = positions(space, described.primary_key), #described.sharding_key == 0
     for _, fieldno in ipairs(space.stored_key) do
         space.is_bucket_in_key = space.is_bucket_in_key or fieldno == space.bucket
     end

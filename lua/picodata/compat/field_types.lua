@@ -7,6 +7,7 @@
 --   to_column    optional: returns the value to write, or nil and the reason why the column would change it
 --   from_column  optional: returns the field's value for what `picodata.crud` has read
 
+local core = require('picodata.core')
 local decimal = require('decimal')
 local digest = require('digest')
 local exact_json = require('picodata.json')
@@ -85,11 +86,17 @@ local function to_json(value)
     return json.encode({[PACKED] = digest.base64_encode(bytes, {nowrap = true})})
 end
 
+local function decode_packed(base64)
+    local bytes = digest.base64_decode(base64)
+    core.check_depth(bytes)
+    return (msgpack.decode(bytes))
+end
+
 local function from_json(text)
     local value = json.decode(text)
     if type(value) ~= 'table' or not is_string(value[PACKED]) then return value end
     -- SQL can write any object with this member.
-    local is_packed, unpacked = pcall(msgpack.decode, digest.base64_decode(value[PACKED]))
+    local is_packed, unpacked = pcall(decode_packed, value[PACKED])
     if is_packed then return unpacked end
     return value
 end

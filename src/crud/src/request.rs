@@ -184,13 +184,11 @@ impl<'a> Options<'a> {
             "return_errors" => self.return_errors = reader.bool().map_err(|_| wrong("true or false"))?,
             "return_examined" => self.return_examined = reader.bool().map_err(|_| wrong("true or false"))?,
             "transaction" => self.transaction = Some(reader.str().unwrap_or_default().parse()?),
-            "mode" => {
-                let mode = reader.str().ok().filter(|mode| matches!(*mode, "read" | "write"));
-                self.reads.needs_master = mode.ok_or_else(|| wrong("'read' or 'write'"))? == "write";
-            }
-            "prefer_replica" => self.reads.prefers_replica = reader.bool().map_err(|_| wrong("true or false"))?,
-            "balance" => self.reads.balances = reader.bool().map_err(|_| wrong("true or false"))?,
-            "request_timeout" => self.reads.replica_timeout_ms = Some(duration_ms()?),
+            // Earlier releases took any value for these four and read from masters, so such calls must still do that.
+            "mode" => self.reads.needs_master = !matches!(reader.str(), Ok("read")),
+            "prefer_replica" => self.reads.prefers_replica = reader.bool().unwrap_or(false),
+            "balance" => self.reads.balances = reader.bool().unwrap_or(false),
+            "request_timeout" => self.reads.replica_timeout_ms = duration_ms().ok(),
             name if IGNORED.contains(&name) => {}
             name => {
                 let error = Error::new(Code::Argument, format!("there is no option \"{name}\""));
@@ -291,7 +289,9 @@ mod tests {
         assert_eq!(error(&[("noreturn", &[1])]), "option \"noreturn\" must be true or false");
         assert_eq!(read(&options(&[("timeout", &[0xc0])])), Ok(Options::default()));
         assert_eq!(read(&options(&[("batch_size", &[7]), ("bucket_id", &[7])])), Ok(Options::default()));
-        assert_eq!(error(&[("mode", &[7])]), "option \"mode\" must be 'read' or 'write'");
+        let odd = options(&[("prefer_replica", &[1]), ("balance", &[1]), ("request_timeout", &[0xff])]);
+        assert_eq!(read(&odd), Ok(Options::default()));
+        assert!(read(&options(&[("mode", &[7])])).unwrap().reads.needs_master);
     }
 
     proptest! {

@@ -1,5 +1,6 @@
 """With the option `compat`, `crud.*` behaves as tarantool/crud does, and reads can go to replicas."""
 
+import base64
 import decimal
 import functools
 import itertools
@@ -146,6 +147,50 @@ def test_errors_are_returned_and_mistakes_in_the_call_are_raised(db, customers):
     ):
         assert message in failure(db.crud_insert, customers, row).err
     assert "opts.timeuot" in error_of(db.crud_get, customers, 1, {"timeuot": 1}).message
+
+
+def test_a_map_is_not_read_as_an_empty_array(db, people):
+    for conditions in ([["==", "id", {"id": 1}]], [["==", "name", {"a": 1}]], {"id": 1}):
+        assert "parse conditions" in db.call("crud.select", people, conditions)[1]["err"]
+    for operations in ({"name": "Bo"}, [["=", "name"]]):
+        assert "must be an array" in db.call("crud.update", people, 1, operations)[1]["err"]
+    assert "array expected" in error_of(db.crud_get, people, 1, {"fields": {"name": True}}).message
+
+
+def test_limits_may_be_infinite(db, people):
+    options = dict.fromkeys(("timeout", "request_timeout", "batch_size", "first"), float("inf"))
+    assert keys(db.crud_select(people, [[">", "id", 18]], options)) == [19, 20]
+
+
+def test_only_the_compatible_module_refuses_odd_values_of_read_options(one, db, people):
+    assert "'read' or 'write'" in failure(db.crud_get, people, 1, {"mode": "rw"}).err
+    odd = {"mode": "rw", "prefer_replica": 1, "balance": "yes", "request_timeout": -1}
+    assert one.call("crud.get", people, [1, 477], odd)["rows"] == [[1, 477, "n1", 1]]
+
+
+def test_a_value_that_its_column_refuses_fails_only_its_own_tuple(one, db):
+    one.sql("CREATE TABLE codes (id INT PRIMARY KEY, code VARCHAR(2))")
+    refused = [2, 3, 7, 10]
+    with pytest.raises(CrudModuleManyError) as raised:
+        db.crud_insert_many("codes", [[key, "long" if key in refused else "ok"] for key in range(1, 11)])
+    assert keys(raised.value.success_list) == keys(db.crud_select("codes")) == [1, 4, 5, 6, 8, 9]
+    assert [error.operation_data[0] for error in raised.value.errors_list] == refused
+    assert all(error.err.startswith('column "code"') for error in raised.value.errors_list)
+
+
+def test_new_tuples_of_a_global_table_are_not_reported_as_duplicates(one, db):
+    one.sql("CREATE TABLE everywhere (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    db.crud_insert("everywhere", [1])
+    for rows, classes in (([[2], [1]], ["NotPerformedError"] * 2), ([[1]], ["InsertManyError"])):
+        assert [error["class_name"] for error in db.call("crud.insert_many", "everywhere", rows)[1]] == classes
+    assert keys(db.crud_select("everywhere")) == [1]
+
+
+def test_packed_json_that_nests_too_deep_is_read_as_it_is_stored(one, db):
+    one.sql("CREATE TABLE deep (id INT PRIMARY KEY, data JSON)")
+    stored = {"$msgpack": base64.b64encode(b"\x91" * 100_000 + b"\x01").decode()}
+    one.call("crud.insert", "deep", [1, stored])
+    assert db.crud_get("deep", 1).rows == [[1, stored]]
 
 
 def test_a_chosen_bucket_id_is_part_of_the_key_and_places_the_row(one, db, customers):
@@ -386,6 +431,30 @@ def test_replicas_return_every_row_while_buckets_move(factory):
         one.call("set_weight", filled, 1)
         one.call("set_weight", emptied, 0)
         wait_until(functools.partial(is_moved, emptied), "the end of the moves")
+
+
+def test_a_replica_refuses_buckets_whose_deletion_arrives_before_its_catalog_shows_the_move(factory):
+    cluster = factory.cluster(2, replication_factor=2, bucket_count=60).start()
+    cluster.wait_in_sync()
+    master = cluster.master_of("default_1")
+    replica = next(it for it in cluster if it is not master)
+    master.sql("CREATE TABLE t (id INT PRIMARY KEY, who TEXT)")
+    cluster.wait_one_schema()
+    [[table_id]] = master.sql("SELECT id FROM _pico_table WHERE name = 't'")
+    replica.eval(MARK_ROWS, table_id, "replica")
+    by_bucket = {master.call("bucket_id", "t", key): key for key in range(20)}
+    low, moved, high = sorted(by_bucket)[:3]
+    master.call("crud.insert_many", "t", [[by_bucket[bucket], "master"] for bucket in (low, moved, high)])
+
+    def servers():
+        options = {"prefer_replica": True}
+        found = [replica.call("crud.get", "t", by_bucket[bucket], options) for bucket in (low, moved, high)]
+        return [result["rows"][0][1] for result in (*found, replica.call("crud.min", "t", 0, options))]
+
+    wait_until(lambda: servers() == ["replica"] * 4, "reads from the replica")
+    # The source of a move writes this receipt before it deletes the rows.
+    master.eval("box.space._pico_truncations:replace(...)", [2**32 + moved, moved, 1000, False])
+    wait_until(lambda: servers() == ["replica", "master", "replica", "master"], "the replica to refuse one bucket")
 
 
 def test_without_the_option_the_name_is_free(factory):

@@ -4,7 +4,7 @@
 use crate::host::lua::{bytes_arg, return_bytes};
 use crate::router::{self, TableRoute};
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, nested};
 use serde::Serialize;
 use std::ffi::c_int;
 use std::rc::Rc;
@@ -103,4 +103,14 @@ pub unsafe extern "C-unwind" fn replicaset_of(l: *mut lua_State) -> c_int {
     };
     // SAFETY: the strings are arguments 1 and 2 and stay on the stack until this function returns.
     unsafe { return_bytes(l, || find(bytes_arg(l, 1), bytes_arg(l, 2))) }
+}
+
+/// `core.check_depth(bytes)`: raises for MessagePack that nests too deep for Tarantool's decoder, which would overflow
+/// the stack.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn check_depth(l: *mut lua_State) -> c_int {
+    // SAFETY: the string is argument 1 and stays on the stack until this function returns.
+    unsafe { return_bytes(l, || nested::check_depth(bytes_arg(l, 1).unwrap_or_default()).map(|()| Vec::new())) }
 }

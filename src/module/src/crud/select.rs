@@ -28,6 +28,7 @@ fn find(
     if atomic::is_in_task() {
         return find_in_task(route, &selection);
     }
+    let reads = if atomic::is_running() { ReadPreference::default() } else { reads };
     router::get()?.select(route, selection, count_only, within, reads, deadline)
 }
 

@@ -24,7 +24,7 @@ pub fn choose<'s>(
 ) -> Option<&'s Instance> {
     let replicaset = state.topology.replicasets.get(replicaset)?;
     let master = replicaset.master.as_ref();
-    // Only the master knows which buckets a restored backup lacks, and refuses to read them.
+    // Only the master can explain to the caller that a restored backup lacks buckets.
     if master.is_some_and(|master| progress::lag(node, master).missing_buckets > 0) {
         return None;
     }

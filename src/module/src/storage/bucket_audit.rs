@@ -39,12 +39,21 @@ fn key(number: u64) -> Vec<u8> {
 }
 
 fn read_receipts() -> Result<RangeMap<BucketMoveReceipt>> {
-    let mut rows = TRUNCATIONS_SPACE.iterate(0, IteratorKind::Ge, &key(KEY_BASE))?;
+    read_receipts_of(BucketRange::new(1, BucketId::MAX))
+}
+
+/// Returns the receipts that cover any of these buckets.
+fn read_receipts_of(wanted: BucketRange) -> Result<RangeMap<BucketMoveReceipt>> {
+    let mut rows = TRUNCATIONS_SPACE.iterate(0, IteratorKind::Le, &key(KEY_BASE + u64::from(wanted.last)))?;
     let (mut receipts, mut row) = (RangeMap::default(), Vec::new());
     while rows.copy_next(&mut row)? {
         let mut reader = Reader::new(&row);
         reader.array_len()?;
-        let buckets = BucketRange::new((reader.uint()? - KEY_BASE) as BucketId, reader.uint()? as BucketId);
+        let Some(first) = reader.uint()?.checked_sub(KEY_BASE) else { break };
+        let buckets = BucketRange::new(first as BucketId, reader.uint()? as BucketId);
+        if buckets.last < wanted.first {
+            break;
+        }
         let epoch = reader.uint()? as Epoch;
         receipts.set(
             buckets,
@@ -53,6 +62,18 @@ fn read_receipts() -> Result<RangeMap<BucketMoveReceipt>> {
         row.clear();
     }
     Ok(receipts)
+}
+
+/// Whether the local data lacks any of these sorted buckets, which `state` assigns to this instance's replicaset.
+///
+/// Errors: any Tarantool error.
+pub(super) fn lacks_any(state: &State, me: &Instance, buckets: &[BucketRange]) -> Result<bool> {
+    let (Some(first), Some(last)) = (buckets.first(), buckets.last()) else { return Ok(false) };
+    let Some(map) = state.placement.map(&me.tier) else { return Ok(true) };
+    let span = BucketRange::new(first.first, last.last);
+    let owned = map.owned_by(&me.replicaset).filter(|range| range.buckets.overlaps(span));
+    let missing = receipts::missing_buckets(owned, &state.placement.received, &read_receipts_of(span)?);
+    Ok(missing.iter().any(|missing| buckets.iter().any(|range| range.overlaps(*missing))))
 }
 
 fn row(buckets: BucketRange, receipt: BucketMoveReceipt) -> Vec<u8> {

@@ -1,13 +1,14 @@
 //! `picodata.peer.replica_select`: a selection that a replica serves.
 //!
 //! A replica's rows come from its master's log and its catalog from Raft, so neither tells how far the other is. It
-//! therefore answers only while its catalog shows that the buckets are at rest and that it is in sync. After any
-//! refusal the router asks the master.
+//! therefore answers only while it has a lease, its catalog shows that it is in sync and that the buckets are at rest,
+//! and the receipts of moves among its rows agree with that catalog. After any refusal the router asks the master.
 
 use super::transactions::reads::Visibility;
-use super::{Storage, select};
+use super::{Storage, bucket_audit, select};
 use crate::host::Call;
 use crate::node::{self, Node};
+use crate::replication::lease;
 use crud::scan::FoundRows;
 use crud::{Layout, Selection};
 use model::msgpack::Reader;
@@ -32,7 +33,7 @@ pub fn check_catalog_version(version: u64) -> Result<()> {
 }
 
 impl Storage {
-    /// Finds rows of a sharded table in these buckets, without a lease and without waiting for commits. May yield.
+    /// Finds rows of a sharded table in these buckets, without waiting for commits. May yield.
     ///
     /// Errors: `NotReady` when the rows may be incomplete; those of `select`.
     pub fn select_as_replica(
@@ -67,16 +68,21 @@ impl Storage {
 
 /// Returns the catalog versions at which rows last changed their replicaset and their tier.
 ///
-/// Errors: `NotReady` unless this instance is in sync, its catalog is current, and none of the buckets is moving.
+/// Errors: `NotReady` unless this instance is in sync, has a lease, and has all of the buckets, none of them moving.
 fn check_at_rest(node: &Node, buckets: &[BucketRange]) -> Result<(u64, u64)> {
     let state = node.state();
-    let instance = state.topology.instances.get(&node.me.name);
-    let replicaset = instance.and_then(|instance| state.topology.replicasets.get(&instance.replicaset));
-    if node.raft.leader().is_none() || !replicaset.is_some_and(|it| it.in_sync.contains(&node.me.name)) {
+    let me = state.topology.instances.get(&node.me.name).ok_or_else(|| refusal("it is not in the cluster"))?;
+    let replicaset = state.topology.replicasets.get(&me.replicaset);
+    // Without a lease, the instance may have left the members in sync and not know it.
+    if !lease::is_valid() || !replicaset.is_some_and(|it| it.in_sync.contains(&me.name)) {
         return Err(refusal("it is not in sync"));
     }
     if state.placement.moves.values().any(|m| buckets.iter().any(|range| range.overlaps(m.buckets))) {
         return Err(refusal("the buckets are moving"));
+    }
+    // The deletion of moved rows can arrive before the catalog shows the move. Its receipt precedes it in the log.
+    if bucket_audit::lacks_any(&state, me, buckets)? {
+        return Err(refusal("it does not have the rows of all buckets"));
     }
     Ok((state.placement.version, state.placement.switched))
 }

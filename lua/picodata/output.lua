@@ -9,6 +9,8 @@ local progress = require('picodata.progress')
 local terminal = require('picodata.terminal')
 local utf8_text = require('picodata.text')
 
+ffi.cdef [[ void clearerr(void *stream); int ferror(void *stream); ]]
+
 local output = {}
 
 local TERMINAL_CELL_CHARS_MAX, TERMINAL_ROWS_MAX = 60, 1000
@@ -24,10 +26,12 @@ local captured
 --- Prints strings. Raises on a write error, so that an export to a full disk fails.
 function output.write(...)
     progress.clear()
-    local is_written, reason, code = io.stdout:write(...)
-    if is_written then is_written, reason, code = io.stdout:flush() end
+    ffi.C.clearerr(io.stdout)
+    -- If the flush at a line end fails, the C library drops the text and reports success. Only the error flag shows it.
+    if io.stdout:write(...) and io.stdout:flush() and ffi.C.ferror(io.stdout) == 0 then return end
+    local code = errno()
     if code == errno.EPIPE then error(output.PIPE_CLOSED, 0) end
-    if not is_written then error('the output cannot be written: ' .. reason, 0) end
+    error('the output cannot be written: ' .. errno.strerror(code), 0)
 end
 
 --- Prints a line.

@@ -88,6 +88,16 @@ def test_a_failed_deploy_keeps_the_only_copy_of_a_column_that_it_cleared(db):
     assert db.sql("SELECT email FROM people") == [["kept"]]
 
 
+def test_a_migration_does_not_wait_for_locks_on_other_tables(db):
+    db.sql("CREATE TABLE held (id INT PRIMARY KEY); CREATE TABLE seeded (id INT PRIMARY KEY)")
+    handle = {"transaction": db.call("sql", "BEGIN", [], {"idle_timeout": 600})["transaction"]}
+    # Rows with equal keys are in one bucket.
+    db.call("sql", "INSERT INTO held VALUES (1)", [], handle)
+    deploy(db, "seeder", more=numbered("INSERT INTO seeded VALUES (1)"))
+    db.call("sql", "COMMIT", [], handle)
+    assert db.sql("SELECT * FROM seeded") == [[1]]
+
+
 def test_unnumbered_files_run_in_a_new_cluster(db):
     texts = {"init": "CREATE TABLE trail (id INT PRIMARY KEY, v TEXT)", "seed": "INSERT INTO trail VALUES (1, '')"}
     texts |= {name: f"UPDATE trail SET v = v || ' {name}'" for name in ["v1_step2", "v1_step10", "V2__a"]}

@@ -13,6 +13,7 @@ use crate::router::tasks::Responses;
 use crate::storage::procedure::mark_not_retryable;
 use catalog::op::FORMAT_7;
 use catalog::programs::HandlerKind;
+use crud::batch::RowRef;
 use crud::batch::{RESPONSES_BYTES_MAX, response_full_error};
 use model::access::{ADMIN, OPERATOR};
 use model::msgpack::write_array_len;
@@ -23,7 +24,7 @@ use std::rc::Rc;
 use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, Interruption, TaskStore};
 use tasks::task_index::{HandlerQueue, WaitReason};
-use tasks::{Task, TaskState, TaskToken, encoding};
+use tasks::{Task, TaskId, TaskState, TaskToken, encoding};
 use wire::message::{decode, encode};
 
 struct Job {
@@ -114,6 +115,13 @@ fn authorized_task(part: &mut Subtransaction<'_, '_>, token: TaskToken, by: Role
     part.effects.state.check_execute(by, &task.name).map(|()| task)
 }
 
+/// Errors: `RowLocked` if a transaction may be about to commit the same receipt.
+fn check_receipt_unlocked(part: &Subtransaction<'_, '_>, receipt: TaskId) -> Result<()> {
+    let mut key = Vec::new();
+    master::write_key(&mut key, part.effects.bucket(receipt), receipt);
+    crate::storage::transactions::locks::check_access(&master::task_table_route()?.layout, RowRef::Key(&key), true)
+}
+
 /// Cancels a task at once, or when the `compute` that runs for it has stopped.
 fn cancel(part: &mut Subtransaction<'_, '_>, task: Task) -> Result<Task> {
     let state = &part.effects.state;
@@ -181,10 +189,7 @@ impl Job {
                 return rules::submit_follow_ups(part, *at, follow_ups).map(|()| answer);
             }
             Request::Once { receipt, operation } => {
-                // A transaction may be about to commit the same receipt.
-                if crate::storage::transactions::locks::any_lock_in(part.effects.bucket(*receipt)).is_some() {
-                    return Err(Error::new(Code::RowLocked, "a row in the bucket is locked by a transaction"));
-                }
+                check_receipt_unlocked(part, *receipt)?;
                 let is_new = rules::write_deduplication_receipt(part, *receipt)?;
                 if is_new {
                     (part.steps)(operation, &mut Vec::new())?;

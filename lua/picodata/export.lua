@@ -67,7 +67,8 @@ end
 
 -- Writes under a temporary name, so that an incomplete export never looks complete. A lost snapshot is taken again.
 local function write_file(args, options)
-    local file, old = files.open(args.file .. '.partial', {'O_WRONLY', 'O_CREAT', 'O_APPEND'}), fio.stat(args.file)
+    local old, flags = fio.stat(args.file), {'O_WRONLY', 'O_CREAT', 'O_APPEND', 'O_NOFOLLOW'}
+    local file = files.open(args.file .. '.partial', flags, old and old.mode)
     if not file:try_lock() then error('another process is exporting to ' .. args.file, 0) end
     local function attempt()
         if old then file:check(fio.chmod(file.path, old.mode)) end

@@ -1,5 +1,6 @@
 -- Files for `picodata import` and `picodata export`. Unlike those of `fio`, each operation raises if it fails.
 
+local bit = require('bit')
 local errno = require('errno')
 local ffi = require('ffi')
 local fio = require('fio')
@@ -9,8 +10,8 @@ ffi.cdef [[ int flock(int fd, int operation); ]]
 local files = {}
 
 local LOCK_EXCLUSIVE, LOCK_NO_WAIT = 2, 4
---- The umask applies too.
-local MODE = tonumber('666', 8)
+local SHARED_MODE = tonumber('666', 8)
+files.PRIVATE_MODE = tonumber('600', 8)
 
 --- Raises the error of the last system call.
 function files.fail(path)
@@ -20,8 +21,10 @@ end
 local File = {}
 File.__index = File
 
-function files.open(path, flags)
-    return setmetatable({path = path, handle = fio.open(path, flags, MODE) or files.fail(path)}, File)
+--- A new file gets the permissions to read and write that `mode` has, by default all, and that the umask allows.
+function files.open(path, flags, mode)
+    local handle = fio.open(path, flags, bit.band(mode or SHARED_MODE, SHARED_MODE))
+    return setmetatable({path = path, handle = handle or files.fail(path)}, File)
 end
 
 --- Returns a new file that has no name, and disappears with this process. Its `path` works within the process.

@@ -22,7 +22,9 @@ local EXIT_REJECTED = 4
 local TIMEOUT_S = 60
 local BATCH_ROWS_MAX = 100000
 local COPY_BYTES = 1024 * 1024
-local NO_SUCH_TABLE, INVALID_STATEMENT, IDEMPOTENCY_MISMATCH = 20101, 20106, 20116
+--- The receipts of a batch expire one by one after 7 days. Without some of them its rows could be written twice.
+local RESUME_DAYS_MAX = 6
+local NO_SUCH_TABLE, ALREADY_EXISTS, INVALID_STATEMENT, IDEMPOTENCY_MISMATCH = 20101, 20105, 20106, 20116
 local RESTART_HINT = 'to begin again from the first row, give --restart'
 
 import.FLAGS = {
@@ -69,6 +71,9 @@ local function check_arguments(args)
             arguments.usage_error('--%s names the file that is imported', flag)
         end
     end
+    if args.rejects and args.journal and fio.abspath(args.rejects) == fio.abspath(args.journal) then
+        arguments.usage_error('--rejects and --journal name the same file')
+    end
 end
 
 -- The input -----------------------------------------------------------------------------------------------------------
@@ -88,16 +93,17 @@ local function spool(path)
     end
 end
 
--- Returns `{name=, path=, bytes=, identity=}`. A later run recognizes the input by its identity.
+-- Returns `{name=, path=, bytes=, mode=, identity=}`. A later run recognizes the input by its identity.
 local function open_input(path)
     if path ~= '-' and not (fio.stat(path) or files.fail(path)):is_fifo() then
         if not fio.path.is_file(path) then error(path .. ' is not a file', 0) end
-        return {name = path, path = path, bytes = fio.stat(path).size, identity = fio.abspath(path)}
+        local stat = fio.stat(path)
+        return {name = path, path = path, bytes = stat.size, mode = stat.mode, identity = fio.abspath(path)}
     end
     local copy, checksum = spool(path)
     -- `copy` must stay referenced, or the garbage collector closes it.
     local input = {name = path == '-' and 'stdin' or path, path = copy.path, bytes = copy:size(), copy = copy}
-    input.identity = ('%.0f %.0f'):format(input.bytes, checksum)
+    input.mode, input.identity = files.PRIVATE_MODE, ('%.0f %.0f'):format(input.bytes, checksum)
     return input
 end
 
@@ -175,13 +181,19 @@ end
 local function send_batches(args, sender, input, journal)
     local state = journal.state
     local rejects_path = args.rejects or state.rejects_path or fio.basename(input.name) .. '.rejected.csv'
-    local rejects = Rejects.new(rejects_path, state, note)
+    local rejects = Rejects.new(rejects_path, input.mode, state, note)
     local bar = progress.new({label = args.table, unit = 'bytes', total = input.bytes})
     local function next_batch()
         local batch = read(input, 'next_batch')
         return batch ~= nil and batch or nil
     end
+    local has_blank_lines = false
     sender:send_all(next_batch, function(batch, result)
+        if batch.first_blank_line ~= nil and not has_blank_lines then
+            has_blank_lines = true
+            note(('lines without values, such as line %.0f, are skipped; for a row of NULLs write \\N'):format(
+                batch.first_blank_line))
+        end
         rejects:add(rejected_rows(batch, result.errors))
         state.batches, state.digest, state.imported = state.batches + 1, batch.digest, state.imported + result.row_count
         journal:record()
@@ -192,6 +204,9 @@ end
 
 local function load_input(args, connection, input, journal)
     local state, is_resumed = journal.state, journal.is_resumed
+    if is_resumed and os.time() - state.began_at > RESUME_DAYS_MAX * 24 * 3600 then
+        error(('the import began over %d days ago and cannot be resumed; %s'):format(RESUME_DAYS_MAX, RESTART_HINT), 0)
+    end
     if args.create and not is_resumed then create_table(args, connection, input) end
     local sender = Sender.new({
         address = args.address, connection = connection, table = args.table, id = state.id, sent = state.batches,
@@ -213,9 +228,11 @@ end
 local function advise(err, journal)
     local code = type(err) == 'cdata' and err.code
     if code == IDEMPOTENCY_MISMATCH or code == NO_SUCH_TABLE and journal.is_resumed then
-        note('an earlier import of this file was interrupted, and cannot be resumed; ' .. RESTART_HINT)
+        note('the import of this file was interrupted, and cannot be resumed; ' .. RESTART_HINT)
     elseif code == NO_SUCH_TABLE then
         note('to create the table from the file, give --create')
+    elseif code == ALREADY_EXISTS then
+        note('to import into the existing table, leave out --create')
     elseif code == INVALID_STATEMENT and err.message:find('GENERATED ALWAYS') then
         note('to keep the values of the file, give --overriding-system-value')
     elseif journal.has_begun then
@@ -224,33 +241,41 @@ local function advise(err, journal)
 end
 
 --- Imports a file; `args` has the fields of the command line. Returns `{table=, imported=, rejected=, rejects=}`, with
---- the rows of earlier runs that were interrupted.
-function import.load(args)
+--- the rows of earlier runs that were interrupted. `report`, if given, gets that result while the journal still exists:
+--- a user who is not told of the end runs the command again, and that must not import the file once more.
+function import.load(args, report)
     local connection = client.connect(args.address)
     local input = open_input(args.file)
     local cluster = connection:call('picodata.status').cluster_id
     local journal_path = args.journal or Journal.default_path(cluster, args.table, input.identity)
     local journal = Journal.open(journal_path, args.restart)
-    local is_loaded, err = pcall(load_input, args, connection, input, journal)
+    local is_loaded, outcome = pcall(function()
+        load_input(args, connection, input, journal)
+        local state = journal.state
+        local result =
+            {table = args.table, imported = state.imported, rejected = state.rejected, rejects = state.rejects_path}
+        if report then report(result) end
+        return result
+    end)
     journal:close(is_loaded)
-    if not is_loaded then
-        advise(err, journal)
-        error(err, 0)
-    end
-    local state = journal.state
-    return {table = args.table, imported = state.imported, rejected = state.rejected, rejects = state.rejects_path}
+    if is_loaded then return outcome end
+    advise(outcome, journal)
+    error(outcome, 0)
 end
 
-function import.run(args)
-    check_arguments(args)
-    local started = clock.monotonic()
-    local result = import.load(args)
+local function show_result(args, result, started)
     local summary = ('%.0f %s imported into %s in %.1f s'):format(result.imported,
         result.imported == 1 and 'row' or 'rows', text.printable(args.table), clock.monotonic() - started)
     if result.rejected > 0 then
         summary = ('%s; %.0f rejected, see %s'):format(summary, result.rejected, text.printable(result.rejects))
     end
     output.show(args, {value = result, columns = {'table', 'imported', 'rejected', 'rejects'}, text = summary})
+end
+
+function import.run(args)
+    check_arguments(args)
+    local started = clock.monotonic()
+    local result = import.load(args, function(result) show_result(args, result, started) end)
     return result.rejected > 0 and EXIT_REJECTED or 0
 end
 

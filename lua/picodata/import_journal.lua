@@ -37,12 +37,15 @@ end
 
 --- Opens and locks a journal. `is_resumed` tells whether `state` is that of an earlier run.
 function Journal.open(path, restarts)
-    local file = files.open(path, {'O_RDWR', 'O_CREAT', 'O_APPEND'})
+    -- A journal is deleted in the end, which must not happen to a device or a pipe.
+    if fio.stat(path) and not fio.path.is_file(path) then error(path .. ' is not an import journal', 0) end
+    local file = files.open(path, {'O_RDWR', 'O_CREAT', 'O_APPEND'}, files.PRIVATE_MODE)
     if not file:try_lock() then error('another process is importing this file into this table', 0) end
     local content = file:read_all()
     if content ~= '' and not content:startswith(FIRST_LINE) then error(path .. ' is not an import journal', 0) end
     local earlier = last_state(content)
-    local state = not restarts and earlier or {id = uuid.str(), batches = 0, imported = 0, rejected = 0}
+    local new = {id = uuid.str(), began_at = os.time(), batches = 0, imported = 0, rejected = 0}
+    local state = not restarts and earlier or new
     local self = {file = file, state = state, is_resumed = state == earlier, has_state = earlier ~= nil}
     return setmetatable(self, Journal)
 end

@@ -1,5 +1,6 @@
 -- The file of rejected rows: CSV with the line, the reason and the text of each. It is created for the first one.
 
+local bit = require('bit')
 local fio = require('fio')
 local files = require('picodata.files')
 
@@ -15,9 +16,10 @@ local function cell(text)
 end
 
 --- `state` is that of the journal. It holds the number of rejected rows, and the path and the length of their file.
---- `show` prints a line for the user.
-function Rejects.new(path, state, show)
-    local self, stat = setmetatable({path = fio.abspath(path), state = state, show = show}, Rejects), fio.stat(path)
+--- `mode` has the permissions of the input, whose rows no one else may read here. `show` prints a line for the user.
+function Rejects.new(path, mode, state, show)
+    local self = setmetatable({path = fio.abspath(path), mode = mode, state = state, show = show}, Rejects)
+    local stat = fio.stat(path)
     if state.rejects_bytes and self.path == state.rejects_path and stat and stat.size >= state.rejects_bytes then
         self:open()
     elseif state.rejects_bytes then
@@ -29,7 +31,7 @@ end
 
 -- Rows beyond the recorded length are of a batch that is sent again. A device such as /dev/null has no length.
 function Rejects:open()
-    self.file = files.open(self.path, {'O_WRONLY', 'O_CREAT', 'O_APPEND'})
+    self.file = files.open(self.path, {'O_WRONLY', 'O_CREAT', 'O_APPEND'}, bit.bor(self.mode, files.PRIVATE_MODE))
     self.is_regular = fio.path.is_file(self.path)
     if self.is_regular then self.file:truncate(self.state.rejects_bytes or 0) end
 end

@@ -17,11 +17,10 @@ local LAST_ATTEMPT_S = 1
 --- The instance reports its own timeout with the cause, so the wait for its answer is a little longer.
 local ANSWER_MARGIN_S = 5
 
--- NOT_READY, TIMEOUT, UNKNOWN, errors of locks, of leaders and masters, and of moving buckets.
-local TEMPORARY = {}
-for _, code in ipairs({20005, 20201, 20202, 20300, 20301, 20302, 20303, 20304, 20305, 20306, 20312, 20313, 20314}) do
-    TEMPORARY[code] = true
-end
+-- NOT_READY, TIMEOUT, UNKNOWN; errors of leaders, masters and moving buckets; those of schema changes and locks.
+local TEMPORARY = {[20005] = true, [20201] = true, [20202] = true}
+for code = 20300, 20306 do TEMPORARY[code] = true end
+for code = 20311, 20315 do TEMPORARY[code] = true end
 
 --- `fields` has `address`, `connection`, `table`, `id`, `overrides`, `timeout_s`, `note` for remarks, and `sent`, the
 --- number of batches that are imported. Set `columns` before the first batch.

@@ -15,7 +15,7 @@ use model::{ColumnType, Result, text};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 use std::io::{Read, Seek};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 const BATCH_ROWS: usize = 8_192;
 const BATCH_BYTES_MAX: usize = 2 << 20;
@@ -39,7 +39,9 @@ pub struct Batch {
     /// A MessagePack array with the line number and the text of each of these rows, in turn.
     pub sources: ByteBuf,
     pub rejected: Vec<Rejected>,
-    /// A digest of this batch and all before it.
+    /// The first line without values that was skipped.
+    pub first_blank_line: Option<u64>,
+    /// A digest of the columns, of this batch and of all before it.
     pub digest: String,
     pub bytes_read: u64,
 }
@@ -95,6 +97,7 @@ impl<R: Read + Seek> BatchReader<R> {
         let conventions = reader.examine_sample();
         reader.check_names()?;
         (reader.conventions, reader.sampled_names) = (conventions?, reader.targets.len());
+        reader.digest = xxh3_64(format!("{:?}", reader.columns()).as_bytes());
         reader.rows.rewind().map(|()| reader)
     }
 
@@ -208,6 +211,7 @@ impl<R: Read + Seek> BatchReader<R> {
             rows: array_of(count, &rows),
             sources: array_of(count * 2, &sources),
             rejected,
+            first_blank_line: row.first_blank_line,
             digest: format!("{:016x}", self.digest),
             bytes_read: self.rows.input.bytes_read,
         }))
@@ -227,6 +231,9 @@ impl<R: Read + Seek> BatchReader<R> {
             let (name, ty) = &self.columns[column];
             if is_map {
                 write_str(out, name);
+            }
+            if *ty != ColumnType::Json && row.has_lone_surrogate(cell) {
+                return Err(format!("column \"{name}\": a \\u escape is half of a surrogate pair"));
             }
             let Some(text) = row.value(cell, *ty, &self.options) else {
                 write_nil(out);

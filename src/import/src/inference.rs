@@ -14,7 +14,8 @@ use std::io::{Read, Seek};
 const PRECISION_MIN: usize = 18;
 /// Numbers with more digits after the point are taken for floating-point numbers, if a double has all their digits.
 const SCALE_MAX: usize = 9;
-const DOUBLE_DIGITS: usize = 17;
+/// A double keeps any number with the first count of significant digits, and some with up to the second.
+const DOUBLE_DIGITS: (usize, usize) = (15, 17);
 
 #[derive(Debug, Serialize)]
 pub struct Inferred {
@@ -36,32 +37,49 @@ pub struct InferredColumn {
 struct Digits {
     whole: usize,
     fraction: usize,
-    significant: usize,
     exceeds_bigint: bool,
+    exceeds_double: bool,
     is_floating: bool,
+}
+
+fn significant_digits(number: &str) -> impl Iterator<Item = u8> {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit)
+}
+
+/// Whether the double that is nearest to a number has all its digits.
+fn fits_double(number: &str) -> bool {
+    let Ok(double) = number.parse::<f64>() else { return false };
+    let is_same = |written: String| significant_digits(&written).eq(significant_digits(number));
+    match significant_digits(number).count() {
+        0 => true,
+        count if count <= DOUBLE_DIGITS.0 && double.is_normal() => true,
+        count if count > DOUBLE_DIGITS.1 => false,
+        // Programs write either the shortest form, or a fixed number of digits.
+        count => is_same(format!("{double:e}")) || is_same(format!("{double:.*e}", count - 1)),
+    }
 }
 
 impl Digits {
     /// None for a number with leading zeros, which is a code and must keep them.
     fn with(self, number: &str) -> Option<Self> {
+        let exceeds_double = self.exceeds_double || !fits_double(number);
         if number.contains(['e', 'E']) {
-            let is_finite = number.parse().is_ok_and(f64::is_finite);
-            return is_finite.then_some(Self { is_floating: true, whole: self.whole.max(1), ..self });
+            return (!exceeds_double).then_some(Self { is_floating: true, whole: self.whole.max(1), ..self });
         }
         let unsigned = number.trim_start_matches('-');
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let significant = unsigned.trim_start_matches(['0', '.']).bytes().filter(u8::is_ascii_digit).count();
         (whole.len() < 2 || !whole.starts_with('0')).then(|| Self {
             whole: self.whole.max(whole.len()),
             fraction: self.fraction.max(fraction.len()),
-            significant: self.significant.max(significant),
+            exceeds_double,
             exceeds_bigint: self.exceeds_bigint || whole.len() > 18 && number.parse::<i64>().is_err(),
             ..self
         })
     }
 
     fn column_type(self) -> Option<ColumnType> {
-        let (precision, fits_double) = (self.whole + self.fraction, self.significant <= DOUBLE_DIGITS);
+        let (precision, fits_double) = (self.whole + self.fraction, !self.exceeds_double);
         if self.is_floating || self.fraction > SCALE_MAX && fits_double {
             // Without any digit, "Nan" is more likely a name.
             return (fits_double && precision > 0).then_some(ColumnType::Double);

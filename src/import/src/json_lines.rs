@@ -1,8 +1,8 @@
-//! The form of a JSON column's value within a line of JSON Lines.
+//! The forms of values within a line of JSON Lines.
 //!
-//! The value is normally embedded as it is. That would lose three kinds of values: JSON's `null`, which would be read as
-//! NULL; text with line ends; and text with white space around it. These are wrapped in a string, and so is a string
-//! that could be mistaken for a wrapped value.
+//! A JSON column's value is normally embedded as it is. That would lose three kinds of values: JSON's `null`, which
+//! would be read as NULL; text with line ends; and text with white space around it. These are wrapped in a string, and so
+//! is a string that could be mistaken for a wrapped value.
 
 use model::json;
 use std::borrow::Cow;
@@ -20,4 +20,18 @@ fn wrapped_text(value: &str) -> Option<String> {
 /// Returns the JSON text that a value of a line stands for.
 pub fn unwrap(value: &str) -> Cow<'_, str> {
     wrapped_text(value).map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
+/// Whether a valid JSON string has an escape for half of a surrogate pair, which no character stands for.
+pub fn has_lone_surrogate(string: &str) -> bool {
+    let (mut rest, mut needs_low) = (string, false);
+    while let Some((before, escape)) = rest.split_once('\\') {
+        let unit = escape.strip_prefix('u').and_then(|digits| u16::from_str_radix(digits.get(..4)?, 16).ok());
+        if needs_low != matches!(unit, Some(0xdc00..=0xdfff)) || needs_low && !before.is_empty() {
+            return true;
+        }
+        needs_low = matches!(unit, Some(0xd800..=0xdbff));
+        rest = escape.get(if unit.is_some() { 5 } else { 1 }..).unwrap_or_default();
+    }
+    needs_low
 }

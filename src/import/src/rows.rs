@@ -44,6 +44,8 @@ pub struct Row {
     /// The reason why the row has no cells.
     pub problem: Option<String>,
     pub has_invalid_bytes: bool,
+    /// The first line of CSV without values that was skipped while this or an earlier row was read.
+    pub first_blank_line: Option<u64>,
 }
 
 impl Row {
@@ -75,6 +77,11 @@ impl Row {
             _ if ty == ColumnType::Json => Some(self.content(cell)).filter(|content| !is_null(content.trim())),
             _ => Some(trimmed(self.content(cell))).filter(|content| !is_null(content)),
         }
+    }
+
+    /// Whether `content` would lose a part of a cell.
+    pub fn has_lone_surrogate(&self, cell: &Cell) -> bool {
+        cell.kind == CellKind::JsonString && json_lines::has_lone_surrogate(&self.text[cell.range.clone()])
     }
 
     /// Whether a cell begins with a space that is not in quotes.
@@ -134,6 +141,7 @@ impl Row {
             if !self.is_blank() {
                 return Ok(true);
             }
+            self.first_blank_line.get_or_insert(self.line);
         }
         Ok(false)
     }

@@ -1,6 +1,6 @@
 //! Files as people and spreadsheets save them, read for an existing table and for a new one.
 
-use import::{BatchReader, DateOrder, DecimalMark, ReadOptions, infer_columns};
+use import::{Batch, BatchReader, DateOrder, DecimalMark, ReadOptions, infer_columns};
 use model::msgpack::Reader;
 use model::{ColumnType, Result, Value, text};
 use std::io::Cursor;
@@ -127,6 +127,32 @@ fn spaces_and_empty_strings_are_kept_with_a_remark() {
     assert_eq!(read(file, options).unwrap(), ["1 'a'", "2 NULL"]);
 }
 
+fn first_batch(file: &str) -> Batch {
+    BatchReader::open(Cursor::new(file), columns(), ReadOptions::default()).unwrap().next_batch().unwrap().unwrap()
+}
+
+#[test]
+fn the_digest_depends_on_the_columns_that_the_values_are_for() {
+    let (one, other) = (first_batch("name,unit_price\n1,2\n"), first_batch("unit_price,name\n1,2\n"));
+    assert_eq!(one.rows, other.rows);
+    assert_ne!(one.digest, other.digest);
+}
+
+#[test]
+fn a_skipped_line_without_values_is_reported() {
+    for (file, line) in [("name\na\n\nb\n\n", Some(3)), ("id,name\n1,a\n,\n", Some(3)), ("\nid\n1\n\\N\n", None)] {
+        assert_eq!(first_batch(file).first_blank_line, line, "{file}");
+    }
+}
+
+#[test]
+fn half_of_a_surrogate_pair_rejects_its_row() {
+    let (bad, good) =
+        ([r"a\ud83db", r"\ud83d", r"\ude00", r"\ud83d \ude00", r"\ud83d\n"], [r"\ud83d\ude00", r"\\ud83d"]);
+    let file: String = bad.iter().chain(&good).map(|name| format!("{{\"name\": \"{name}\"}}\n")).collect();
+    assert_eq!(first_batch(&file).rejected.iter().map(|row| row.line).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
+}
+
 #[test]
 fn another_encoding_must_be_named() {
     let (file, named) =
@@ -178,6 +204,13 @@ fn an_inferred_type_keeps_every_value() {
         ("1e-9;NaN", "double"),
         ("0.30000000000000004;1", "double"),
         ("0.1234567890123456789012;1", "decimal(23,22)"),
+        ("0.10000000000000001;5e-324", "double"),
+        ("1234567.1234567891;1", "decimal(18,10)"),
+        ("9007199254740993;1e3", "text"),
+        ("1e3;9007199254740993", "text"),
+        ("1.2345678901234567890123e5;1", "text"),
+        ("1e-400;1", "text"),
+        ("1e400;1", "text"),
         ("1;007", "text"),
         ("1;+4915112345678", "text"),
         ("1;n/a", "text"),

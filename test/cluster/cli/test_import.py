@@ -3,6 +3,7 @@
 import csv
 import io
 import json
+import os
 
 import pytest
 
@@ -62,7 +63,9 @@ def test_an_export_imports_as_the_same_rows(db, files, name):
     db.sql(f"DROP TABLE IF EXISTS source, copy; CREATE TABLE source ({columns}); CREATE TABLE copy ({columns})")
     for row in [*zip(*VALUES.values(), strict=True), ["NULL"] * len(VALUES)]:
         db.sql(f"INSERT INTO source VALUES ({', '.join(row)})")
-    assert files.run("export", "source", name) == (0, "", f"4 rows exported to {name}\n")
+    status, out, err = files.run("export", "source", name)
+    # A slow export prints its progress before that line.
+    assert (status, out, err.splitlines()[-1]) == (0, "", f"4 rows exported to {name}")
     assert files.load("copy", name) == (4, 0)
     assert texts(db, "copy") == texts(db, "source")
     assert sorted(path.name for path in files.folder.iterdir()) == [name, "state"] and not files.journals()
@@ -122,6 +125,38 @@ def test_a_file_that_cannot_be_read_changes_nothing(db, files, content, words):
     assert words in files.error("import", "nothing", files.write("f.csv", content), "--create")
     expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM nothing")
     assert not files.journals()
+
+
+def test_skipped_lines_and_an_existing_table_are_named(files):
+    status, _, err = files.run("import", "sparse", files.write("s.csv", "v\n1\n\n2\n\n"), "--create")
+    assert status == 0 and "such as line 3, are skipped" in err
+    assert "leave out --create" in files.error("import", "sparse", "s.csv", "--create")
+
+
+def test_written_files_expose_no_rows_and_replace_no_other_file(db, files):
+    db.sql("CREATE TABLE secret (v INT)")
+    folder = files.folder
+    (folder / files.write("s.csv", "v\nx\n")).chmod(0o400)
+    assert files.load("secret", "s.csv") == files.load("secret", "-", text="v\nx\n") == (0, 1)
+    (folder / files.write("old.csv", "")).chmod(0o600)
+    assert files.run("export", "secret", "old.csv")[0] == 0
+    for name in ("s.csv.rejected.csv", "stdin.rejected.csv", "old.csv"):
+        assert (folder / name).stat().st_mode & 0o777 == 0o600, name
+
+    os.mkfifo(folder / "pipe")
+    assert "not an import journal" in files.error("import", "secret", "s.csv", "--journal", "pipe")
+    assert (folder / "pipe").is_fifo()
+    (folder / "new.csv.partial").symlink_to(files.write("other", "kept"))
+    assert "new.csv.partial" in files.error("export", "secret", "new.csv")
+    assert (folder / "other").read_text() == "kept"
+
+
+def test_a_short_export_to_a_full_disk_fails(db, files):
+    db.sql("CREATE TABLE short (v INT)")
+    with open("/dev/full", "w") as full:
+        process = files.start("export", "short", stdout=full)
+    _, err = process.communicate(timeout=60)
+    assert process.returncode == 1 and "No space left" in err, err
 
 
 def test_formulas_are_escaped_on_request_and_restored(db, files):

@@ -1,7 +1,9 @@
 """An import that is interrupted goes on with no row lost or doubled, even in a table without a key."""
 
 import contextlib
+import os
 import random
+import re
 import subprocess
 
 import pytest
@@ -13,7 +15,7 @@ ROWS = 1500
 # Every hundredth row is rejected.
 CONTENT = "n\n" + "".join(f"{n}\n" if n % 100 else f"bad {n}\n" for n in range(ROWS))
 GOOD = [n for n in range(ROWS) if n % 100]
-FLAGS = ("--batch-rows", "100")
+FLAGS = ("--batch-rows", "100", "--timeout", "10m")
 
 
 @pytest.fixture(scope="module")
@@ -88,14 +90,31 @@ def test_an_import_does_not_resume_into_a_table_that_has_lost_its_rows(cluster, 
     check(db, files)
 
 
+def test_an_import_whose_end_was_not_reported_resumes_for_six_days(cluster, files):
+    reader, writer = os.pipe()
+    os.close(reader)
+    process = files.start("import", "t", "t.csv", *FLAGS, stdout=writer)
+    os.close(writer)
+    _, err = process.communicate(timeout=120)
+    assert process.returncode == 1, err
+    [journal] = files.journals()
+    recent = journal.read_text()
+    journal.write_text(re.sub(r'(?<="began_at":)\d+', lambda time: str(int(time[0]) - 6 * 86400 - 3600), recent))
+    assert "over 6 days" in files.error("import", "t", "t.csv", *FLAGS)
+    journal.write_text(recent)
+    assert files.load("t", "t.csv", *FLAGS) == (len(GOOD), ROWS - len(GOOD))
+    check(cluster[0], files)
+
+
 def test_an_import_goes_on_when_its_instance_dies_in_the_middle_of_a_batch(cluster, files, failpoints):
     # The first batch with rows is the first that has a part.
     failpoints.write_text("import.part_written exit")
     process = files.start("import", "t", "t.csv", *FLAGS)
     assert cluster[0].exit_code() == 137
+    assert any("trying again" in line for line in process.stderr)
     cluster[0].start()
     _, err = process.communicate(timeout=120)
-    assert process.returncode == 4 and "trying again" in err, err
+    assert process.returncode == 4, err
     check(cluster.wait_ready()[0], files)
 
 

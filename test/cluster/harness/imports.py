@@ -21,8 +21,8 @@ class Files:
         """Returns the exit status, stdout and stderr."""
         return run(*words, login or self.address, text=text, env=self.env, cwd=self.folder)
 
-    def start(self, *words):
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    def start(self, *words, stdout=subprocess.PIPE):
+        pipes = {"stdout": stdout, "stderr": subprocess.PIPE, "text": True}
         return subprocess.Popen([PROGRAM, *words, self.address], env=self.env, cwd=self.folder, **pipes)
 
     def load(self, table, name, *flags, **options):

@@ -237,10 +237,15 @@ function adopt.run(args)
     local run = setmetatable({jobs = {}, notes = {}, is_noted = {}, failures = 0}, Run)
     run.source, run.target = source.open(args.sources, args.shard_index or 'bucket_id'), target.open(args.address)
     run.names = chosen_names(run.source:space_names(), args.spaces)
-    if run.source.is_vshard then run.source:check_buckets(run.target:bucket_count()) end
+    local function note(...) run:note(...) end
+    if run.source.is_vshard or args.shard_index then
+        run.source:check_shard_index()
+        run.source:check_buckets(run.target:bucket_count())
+        run.source:check_replicasets(note)
+    end
     for at, name in ipairs(run.names) do run.jobs[at] = {name = name} end
     run:for_each_job(run.survey)
-    run.source:list_other_objects(function(...) run:note(...) end)
+    run.source:list_other_objects(note)
     if not args.dry_run then run:transfer(args.spaces == nil) end
     progress.clear()
     run:report(args)

@@ -4,6 +4,8 @@ local schema = {}
 
 local USER_SPACE_ID_FIRST = 512
 local BUCKET_ID = 'bucket_id'
+--- vshard moves the tuples of a space only if its shard index begins with one of these types.
+local IS_BUCKET_TYPE = {unsigned = true, integer = true, number = true}
 local TYPE_ALIASES = {str = 'string', num = 'unsigned', uint = 'unsigned', int = 'integer', ['*'] = 'any'}
 --- The spaces in which vshard, ddl, crud, Cartridge and the migration tools keep their own state.
 local INTERNAL_SPACES = {'^_bucket$', '^_ddl_', '^_crud_', '^_cartridge_', '^_migrations$', '^_tt_migrations$'}
@@ -32,6 +34,7 @@ local function index_of(row, collations)
         parts[at] = {
             fieldno = (part.field or part[1]) + 1, type = type_name_of(part.type or part[2]), path = part.path,
             is_nullable = part.is_nullable, collation = collations[part.collation],
+            exclude_null = part.exclude_null, sort_order = part.sort_order,
         }
     end
     return {id = row[2], name = row[3], type = row[4], unique = options.unique, func = options.func, parts = parts}
@@ -68,8 +71,14 @@ local function reason_to_skip(row, indexes)
     if row[4] == 'blackhole' or #indexes == 0 then return 'it has no primary index, and so no rows' end
 end
 
-local function lost_features(row)
+local function lost_features(row, indexes)
     local notes = {}
+    for _, index in ipairs(indexes) do
+        for _, part in ipairs(index.parts) do
+            if part.exclude_null then table.insert(notes, ('index "%s" also has the nulls'):format(index.name)) end
+            if part.sort_order == 'desc' then table.insert(notes, ('index "%s" is ascending'):format(index.name)) end
+        end
+    end
     for _, feature in ipairs({'constraint', 'foreign_key', 'default', 'default_func'}) do
         local words = feature:gsub('_func', ' function'):gsub('_', ' ')
         if row[6][feature] ~= nil then table.insert(notes, ('its %ss are not copied'):format(words)) end
@@ -80,16 +89,31 @@ local function lost_features(row)
     return notes
 end
 
---- Finds the field by which vshard shards a space, and gives it the name that tables are sharded by.
+--- Finds the field by which vshard shards a space. `shard_index` is the name or the id of an index.
 local function find_bucket_field(space, shard_index)
     for _, index in ipairs(space.indexes) do
-        if index.name == shard_index then space.bucket_field = index.parts[1].fieldno end
+        local part = index.parts[1]
+        if (index.name == shard_index or tostring(index.id) == shard_index) and IS_BUCKET_TYPE[part.type] then
+            space.bucket_field, space.has_nested_bucket_id = part.fieldno, part.path ~= nil or index.func ~= nil
+        end
     end
-    local field = space.fields[space.bucket_field]
-    if field and field.name ~= BUCKET_ID then
-        if field.name then table.insert(space.notes, ('field "%s" is renamed to bucket_id'):format(field.name)) end
-        field.name = BUCKET_ID
+end
+
+--- Gives the name `bucket_id` to the bucket field and to no other: a table is sharded by the column of this name, and
+--- its primary key is unique only within one value of it.
+local function name_bucket_field(space)
+    local is_taken, new_names, spare = {}, {}, BUCKET_ID .. '_'
+    for _, field in ipairs(space.fields) do is_taken[field.name or ''] = true end
+    while is_taken[spare] do spare = spare .. '_' end
+    for at, field in ipairs(space.fields) do
+        local name = at == space.bucket_field and BUCKET_ID or field.name == BUCKET_ID and spare or field.name
+        if field.name and field.name ~= name then
+            table.insert(space.notes, ('field "%s" is renamed to %s'):format(field.name, name))
+            new_names[field.name] = name
+        end
+        field.name = name
     end
+    for at, name in ipairs(space.sharding_key or {}) do space.sharding_key[at] = new_names[name] or name end
 end
 
 local function by_first_field(tuples)
@@ -99,7 +123,7 @@ local function by_first_field(tuples)
 end
 
 --- Returns the application's spaces by name. Each has what `space_ddl.statements` takes, with `fields` in place of the
---- format, and `notes`. It may have `skipped` (a reason) and `bucket_field` (a number).
+--- format, and `notes`. It may have `skipped` (a reason), `bucket_field` (a number) and `has_nested_bucket_id`.
 function schema.spaces(storage, shard_index)
     local collations, indexes, spaces = {}, {}, {}
     for _, row in ipairs(storage:tuples('_collation')) do collations[row[1]] = row[2] end
@@ -117,9 +141,10 @@ function schema.spaces(storage, shard_index)
                 name = name, engine = row[4], indexes = own_indexes, fields = fields_of(row[7], own_indexes),
                 sharding_key = keys[name] and keys[name][2],
                 sharding_func = func and (func[2] ~= nil and func[2] or {body = func[3]}),
-                skipped = reason_to_skip(row, own_indexes), notes = lost_features(row),
+                skipped = reason_to_skip(row, own_indexes), notes = lost_features(row, own_indexes),
             }
             if storage.is_vshard then find_bucket_field(spaces[name], shard_index) end
+            if not spaces[name].has_nested_bucket_id then name_bucket_field(spaces[name]) end
         end
     end
     return spaces

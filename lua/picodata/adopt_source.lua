@@ -49,14 +49,41 @@ function source.open(addresses, shard_index)
     return setmetatable({storages = storages, shard_index = shard_index, is_vshard = storages[1].is_vshard}, Source)
 end
 
+--- Raises unless a space is sharded by the index. With a wrong name, the garbage of bucket moves would be copied.
+function Source:check_shard_index()
+    if not self.is_vshard then fail('--shard-index is only for vshard storages, and the sources are not') end
+    for _, one in ipairs(self.storages) do
+        for _, space in pairs(one.spaces) do
+            if space.bucket_field then return end
+        end
+    end
+    fail([[no space is sharded by an index "%s"; pass vshard's shard_index as --shard-index]], self.shard_index)
+end
+
+--- Raises if vshard's configuration has more replicasets than the sources. The buckets alone do not show that if the
+--- sources have exactly those from 1 to this cluster's count. Calls `note` if the configuration cannot be read.
+function Source:check_replicasets(note)
+    local first, configured = self.storages[1], 0
+    local info = first:try_call('vshard.storage.info')
+    for _ in pairs(info and info.replicasets or {}) do configured = configured + 1 end
+    if configured == 0 then
+        note('source', first.address, 'vshard.storage.info cannot be called, so check that every replicaset is named')
+    elseif configured > #self.storages then
+        fail('vshard has %d replicasets, and the sources are %d; name the master of every replicaset', configured,
+            #self.storages)
+    end
+end
+
 --- Raises unless each bucket from 1 to `bucket_count`, and no other, is on exactly one of the storages.
 function Source:check_buckets(bucket_count)
     local owners, count, highest = {}, 0, 0
     for _, one in ipairs(self.storages) do
         for id in pairs(owned_only(one.states)) do
             if owners[id] then fail('bucket %d is active on both %s and %s', id, owners[id].address, one.address) end
-            owners[id], count, highest = one, count + 1, math.max(highest, id)
+            owners[id], count = one, count + 1
         end
+        -- A bucket that has left a storage is on another one.
+        for id in pairs(one.states) do highest = math.max(highest, id) end
     end
     if count < highest then
         fail('%d of the buckets up to %d are on none of the sources; name the master of every replicaset',
@@ -69,12 +96,6 @@ end
 
 --- Calls `note` with the kind, the name and a remark for whatever is not a space.
 function Source:list_other_objects(note)
-    local replicasets, configured = (self.storages[1]:try_call('vshard.storage.info') or {}).replicasets, 0
-    for _ in pairs(replicasets or {}) do configured = configured + 1 end
-    if configured > #self.storages then
-        note('source', self.storages[1].address,
-            ('vshard has %d replicasets, and only %d are copied'):format(configured, #self.storages))
-    end
     for _, one in ipairs(self.storages) do
         local info = one:try_call('box.info')
         for _, peer in pairs(info and info.ro and info.replication or {}) do
@@ -106,7 +127,9 @@ function Source:space(name)
             fail('it has different definitions on %s and %s', holders[1].address, one.address)
         end
     end
-    return holders[1].spaces[name], holders
+    local space = holders[1].spaces[name]
+    if space.has_nested_bucket_id then fail('its bucket id is not a field of its own') end
+    return space, holders
 end
 
 --- Reads the tuples of a space that belong to a storage, and calls `visit` with each page of their values and the

@@ -1,6 +1,6 @@
 -- One instance of the Tarantool or vshard cluster that `picodata adopt` copies: its connection, tuples and buckets.
 --
--- It is read with plain `select` requests. So the user needs only the privilege `read`, and no code runs there.
+-- It is read with plain `select` requests. So the user needs only the privilege `read`.
 
 local key_def = require('key_def')
 local login = require('picodata.login')

@@ -35,6 +35,7 @@ function Target:bucket_count()
     for _, replicaset in ipairs(self.connection:call('picodata.status').replicasets) do
         if replicaset.tier == 'default' then count = count + replicaset.buckets end
     end
+    if count == 0 then error('the tables need the tier "default", which has no buckets; see picodata status', 0) end
     return count
 end
 

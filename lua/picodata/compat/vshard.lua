@@ -16,6 +16,8 @@ local router = {}
 
 local ARGUMENT_ERROR = 20002
 local TIMEOUT_DEFAULT_S, TIMEOUT_MAX_S = 10, 86400
+--- Lua passes no more values in one call.
+local ARGUMENTS_MAX = 8000
 local ARRAY, MAP = {__serialize = 'seq'}, {__serialize = 'map'}
 local ERROR = {__tostring = function(failure) return failure.message end}
 
@@ -85,7 +87,8 @@ local function argument_list(args)
     if type(args) ~= 'table' then refuse('the arguments are an array, not %s', type(args)) end
     local list = setmetatable({}, ARRAY)
     for at in pairs(args) do
-        if type(at) ~= 'number' then refuse('the arguments are an array, not a map') end
+        if type(at) ~= 'number' or at < 1 or at % 1 ~= 0 then refuse('the arguments are an array, not a map') end
+        if at > ARGUMENTS_MAX then refuse('a function takes at most %d arguments', ARGUMENTS_MAX) end
     end
     for at = 1, table.maxn(args) do
         if args[at] == nil then list[at] = msgpack.NULL else list[at] = args[at] end
@@ -188,7 +191,7 @@ local function map_target(selection)
     local is_array = true
     for key, value in pairs(selection) do
         local is_id = type(value) == 'number' or type(value) == 'cdata' and value ~= nil and tonumber(value) ~= nil
-        is_array = is_array and is_id and type(key) == 'number' and key <= #selection
+        is_array = is_array and is_id and type(key) == 'number' and key >= 1 and key <= #selection
     end
     local ids, arguments = setmetatable({}, ARRAY), setmetatable({}, ARRAY)
     for key, value in pairs(selection) do

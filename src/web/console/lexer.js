@@ -11,8 +11,8 @@ export const KEYWORDS = new Set(`ADD ALL ALTER ANALYZE AND ANY AS ASC BEGIN BETW
 /** An unterminated string or name extends to the end of the text. */
 const PATTERNS = [
   ['space', /\s+/y],
-  ['comment', /--.*/y],
-  ['string', /[eE]'(?:[^'\\]+|\\[^]?|'')*'?|'[^']*'?|(\$(?:[A-Za-z_]\w*)?\$)[^]*?(?:\1|$)/y],
+  ['comment', /--[^\r\n]*/y],
+  ['string', /[eE]'(?:[^'\\]+|\\[^]?|'')*'?|'[^']*'?|(\$(?:[\p{L}_][\p{L}\p{N}_]*)?\$)[^]*?(?:\1|$)/uy],
   ['name', /"[^"]*"?/y],
   ['number', /\d+\.?\d*(?:[eE][+-]?\d+)?/y],
   ['word', /[\p{L}_][\p{L}\p{N}_$]*/uy],

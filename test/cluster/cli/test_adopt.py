@@ -15,6 +15,8 @@ BUCKETS = 30
 
 RESET = """
 local first, last = ...
+rawset(_G, 'vshard', nil)
+box.schema.func.drop('vshard.storage.info', {if_exists = true})
 for _, space in ipairs(box.space._space:select(512, {iterator = 'GE'})) do box.space[space.name]:drop() end
 if first == nil then return end
 local buckets = box.schema.space.create('_bucket')
@@ -50,7 +52,7 @@ class Storage(Instance):
 
 @pytest.fixture(scope="module")
 def processes(shared_factory):
-    cluster = shared_factory.cluster(2, bucket_count=BUCKETS).start()
+    cluster = shared_factory.cluster(2, bucket_count=BUCKETS, compat=["crud"]).start()
     storages = [Storage(shared_factory.folder / name, name=name).start() for name in ["s1", "s2"]]
     shared_factory.instances.extend(storages)
     wait_until(lambda: all(storage.is_listening() for storage in storages), "the storages")
@@ -240,6 +242,70 @@ def test_an_incomplete_or_moving_source_is_refused(storages, db):
     assert code == 1 and "guest may not read" in err
     code, _, err = cli.run("adopt", f"reader:wrong@{one.address}")
     assert code == 1 and "PICODATA_SOURCE_PASSWORD" in err and "wrong" not in err
+
+
+def test_an_omitted_replicaset_with_the_last_buckets_is_noticed(storages, db):
+    """The sources have the buckets 1 to 30, as the target, but vshard has more."""
+    one = storages[0]
+    assert "check that every replicaset is named" in adopt(storages, db, "--dry-run")[1]
+    one.eval("""
+        rawset(_G, 'vshard', {storage = {info = function() return {replicasets = {a = {}, b = {}, c = {}}} end}})
+        box.schema.func.create('vshard.storage.info')
+        box.schema.user.grant('reader', 'execute', 'function', 'vshard.storage.info')
+    """)
+    assert "vshard has 3 replicasets, and the sources are 2" in refusal(storages, db)
+    one.eval("box.space._bucket:insert{31, 'garbage'}")
+    assert "1 of the buckets up to 31" in refusal(storages, db)
+
+
+def test_another_shard_index_and_the_sharding_key_of_ddl(storages, db):
+    """vshard puts the key 1 into the bucket 477 of 3,000 by its text, and into 1614 by its MessagePack."""
+    for storage in storages:
+        storage.eval("""
+            box.space.users:drop()
+            local orders = box.schema.space.create('orders', {format = {
+                {'id', 'unsigned'}, {'shard', 'unsigned'}, {'bucket_id', 'unsigned'},
+            }})
+            orders:create_index('pk')
+            orders:create_index('shard', {parts = {'shard'}, unique = false})
+            orders:insert{7, 1614 % 30, 1}
+            for name, value in pairs{key = {'bucket_id'}, func = 'vshard.router.bucket_id_mpcrc32'} do
+                local space = box.schema.space.create('_ddl_sharding_' .. name)
+                space:create_index('pk', {parts = {1, 'string'}})
+                space:insert{'orders', value}
+            end
+        """)
+    assert 'no space is sharded by an index "bucket_id"' in refusal(storages, db)
+    assert 'no space is sharded by an index "shad"' in refusal(storages, db, "--shard-index", "shad")
+    assert adopt(storages, db, "--shard-index", "1", "--dry-run")[0]["orders"]["source_rows"] == 1
+    assert 'field "shard" is renamed to bucket_id' in adopt(storages, db, "--shard-index", "shard")[1]
+    assert db.connection.call("crud.insert", "orders", [8, None, 1])[0]["rows"] == [[8, 24, 1]]
+    assert db.sql("SELECT id, bucket_id, bucket_id_ FROM orders ORDER BY id") == [[7, 24, 1], [8, 24, 1]]
+
+
+def test_a_bucket_id_inside_a_field_fails_its_space(storages, db):
+    storages[0].eval("""
+        local documents = box.schema.space.create('documents')
+        documents:create_index('pk')
+        documents:create_index('bucket_id', {parts = {{2, 'unsigned', path = 'bucket'}}, unique = false})
+        documents:insert{1, {bucket = 1}}
+    """)
+    assert "not a field of its own" in adopt(storages, db, status=1)[1] and tables(db) == ["users"]
+
+
+def test_a_field_named_bucket_id_does_not_shard_a_plain_space(plain, db):
+    plain.eval("""
+        for type, value in pairs{string = 'photos', unsigned = 5000} do
+            local space = box.schema.space.create('of_' .. type, {format = {{'id', 'unsigned'}, {'bucket_id', type}}})
+            space:create_index('pk')
+            space:insert{1, value}
+        end
+    """)
+    assert "only for vshard" in refusal([plain], db, "--shard-index", "bucket_id")
+    assert 'field "bucket_id" is renamed to bucket_id_' in adopt([plain], db)[1]
+    for name, value in [("of_string", "photos"), ("of_unsigned", 5000)]:
+        assert db.connection.call("crud.get", name, 1)[0]["rows"] == [[1, value]]
+    assert db.sql("INSERT INTO of_unsigned VALUES (1, 2) ON CONFLICT DO NOTHING") == 0
 
 
 # Stops a process when this instance creates an index whose name has the given end.

@@ -70,6 +70,15 @@ def test_results_are_exact_and_stay_text(cluster, console):
     assert console.page.locator("main img").count() == 0
 
 
+def test_comments_and_strings_end_where_the_server_ends_them(cluster, console):
+    split = """async text => {
+        const {splitCalls} = await import(`${location.origin}/console/lexer.js`);
+        return splitCalls(text).map(call => call.text);
+    }"""
+    calls = console.open(cluster[0]).page.evaluate(split, "-- \u2028 DELETE FROM t;\nSELECT $é$;$é$; SELECT 1")
+    assert calls == ["SELECT $é$;$é$", "SELECT 1"]
+
+
 def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):
     page = console.open(cluster[0]).page
 

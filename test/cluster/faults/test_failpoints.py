@@ -26,6 +26,8 @@ POINTS = [p for p in POINTS if not p.startswith("recover.") and p not in ("start
 POINTS = [p for p in POINTS if not p.startswith(("task.", "migration.", "relocation."))]
 # These are covered by test_atomicity.py.
 POINTS = [p for p in POINTS if not p.startswith(("commit.", "participant.", "home."))]
+# These are covered by test_backup_chaos.py, test_cluster_backup.py and test_import_faults.py.
+POINTS = [p for p in POINTS if not p.startswith(("export.", "restore.", "import."))]
 POINTS_MIN = 30
 REACH_S = 60
 SETTLE_S = 60

@@ -142,11 +142,12 @@ def test_everything_is_restored_into_a_cluster_of_another_shape(source, folder, 
     assert db.sql("SELECT * FROM done ORDER BY 1, 2") == EFFECTS
 
 
-def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, folder, factory, tmp_path):
+@pytest.mark.parametrize("point", ["restore.loaded", "restore.finishing"])
+def test_an_interrupted_restore_is_visible_holds_tasks_back_and_resumes(source, folder, factory, tmp_path, point):
     failpoints = tmp_path / "failpoints"
     cluster = placement.start_with_tier(with_http(factory.cluster(2, env={"PICODATA_FAILPOINTS": str(failpoints)})), 1)
     db, eu = cluster
-    failpoints.write_text("restore.loaded exit")
+    failpoints.write_text(f"{point} exit")
     command = backups.start("restore", folder, cli.address(db))
     db.exit_code()
     command.kill()

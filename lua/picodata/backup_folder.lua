@@ -5,6 +5,7 @@
 
 local crypto = require('crypto')
 local digest = require('digest')
+local fiber = require('fiber')
 local fio = require('fio')
 local json = require('json')
 local pickle = require('pickle')
@@ -68,15 +69,30 @@ function Writer:append(bytes)
     current.entry.bytes = current.entry.bytes + #bytes
 end
 
-function Writer:close()
-    local current = self.current
+local function sync_and_close(written)
     -- Only the descriptor that has written the data is sure to learn that it did not reach the disk.
-    checked(current.path, current.file:fsync())
-    local size = checked(current.path, current.file:stat()).size
-    self.current = nil
-    checked(current.path, current.file:close())
-    if size ~= current.entry.bytes then fail('%s was not written completely; is the disk full?', current.path) end
+    checked(written.path, written.file:fsync())
+    local size = checked(written.path, written.file:stat()).size
+    checked(written.path, written.file:close())
+    if size ~= written.entry.bytes then fail('%s was not written completely; is the disk full?', written.path) end
+end
+
+--- Waits until the file that was closed last is on disk, and raises its error.
+function Writer:await_synced()
+    local syncing = self.syncing
+    if not syncing then return end
+    self.syncing = nil
+    local ok, failure = syncing:join()
+    if not ok then error(failure, 0) end
+end
+
+--- Ends the current file. It is synced in the background, while the next one is written.
+function Writer:close()
+    self:await_synced()
+    local current = self.current
     current.entry.sha256 = current.hash:result():hex()
+    self.current, self.syncing = nil, fiber.new(sync_and_close, current)
+    self.syncing:set_joinable(true)
 end
 
 --- Writes a whole file, and returns its entry for the manifest.
@@ -84,11 +100,13 @@ function Writer:write_file(name, bytes)
     local entry = self:open(name)
     self:append(bytes)
     self:close()
+    self:await_synced()
     return entry
 end
 
 --- Begins the backup, or begins it again, with its catalog.
 function Writer:begin(catalog)
+    self:await_synced()
     if self.current then self.current.file:close() end
     for _, name in ipairs(checked(self.partial, fio.listdir(self.partial))) do
         checked(name, fio.unlink(fio.pathjoin(self.partial, name)))
@@ -114,6 +132,7 @@ end
 --- Adds the files to a manifest, writes it, and gives the folder its name.
 function Writer:finish(manifest)
     if self.current then self:close() end
+    self:await_synced()
     manifest.format, manifest.catalog, manifest.files = FORMAT, self.catalog, self.files
     local written = self:write_file(MANIFEST, json.encode(manifest) .. '\n')
     self:write_file(MANIFEST_DIGEST, ('%s  %s\n'):format(written.sha256, MANIFEST))
@@ -124,6 +143,7 @@ end
 
 --- Removes a backup that has failed.
 function Writer:discard()
+    pcall(self.await_synced, self)
     if self.current then self.current.file:close() end
     fio.rmtree(self.partial)
 end

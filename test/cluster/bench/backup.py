@@ -1,11 +1,13 @@
 """Benchmarks backup and restore beside pg_dump and pg_restore: `python -m bench.backup [--rows N]`.
 
-Both write uncompressed files and sync them. A writer replaces rows 1,000 times a second, at rest and during a backup.
+Both write uncompressed files and sync them; their times are medians of several turns.
+A writer replaces rows 1,000 times a second, at rest and during a backup.
 """
 
 import argparse
 import os
 import pathlib
+import statistics
 import subprocess
 import tempfile
 import time
@@ -41,6 +43,7 @@ table.sort(times)
 print(times[math.ceil(#times * 0.99)] * 1000)
 os.exit(0)"""
 REST_S = 3
+TURNS = 5
 ROW_MEMORY_BYTES = 160
 
 
@@ -82,14 +85,14 @@ def measure_picodata(folder, options):
         def back_up(name):
             return timed(backups.start("backup", "--cluster", folder / name, cli.address(db)))
 
-        backup = back_up("backup")
+        backup = statistics.median_low(back_up(f"backup{turn}") for turn in range(TURNS))
         at_rest = p99_ms_during(db, folder, options.rows, lambda: time.sleep(REST_S))
         beside = p99_ms_during(db, folder, options.rows, lambda: back_up("beside"))
     finally:
         cluster.kill()
     cluster = start(folder / "new", options)
     try:
-        restore = timed(backups.start("restore", folder / "backup", cli.address(cluster[0])))
+        restore = timed(backups.start("restore", folder / "backup0", cli.address(cluster[0])))
     finally:
         cluster.kill()
     return backup, restore, (at_rest, beside)
@@ -108,8 +111,8 @@ def measure_postgres(folder, rows):
             login = ["-h", server.folder, "-p", str(server.port), "-U", postgres.USER, "-j", "2"]
             return timed(subprocess.Popen([program, *login, *words], stderr=subprocess.PIPE))
 
-        dump = run("pg_dump", "-Fd", "-Z0", "-f", folder / "dump", "postgres")
-        return dump, run("pg_restore", "-d", "restored", folder / "dump")
+        dumps = [run("pg_dump", "-Fd", "-Z0", "-f", folder / f"dump{turn}", "postgres") for turn in range(TURNS)]
+        return statistics.median_low(dumps), run("pg_restore", "-d", "restored", folder / "dump0")
     finally:
         server.stop()
 

@@ -6,7 +6,7 @@ local space_ddl = require('picodata.compat.space_ddl')
 
 local schema = {}
 
---- What the cluster has: `{[name] = {statements=, format=, is_split=}}`.
+--- The cluster's tables: `{[name] = {statements=, format=, is_split=}}`.
 local tables = {}
 
 local function is_user_space(space)

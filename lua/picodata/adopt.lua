@@ -61,7 +61,7 @@ function Run:survey(job)
         job.result = 'left out'
         return note('left out: %s', space.skipped)
     end
-    local survey, count, parts, garbage, stray = fields.survey(space.fields), counter('survey', job), {}, 0, 0
+    local survey, count, parts, garbage, orphaned = fields.survey(space.fields), counter('survey', job), {}, 0, 0
     job.space, job.row_bytes_max, job.source_rows = space, 0, 0
     for at, storage in ipairs(holders) do
         local tuples, others = source.read(storage, space, function(rows, bytes_max)
@@ -69,12 +69,13 @@ function Run:survey(job)
             job.row_bytes_max = math.max(job.row_bytes_max, bytes_max)
             count(rows)
         end)
-        parts[at], garbage, stray = {storage = storage, tuples = tuples}, garbage + others.garbage, stray + others.stray
+        parts[at] = {storage = storage, tuples = tuples}
+        garbage, orphaned = garbage + others.garbage, orphaned + others.orphaned
     end
     job.parts, job.copied_parts = parts, distinct_parts(parts)
     for _, part in ipairs(job.copied_parts) do job.source_rows = job.source_rows + part.tuples.rows end
     if garbage > 0 then note('%d tuples are left out: their buckets have moved to another storage', garbage) end
-    if stray > 0 then note('%d tuples are left out: their storage does not have their bucket', stray) end
+    if orphaned > 0 then note('%d tuples are left out: their storage does not have their bucket', orphaned) end
     if not space.bucket_field and #job.copied_parts > 1 then
         note('it has no index "%s", and differs between sources: their tuples are merged', self.source.shard_index)
     end

@@ -134,9 +134,9 @@ end
 
 --- Reads the tuples of a space that belong to a storage, and calls `visit` with each page of their values and the
 --- size of its largest tuple. Returns the digest of their bytes, and the numbers of the other tuples: `garbage` in
---- buckets that have left, and `stray` in buckets that the storage does not know.
+--- buckets that have left, and `orphaned` in buckets that the storage does not know.
 function source.read(one, space, visit)
-    local seen, others = digest.new(), {garbage = 0, stray = 0}
+    local seen, others = digest.new(), {garbage = 0, orphaned = 0}
     one:scan(space.name, function(page)
         local rows, bytes_max = {}, 0
         for _, bytes in ipairs(page) do
@@ -144,7 +144,7 @@ function source.read(one, space, visit)
             if not is_decoded then
                 one:fail('Tarantool %s, which runs this command, cannot decode a tuple: %s', _TARANTOOL, values)
             end
-            local state = space.bucket_field and (one.states[values[space.bucket_field] or 0] or 'stray') or 'owned'
+            local state = space.bucket_field and (one.states[values[space.bucket_field] or 0] or 'orphaned') or 'owned'
             if state == 'owned' then
                 seen:add(bytes)
                 table.insert(rows, values)

@@ -10,7 +10,7 @@ const zoneOf = instance => Object.values(instance.failure_domain).join(' / ');
 const usage = (used, size) => used == null ? '–' : `${bytes(used)} of ${bytes(size)}`;
 
 /** Returns `[text, tone]` for an instance that is not working normally. */
-function troubleOf(instance, status) {
+function problemOf(instance, status) {
   if (isDown(instance)) return [instance.state === 'Offline' ? 'offline' : 'no answer', 'bad'];
   if (instance.raft_error != null) return ['blocked', 'bad'];
   if (instance.memory_full) return ['memory full', 'bad'];
@@ -27,7 +27,7 @@ function raftRoleOf(instance, status) {
 function showDetails(instance, {status, load}) {
   const figures = load?.get(instance.name) ?? {};
   dialog(`Instance ${instance.name}`, facts([
-    ['State', troubleOf(instance, status)?.[0] ?? 'online'],
+    ['State', problemOf(instance, status)?.[0] ?? 'online'],
     ['Role', `${instance.role} of ${instance.replicaset}`],
     ['Raft', raftRoleOf(instance, status) ?? 'learner'],
     ['Tier', instance.tier],
@@ -44,22 +44,22 @@ function showDetails(instance, {status, load}) {
 
 /** The symbol of an instance: filled for a master, with a mark for a voter. */
 function symbol(instance, status) {
-  const tone = troubleOf(instance, status)?.[1] ?? 'good';
+  const tone = problemOf(instance, status)?.[1] ?? 'good';
   return h(`span.node.${tone}.${instance.master ? 'master' : ''}.${instance.voter ? 'voter' : ''}`);
 }
 
 function instanceRow(instance, cluster) {
   const {status, load} = cluster;
-  const trouble = troubleOf(instance, status);
+  const problem = problemOf(instance, status);
   const raft = raftRoleOf(instance, status);
   const lag = load?.get(instance.name)?.replication_lag;
   return h('button.instance', {'data-key': instance.name, onclick: () => showDetails(instance, cluster)},
     symbol(instance, status), h('strong', instance.name), muted(instance.role),
     raft && badge(raft, raft === 'leader' ? 'accent' : ''),
-    trouble && badge(...trouble),
+    problem && badge(...problem),
     h('span.aside', [
       zoneOf(instance),
-      !trouble && lag != null && `lag ${duration(lag)}`,
+      !problem && lag != null && `lag ${duration(lag)}`,
       instance.log_behind > 0 && `${count(instance.log_behind)} behind`,
     ].filter(Boolean).join(' · ')));
 }
@@ -90,7 +90,7 @@ function smallCard(replicaset, cluster) {
 }
 
 function tier(name, replicasets, cluster, isCompact) {
-  const needsAttention = ({members}) => members.some(instance => troubleOf(instance, cluster.status));
+  const needsAttention = ({members}) => members.some(instance => problemOf(instance, cluster.status));
   const large = replicasets.filter(replicaset => !isCompact || needsAttention(replicaset));
   const small = replicasets.filter(replicaset => !large.includes(replicaset));
   const totals = [

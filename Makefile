@@ -50,7 +50,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
+	random-crud conformance recordings functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -216,6 +216,9 @@ random-crud: deps-python build ## compare random picodata.crud requests with equ
 conformance: deps-python ## write docs/conformance.md from the SQL tests
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.conformance
 
+recordings: deps-tests ## record again what PostgreSQL clients send, in test/cluster/pg/recordings
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recordings
+
 functions: ## write docs/functions.md from the code
 	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
 
@@ -242,6 +245,7 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.moves | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.backup | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.imports | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.pg | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.metrics | tee -a $(BUILD)/bench.md
 
 # The scale factor of `make tpch`: 1 is six million line items.

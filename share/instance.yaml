@@ -19,6 +19,8 @@ listen: 127.0.0.1:3301
 
 # Metrics and health checks. An address other than loopback requires certificate and key, or `tls: false`.
 #http: {listen: '127.0.0.1:8081'}
+# The port for psql, drivers and other PostgreSQL clients. Away from loopback it needs certificate and key.
+#pg: {listen: '127.0.0.1:4327'}
 
 # The user admin cannot log in until this is set.
 #admin_password: ''

@@ -170,7 +170,7 @@ groups:
           description: picodata role status shows the error.
 
       - alert: PicodataCertificateStale
-        expr: picodata_http_certificate_stale == 1
+        expr: picodata_http_certificate_stale == 1 or picodata_pg_certificate_stale == 1
         for: 10m
         labels: {severity: warning}
         annotations:

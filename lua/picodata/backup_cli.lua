@@ -8,6 +8,7 @@ local backup_session = require('picodata.backup_session')
 local cluster = require('picodata.cluster_cli')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
+local terminal = require('picodata.terminal')
 local units = require('picodata.units')
 
 local commands = {}
@@ -79,6 +80,7 @@ end
 local function back_up_cluster(args)
     local session = backup_session.open(args.address)
     local writer = backup_folder.create(args.folder)
+    terminal.before_termination(function() writer:abandon() end)
     local ok, manifest = pcall(write_backup, session, writer)
     if not ok then
         writer:discard()

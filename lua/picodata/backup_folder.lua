@@ -143,9 +143,19 @@ end
 
 --- Removes a backup that has failed.
 function Writer:discard()
+    -- The fiber of `abandon` ends the process when it is done.
+    if self.is_abandoned then fiber.sleep(math.huge) end
     pcall(self.await_synced, self)
     if self.current then self.current.file:close() end
     fio.rmtree(self.partial)
+end
+
+--- Removes the backup while another fiber is still writing it; the process must end afterwards.
+function Writer:abandon()
+    -- After the rename the writer can neither add a file nor give the folder its final name.
+    local removed = self.partial .. '-removed'
+    self.is_abandoned = true
+    if fio.rename(self.partial, removed) then fio.rmtree(removed) end
 end
 
 -- Reading -------------------------------------------------------------------------------------------------------------

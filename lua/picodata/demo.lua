@@ -23,6 +23,8 @@ local REPLICATION_FACTOR = 2
 local FIRST_PORT = tonumber(os.getenv('PICODATA_DEMO_PORT') or 3301)
 --- The HTTP port of an instance is this much above its IPROTO port.
 local HTTP_PORT_OFFSET = 100
+--- The same for the port of the PostgreSQL protocol, which is 4327 by default.
+local PG_PORT_OFFSET = 1026
 local PASSWORD = 'demo'
 local START_TIMEOUT_S = 60
 local STOP_TIMEOUT_S = 20
@@ -151,6 +153,10 @@ local function http_address(i)
     return address(i + HTTP_PORT_OFFSET)
 end
 
+local function pg_address(i)
+    return address(i + PG_PORT_OFFSET)
+end
+
 local function login(i)
     return ('admin:%s@%s'):format(PASSWORD, address(i))
 end
@@ -180,7 +186,7 @@ local function launch(options, i)
     write_file(base .. '.yaml', yaml.encode({
         name = name, cluster = 'demo', data_dir = base, listen = address(i), peers = peers,
         replication_factor = REPLICATION_FACTOR, admin_password = PASSWORD, cluster_secret = PASSWORD,
-        memtx_memory = 512 * 1024 * 1024, http = {listen = http_address(i)},
+        memtx_memory = 512 * 1024 * 1024, http = {listen = http_address(i)}, pg = {listen = pg_address(i)},
     }))
     shell('sh', '-c', 'setsid nohup "$0" run "$1.yaml" </dev/null >>"$1.log" 2>&1 & echo $! > "$1.pid"',
         options.program, base)
@@ -305,6 +311,7 @@ function demo.start(args)
     load_all(options, connections)
     run_queries(connections)
     print(('\nWeb console: http://%s (user admin, password %s)'):format(http_address(1), PASSWORD))
+    print(('PostgreSQL clients: psql postgresql://admin:%s@%s/'):format(PASSWORD, pg_address(1)))
     if terminal.is_terminal(0) then
         demo.sql({format = 'table'})
     end

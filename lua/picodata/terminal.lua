@@ -21,10 +21,11 @@ ffi.cdef [[
     int sigaddset(picodata_signals *signals, int signal);
     int sigprocmask(int how, const picodata_signals *signals, picodata_signals *before);
     void *picodata_set_signal(int signal, void *handler) asm("signal");
+    int picodata_raise(int signal) asm("raise");
     int signalfd(int fd, const picodata_signals *signals, int flags);
 ]]
 
-local SIGINT, SIGTERM, SIG_BLOCK = 2, 15, 0
+local SIGINT, SIGTERM, SIG_BLOCK, SIG_UNBLOCK = 2, 15, 0, 1
 local SIGNAL_BYTES = 128
 local STDIN = 0
 local ISIG, ECHO, VEOL = 1, 8, 11
@@ -64,20 +65,36 @@ function terminal.restore_default_signals()
     ffi.C.picodata_set_signal(SIGTERM, nil)
 end
 
---- Calls a function in a separate fiber on each Ctrl-C, instead of letting Tarantool exit. Use it only in a client
---- process: in an instance another thread would receive the signal.
-function terminal.on_interrupt(callback)
+-- Blocks these signals, and calls `callback(number, signals)` in a separate fiber for each that arrives. Use it only in
+-- a client process: in an instance another thread would receive them.
+local function on_signals(numbers, callback)
     local signals = ffi.new('picodata_signals')
     ffi.C.sigemptyset(signals)
-    ffi.C.sigaddset(signals, SIGINT)
+    for _, number in ipairs(numbers) do ffi.C.sigaddset(signals, number) end
     ffi.C.sigprocmask(SIG_BLOCK, signals, nil)
     local fd = ffi.C.signalfd(-1, signals, 0)
     if fd < 0 then error('Ctrl-C cannot be read: signalfd failed', 0) end
     local buffer = ffi.new('char[?]', SIGNAL_BYTES)
     fiber.create(function()
         while true do
-            if socket.iowait(fd, 'R') ~= '' and ffi.C.read(fd, buffer, SIGNAL_BYTES) == SIGNAL_BYTES then callback() end
+            if socket.iowait(fd, 'R') ~= '' and ffi.C.read(fd, buffer, SIGNAL_BYTES) == SIGNAL_BYTES then
+                callback(ffi.cast('uint32_t *', buffer)[0], signals)
+            end
         end
+    end)
+end
+
+--- Calls a function in a separate fiber on each Ctrl-C, instead of letting Tarantool exit.
+function terminal.on_interrupt(callback)
+    on_signals({SIGINT}, callback)
+end
+
+--- Calls a function before SIGINT or SIGTERM kills the process. Needs `restore_default_signals`.
+function terminal.before_termination(clean_up)
+    on_signals({SIGINT, SIGTERM}, function(number, signals)
+        pcall(clean_up)
+        ffi.C.sigprocmask(SIG_UNBLOCK, signals, nil)
+        ffi.C.picodata_raise(number)
     end)
 end
 

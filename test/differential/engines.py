@@ -14,6 +14,7 @@ import sys
 import uuid
 
 import msgpack
+import psycopg.adapt
 import tarantool
 from tarantool.msgpack_ext import packer
 
@@ -143,7 +144,7 @@ class Cluster:
 
 class Postgres:
     def __init__(self):
-        class Real(postgres.adapt.Loader):
+        class Real(psycopg.adapt.Loader):
             """Four bytes as they are, which others print with the fewest digits that tell them apart."""
 
             def load(self, data):
@@ -161,7 +162,7 @@ class Postgres:
     def run(self, statement):
         try:
             result = postgres.run(self.connection, statement.reference_text or statement.text)
-        except postgres.psycopg.Error as error:
+        except psycopg.Error as error:
             raise Refused(str(error).split("\n")[0]) from None
         return Answer(result) if isinstance(result, list) else Answer([], result)
 

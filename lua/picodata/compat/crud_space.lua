@@ -30,6 +30,7 @@ local spaces = {}
 local TYPE_OF_SQL = {
     boolean = 'boolean', smallint = 'integer', integer = 'integer', bigint = 'integer', unsigned = 'unsigned',
     real = 'double', double = 'double', decimal = 'decimal', varbinary = 'varbinary', uuid = 'uuid', json = 'any',
+    array = 'array',
 }
 
 local Space = {}
@@ -47,7 +48,7 @@ local function facts_of(comment)
 end
 
 local function field_of(column, facts)
-    local sql_type = column.sql_type:match('^%a+')
+    local sql_type = column.sql_type:endswith('[]') and 'array' or column.sql_type:match('^%a+')
     local type_name = table_or_empty(facts.types)[column.name]
     if field_types[type_name] == nil or field_types[type_name].sql:lower() ~= sql_type then
         type_name = TYPE_OF_SQL[sql_type] or 'string'
@@ -58,7 +59,8 @@ local function field_of(column, facts)
         is_nullable = column.is_nullable,
         has_default = column.has_default,
         is_json = sql_type == 'json',
-        codec = field_types[type_name],
+        -- A column of SQL arrays holds them as they are, not as JSON.
+        codec = sql_type == 'array' and {accepts = field_types.array.accepts} or field_types[type_name],
     }
 end
 

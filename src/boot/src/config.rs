@@ -4,6 +4,8 @@
 
 use crate::address::Address;
 use crate::http::HttpConfig;
+use crate::listener::check_distinct;
+use crate::pg::PgConfig;
 use crate::secrets::{self, ReadFile};
 use crate::{size, yaml};
 use model::error::closest_name;
@@ -21,6 +23,7 @@ pub struct Config {
     pub advertise: Address,
     pub peers: Vec<Address>,
     pub http: Option<HttpConfig>,
+    pub pg: Option<PgConfig>,
     pub tier: String,
     pub failure_domain: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
@@ -90,6 +93,12 @@ pub const KEYS: &[OptionInfo] = &[
         name: "http",
         takes: "a table such as {listen='127.0.0.1:8081'}, also with certificate and key, or tls=false, and metrics",
         default: "none: no HTTP server",
+    },
+    OptionInfo {
+        name: "pg",
+        takes: "a table such as {listen='127.0.0.1:4327'}, also with certificate and key, or tls=false, and client_ca, \
+                connections_max and threads",
+        default: "none: no port for PostgreSQL clients",
     },
     OptionInfo { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
     OptionInfo { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
@@ -210,6 +219,7 @@ impl Config {
             advertise,
             peers,
             http: table.optional_map("http").map(HttpConfig::read).transpose()?,
+            pg: table.optional_map("pg").map(|values| PgConfig::read(values, processors)).transpose()?,
             tier,
             failure_domain: table.map("failure_domain")?,
             labels: table.map("labels")?,
@@ -237,6 +247,11 @@ impl Config {
             cluster,
         };
         table.finish()?;
+        check_distinct(&[
+            ("listen", Some(&config.listen)),
+            ("http.listen", config.http.as_ref().map(|http| &http.listen)),
+            ("pg.listen", config.pg.as_ref().map(|pg| &pg.listen)),
+        ])?;
         Ok(config)
     }
 }
@@ -303,8 +318,8 @@ impl RawOptions {
             };
             let item = match known.name {
                 "peers" | "compat" => read_strings(&mut reader),
-                "http" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
-                "failure_domain" | "labels" | "http" => read_map(key, &mut reader),
+                "http" | "pg" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
+                "failure_domain" | "labels" | "http" | "pg" => read_map(key, &mut reader),
                 "cluster_secret" if Reader::new(reader.rest()).array_len().is_ok() => read_strings(&mut reader),
                 _ => reader.value().map(RawOption::Scalar),
             };
@@ -546,6 +561,7 @@ mod tests {
             ("advertise", text("db1:3301")),
             ("peers", Value::Array(vec![text("db1:3301"), text("db2:3301"), text("db1:3301")])),
             ("http", Value::Null),
+            ("pg", Value::Null),
             ("tier", text("hot")),
             ("replication_factor", Value::Integer(3)),
             ("bucket_count", Value::Double(100.0)),

@@ -1,8 +1,8 @@
 //! The option `http` of `picodata.start`.
 
 use crate::address::Address;
-use model::error::closest_name;
-use model::{Code, Error, Result};
+use crate::listener::{TlsFiles, check_keys, invalid, take_address};
+use model::Result;
 use std::collections::BTreeMap;
 
 const KEYS: [&str; 5] = ["listen", "certificate", "key", "tls", "metrics"];
@@ -15,27 +15,11 @@ pub struct HttpConfig {
     pub are_metrics_open: bool,
 }
 
-/// The paths of a listener's PEM files.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsFiles {
-    pub certificate: String,
-    pub key: String,
-}
-
 impl HttpConfig {
     /// Errors: `Config`, naming the key.
     pub fn read(mut values: BTreeMap<String, String>) -> Result<Self> {
-        if let Some(unknown) = values.keys().find(|key| !KEYS.contains(&key.as_str())) {
-            let hint = match closest_name(unknown, KEYS) {
-                Some(near) => format!("did you mean \"{near}\"?"),
-                None => format!("http takes {}", KEYS.join(", ")),
-            };
-            return Err(invalid("http", &format!("has no key \"{unknown}\"")).with_hint(hint));
-        }
-        let missing = || invalid("http.listen", "is missing").with_hint("write it as 127.0.0.1:8081");
-        let listen = values.remove("listen").ok_or_else(missing)?;
-        let listen: Address =
-            listen.parse().map_err(|error: Error| error.with_subject("picodata.start: http.listen"))?;
+        check_keys("http", &KEYS, &values)?;
+        let listen = take_address("http", "127.0.0.1:8081", &mut values)?;
         let are_metrics_open = match values.remove("metrics").as_deref() {
             None | Some("pg_monitor") => false,
             Some("open") => true,
@@ -43,39 +27,6 @@ impl HttpConfig {
         };
         Ok(Self { tls: TlsFiles::read("http", &listen, &mut values)?, listen, are_metrics_open })
     }
-}
-
-impl TlsFiles {
-    /// Takes the keys `certificate`, `key` and `tls` from the option of a listener. Returns None for plain text, which
-    /// must be asked for unless the address is loopback.
-    ///
-    /// Errors: `Config`.
-    pub fn read(option: &str, listen: &Address, values: &mut BTreeMap<String, String>) -> Result<Option<Self>> {
-        let refusal = |key: &str, why: &str| invalid(&format!("{option}.{key}"), why);
-        let wants_tls = values.remove("tls").map(|text| text.to_ascii_lowercase().parse::<bool>()).transpose();
-        let wants_tls = wants_tls.map_err(|_| refusal("tls", "is neither true nor false"))?;
-        let mut path = |key: &str| match values.remove(key) {
-            // The value is not quoted, because it may be a private key.
-            Some(path) if path.is_empty() || path.contains(['\n', '\0']) || path.contains("-----BEGIN") => {
-                Err(refusal(key, "must be the name of a file"))
-            }
-            path => Ok(path),
-        };
-        match (path("certificate")?, path("key")?, wants_tls) {
-            (None, None, Some(false)) => Ok(None),
-            (None, None, None) if listen.is_loopback() => Ok(None),
-            (None, None, None) => Err(refusal("certificate", "is needed to listen on an address other than loopback")
-                .with_hint("set certificate and key, or write tls = false to accept passwords in plain text")),
-            (_, _, Some(false)) => Err(refusal("tls", "is false, so certificate and key would not be used")),
-            (None, _, _) => Err(refusal("certificate", "is missing")),
-            (_, None, _) => Err(refusal("key", "is missing")),
-            (Some(certificate), Some(key), _) => Ok(Some(Self { certificate, key })),
-        }
-    }
-}
-
-fn invalid(key: &str, why: &str) -> Error {
-    Error::new(Code::Config, format!("picodata.start: {key} {why}"))
 }
 
 #[cfg(test)]

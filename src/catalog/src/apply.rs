@@ -62,7 +62,7 @@ pub enum Change {
     Relocation,
     /// The module must write the entry's `changes` to this table.
     GlobalRows(TableId),
-    /// Numbers of a sequence were leased.
+    /// Numbers of a sequence were leased, or its position was set.
     Leased(SequenceId),
     /// The outcomes of the transactions whose home is the Raft log.
     TransactionOutcomes,
@@ -114,8 +114,8 @@ impl State {
         let version = self.version + 1;
         self.check_allowed_during_restore(op)?;
         match op {
-            Op::Bootstrap { cluster, id, instance, tier, settings } => {
-                self.bootstrap((cluster, id), instance, tier, settings, version)
+            Op::Bootstrap { cluster, format, id, instance, tier, settings } => {
+                self.bootstrap((cluster, id), instance, tier, settings, version).inspect(|_| self.format = *format)
             }
             Op::Join { instance, tier, replaces } => self.join(instance, tier, replaces.as_deref(), version),
             Op::Renumber { instance, tier, old_raft_id: forgets } => {
@@ -141,8 +141,12 @@ impl State {
             Op::AddTier { tier } => self.add_tier(tier, version),
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
             // Older builds skip unknown fields, and all builds must apply the entry identically.
-            Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_7 => {
-                self.schema_prepare((index, *by), &change.clone().without_format_7_metadata(), *timeout_ms, version)
+            Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_WITH_POSTGRES => {
+                let mut change = change.clone().without_format_11_metadata();
+                if self.format < crate::op::FORMAT_7 {
+                    change = change.without_format_7_metadata();
+                }
+                self.schema_prepare((index, *by), &change, *timeout_ms, version)
             }
             Op::SchemaPrepare { change, timeout_ms, by } => {
                 self.schema_prepare((index, *by), change, *timeout_ms, version)
@@ -159,6 +163,7 @@ impl State {
             Op::MoveAbort { id, reason: _ } => self.abort_move(*id, version),
             Op::MoveDone { id } => self.remove_ended_move(*id),
             Op::SequenceLease { id, from, count } => self.sequence_lease(*id, *from, *count),
+            Op::SequenceSet { id, position, by } => self.sequence_set(*id, *position, *by),
             Op::GlobalWrite { table, table_version, changes: _ } => {
                 self.validate_global_write(*table, *table_version).inspect(|_| self.note_global_write(*table, index))
             }
@@ -173,7 +178,14 @@ impl State {
         if format <= self.format {
             return Err(conflict(format!("the cluster writes format {} already", self.format)));
         }
+        let reaches_11 = self.format < crate::op::FORMAT_WITH_POSTGRES && format >= crate::op::FORMAT_WITH_POSTGRES;
         self.format = format;
+        // A schema that was never changed keeps version 0, by which guards recognise it.
+        if reaches_11 && self.schema.version > 0 {
+            self.name_all_column_sequences();
+            // Cached plans end too: they have the earlier meaning of JSONB.
+            self.schema.make_mut().version = self.version + 1;
+        }
         Ok(vec![Change::Format])
     }
 

@@ -1,6 +1,7 @@
 //! Human-readable descriptions of operations, for logs and tests.
 
 use crate::op::Op;
+use model::sequence_change::{IdentityChange, SequenceChange};
 use model::{Alteration, SchemaChange};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -55,6 +56,7 @@ impl fmt::Display for Op {
             Op::MoveAbort { id, reason } => write!(f, "abort move {id}: {reason}"),
             Op::MoveDone { id } => write!(f, "move {id} is cleaned up"),
             Op::SequenceLease { id, from, count } => write!(f, "lease {count} numbers of sequence {id} from {from}"),
+            Op::SequenceSet { id, position, .. } => write!(f, "set sequence {id} to {}", position.last),
             Op::GlobalWrite { table, changes, .. } => write!(f, "{} bytes of changes of table {table}", changes.len()),
             Op::CommitGlobalRows { writes, .. } => write!(f, "commit changes of {} global tables", writes.len()),
             Op::AbortTransaction { id } => write!(f, "abort transaction {id}"),
@@ -77,18 +79,45 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
+        SchemaChange::Sequence(change) => describe_sequence_change(change),
         SchemaChange::DropSequence { name } => format!("drop sequence {name}"),
         SchemaChange::CreateRoutine { routine, .. } => format!("create {} {}", routine.kind, routine.name),
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
+        SchemaChange::Type(change) => format!("change type {}", change.name()),
+        SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),
+        SchemaChange::DropExtension { extension } => format!("drop extension {}", extension.name()),
+        SchemaChange::Comment { on, .. } => format!("comment on {}", on.object_name()),
         SchemaChange::Batch { changes, .. } => changes.iter().map(describe).collect::<Vec<_>>().join("; "),
+    }
+}
+
+fn describe_sequence_change(change: &SequenceChange) -> String {
+    match change {
+        SequenceChange::Alter { name, .. } => format!("alter sequence {name}"),
+        SequenceChange::Rename { name, to } => format!("rename sequence {name} to {to}"),
+        SequenceChange::OwnedBy { name, column: None } => format!("alter sequence {name} owned by none"),
+        SequenceChange::OwnedBy { name, column: Some((table, column)) } => {
+            format!("alter sequence {name} owned by {table}.{column}")
+        }
+        SequenceChange::Identity { table, column, change } => {
+            let verb = match change {
+                IdentityChange::Add { .. } => "add",
+                IdentityChange::Set { .. } => "set",
+                IdentityChange::Drop { .. } => "drop",
+            };
+            format!("alter table {table} alter {column} {verb} identity")
+        }
+        SequenceChange::RestartOwned { table } => format!("restart the sequences of {table}"),
     }
 }
 
 /// Describes an alteration without its constants: defaults and conditions may contain user data.
 fn describe_alteration(alteration: &Alteration) -> String {
     match alteration {
-        Alteration::AddColumn { column } => format!("add column {} {}", column.name, column.ty),
+        Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. } => {
+            format!("add column {} {}", column.name, column.ty)
+        }
         Alteration::DropColumn { column } => format!("drop column {column}"),
         Alteration::RenameColumn { from, to, .. } => format!("rename column {from} to {to}"),
         Alteration::RenameTable { to } => format!("rename to {to}"),
@@ -99,10 +128,11 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::AddCheck { check } => format!("add check {}", check.name),
         Alteration::DropCheck { name } => format!("drop check {name}"),
         Alteration::SetDurability { durability } => format!("set durability {durability:?}").to_lowercase(),
-        Alteration::SetType { column, ty } | Alteration::Convert { column, ty, .. } => {
+        Alteration::SetType { column, ty, .. } | Alteration::Convert { column, ty, .. } => {
             format!("alter {column} type {ty}")
         }
         Alteration::AddPrimaryKey { columns, .. } => format!("add primary key ({})", columns.join(", ")),
+        Alteration::DropPrimaryKey => "drop primary key".into(),
         Alteration::RenameIndex { from, to } => format!("rename index {from} to {to}"),
         Alteration::SetComment { column: Some(column), .. } => format!("comment on column {column}"),
         Alteration::SetComment { column: None, .. } => "comment".into(),
@@ -111,6 +141,9 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::AddGlobalUnique { index } => format!("make index {index} unique"),
         Alteration::RequestValidation { name } => format!("validate constraint {name}"),
         Alteration::MarkValid { name } => format!("mark constraint {name} valid"),
+        Alteration::RenameConstraint { from, to } => format!("rename constraint {from} to {to}"),
+        Alteration::SetDomain { column, .. } => format!("set domain of {column}"),
+        Alteration::AddUniqueUsingIndex { index } => format!("add unique using index {index}"),
     }
 }
 

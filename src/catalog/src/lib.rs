@@ -25,7 +25,7 @@ pub use op::{CasGuard, Entry, Op, StatePart};
 pub use placement::operations::PlacementOp;
 pub use placement::relocation::Relocation;
 pub use placement::{Move, MoveId, Placement};
-pub use schema::sequences::{SequenceState, Sequences};
+pub use schema::sequences::{SequencePosition, SequenceState, Sequences};
 pub use schema::work::{ExistingRowsAction, PendingTableWork};
 pub use schema::{PendingChange, Schema, SchemaChangeId};
 pub use settings::{Setting, Settings};

@@ -6,6 +6,7 @@ use crate::placement::operations::PlacementOp;
 use crate::programs::ProgramChange;
 use crate::restore::RestoreOp;
 use crate::schema::SchemaChangeId;
+use crate::schema::sequences::SequencePosition;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
 use model::TransactionId;
@@ -35,6 +36,8 @@ pub const FORMAT_WITH_SQL_EXPRESSIONS: Format = Format(8);
 pub const FORMAT_WITH_TRANSACTIONS: Format = Format(9);
 /// The first format with backups of the cluster, and with the settings and messages for monitoring it.
 pub const FORMAT_WITH_OPERATIONS: Format = Format(10);
+/// The first format with the schema changes and messages that PostgreSQL's clients need.
+pub const FORMAT_WITH_POSTGRES: Format = Format(11);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +45,9 @@ pub enum Op {
     /// Creates the cluster, with its first instance as the master of its first replicaset. Always the first entry.
     Bootstrap {
         cluster: String,
+        /// The newest format of the founder, so that the first statements already have its types and rules.
+        #[serde(default, skip_serializing_if = "Format::is_first")]
+        format: Format,
         /// The cluster's id, a UUID as a string.
         id: String,
         instance: JoiningInstance,
@@ -205,6 +211,12 @@ pub enum Op {
         id: TransactionId,
     },
     Restore(RestoreOp),
+    /// `setval`, on behalf of the role `by`.
+    SequenceSet {
+        id: SequenceId,
+        position: SequencePosition,
+        by: RoleId,
+    },
 }
 
 fn admin() -> RoleId {
@@ -251,6 +263,7 @@ impl Op {
                 | Op::SchemaAbort { .. }
                 | Op::ChangeAccess { .. }
                 | Op::ChangePlacement { .. }
+                | Op::SequenceSet { .. }
         )
     }
 
@@ -258,10 +271,12 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::SequenceSet { .. } => FORMAT_WITH_POSTGRES,
             Op::Restore(_) => FORMAT_WITH_OPERATIONS,
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,
             Op::SchemaPrepare { change, .. } if change.needs_format_9() => FORMAT_WITH_TRANSACTIONS,
             Op::SchemaPrepare { change, .. } if change.needs_format_8() => FORMAT_WITH_SQL_EXPRESSIONS,
             Op::ChangePlacement { .. } | Op::Placement(_) => FORMAT_WITH_TIERS,
@@ -271,6 +286,7 @@ impl Op {
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => {
                 FORMAT_WITH_PROGRAMS
             }
+            Op::ChangeAccess { change: AccessChange::AlterDefaultPrivileges(_), .. } => FORMAT_WITH_POSTGRES,
             Op::ChangeAccess { change, .. } if change.needs_format_7() => FORMAT_7,
             Op::ChangeAccess { .. } => FORMAT_WITH_USERS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),

@@ -35,6 +35,7 @@ pub(crate) fn tier(name: &str, replication_factor: u32) -> TierSpec {
 pub(crate) fn bootstrap(replication_factor: u32) -> Op {
     Op::Bootstrap {
         cluster: "test".into(),
+        format: model::Format::FIRST,
         id: "3a1f0c52-9c3e-4c0f-8b8e-000000000001".into(),
         instance: joining_instance(1, 0, "a"),
         tier: tier("default", replication_factor),
@@ -194,7 +195,14 @@ fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChan
 }
 
 pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
-    let index = Index { id: 0, name: format!("x{}", c % 3), columns: vec![usize::from(c % 3)], unique: false };
+    let index = Index {
+        id: 0,
+        name: format!("x{}", c % 3),
+        columns: vec![usize::from(c % 3)],
+        unique: false,
+        is_standalone: false,
+        definition: None,
+    };
     let view = format!("v{}", c % 3);
     match b % 16 {
         0 => SchemaChange::CreateTable { table: table(&table_name, b.is_multiple_of(32)) },
@@ -241,6 +249,7 @@ fn routine(name: String) -> Routine {
         returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
         body: "SELECT n".into(),
         as_owner: false,
+        is_strict: false,
         needs: Vec::new(),
         version: 0,
     }
@@ -251,7 +260,7 @@ fn alteration(c: u8) -> Alteration {
     let program = Program { text: "more IS NULL".into(), steps: vec![Step::Column(usize::from(c % 4)), Step::IsNull] };
     match c % 9 {
         0 => Alteration::AddColumn { column: Column::new("more", ColumnType::Text, true) },
-        1 | 8 if c > 127 => Alteration::Convert { column, ty: ColumnType::Boolean, using: program },
+        1 | 8 if c > 127 => Alteration::Convert { column, ty: ColumnType::Boolean, spelling: None, using: program },
         1 => Alteration::DropColumn { column },
         2 => Alteration::RenameColumn { from: column, to: "other".into(), check_texts: Vec::new() },
         3 => Alteration::RenameTable { to: format!("t{}", c % 4) },

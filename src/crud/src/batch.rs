@@ -354,6 +354,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         if !layout.is_sharded() {
             return Ok(());
         }
+        layout.table.check_not_frozen()?;
         let bucket = bucket_of_stored(row.bytes())?;
         match self.store.access(layout, row, true)? {
             true => self.guard.borrow_mut().begin_locked_write(bucket)?,
@@ -467,6 +468,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         if !check && !layout.has_constraints() && !layout.has_added_columns() {
             return self.store.update(space, key, operations, out);
         }
+        if layout.has_computed_columns() {
+            return self.update_and_compute(layout, key, operations, check, out);
+        }
         self.atomically(|batch| {
             pad_stored_row(&mut batch.store, layout, key)?;
             let start = out.len();
@@ -476,22 +480,38 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                     out.truncate(start);
                     batch.store.update(space, key, &corrections, out)?;
                 }
-                batch.complete_update(layout, &out[start..])?;
+                layout.verify(&out[start..])?;
             }
             Ok(is_found)
         })
     }
 
-    /// Verifies an updated row and recomputes its derived columns.
-    fn complete_update(&mut self, layout: &Layout, tuple: &[u8]) -> Result<()> {
-        if !layout.has_derived_columns() {
-            return layout.verify(tuple);
+    /// Like `update_checked`, for a table with computed columns. The row is written once: with new values beside old
+    /// computed ones, it could violate a unique index.
+    fn update_and_compute(
+        &mut self,
+        layout: &Layout,
+        key: &[u8],
+        operations: &[u8],
+        check: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
+        let mut old = Vec::new();
+        if !self.store.get_for_update(layout.table.id, key, &mut old)? {
+            return Ok(false);
         }
         if layout.table.engine == Engine::Vinyl {
-            // The schema change may have committed while the read yielded, and other requests now write these columns.
+            // A schema change may have committed while the read yielded, and other requests now write its columns.
             self.tables.check_present(layout)?;
         }
-        self.store.replace(layout.table.id, &layout.prepare_tuple(tuple)?)
+        let mut new = self.store.updated(&layout.padded(&old)?.unwrap_or(old), operations)?;
+        if check && let Some(corrections) = check_tuple(layout, &new)? {
+            new = self.store.updated(&new, &corrections)?;
+        }
+        let new = layout.prepare_tuple(&new)?;
+        self.store.replace(layout.table.id, &new)?;
+        out.extend_from_slice(&new);
+        Ok(true)
     }
 
     /// Updates the row, or else inserts it. Unlike Tarantool's upsert, which only logs errors in the operations, it
@@ -589,11 +609,16 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let len = payload.array_len()?;
         let mut count = 0;
         for _ in 0..len {
-            payload.array_len()?;
+            let items = payload.array_len()?;
             let verb = wire::read_op_kind(&mut payload)?;
             let changed = match verb {
                 OpKind::Insert | OpKind::InsertAbsent | OpKind::Replace | OpKind::InsertOrSkip => {
                     self.write_row(layout, verb, payload.raw()?)?
+                }
+                OpKind::Restore if items == 3 => {
+                    let (key, operations) = (payload.raw()?, payload.raw()?);
+                    self.begin_write(layout, RowRef::Key(key))?;
+                    self.store.update(layout.table.id, key, operations, &mut Vec::new())?
                 }
                 OpKind::Restore => {
                     let tuple = payload.raw()?;
@@ -632,9 +657,12 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let result = result.and_then(|is_same| match (is_same, verb) {
             (false, _) => Err(conflict_error(layout)),
             (true, OpKind::Delete) => self.store.delete(space, key, None),
+            (true, _) if layout.has_computed_columns() => {
+                self.update_and_compute(layout, key, operations, false, &mut scratch)
+            }
             (true, _) => pad_stored_row(&mut self.store, layout, key).and_then(|()| {
                 let is_found = self.store.update(space, key, operations, &mut scratch)?;
-                self.complete_update(layout, &scratch)?;
+                layout.verify(&scratch)?;
                 Ok(is_found)
             }),
         });
@@ -706,7 +734,19 @@ pub fn response_full_error() -> Error {
 /// The error for a duplicate in a unique index, or in the primary key if no index is named.
 pub fn duplicate_key_error(table: &str, index: Option<&str>) -> Error {
     let key = index.map_or_else(|| "primary key".into(), |index| format!("key of its index \"{index}\""));
-    Error::new(Code::DuplicateKey, format!("table \"{table}\" already has a row with this {key}"))
+    let error = Error::new(Code::DuplicateKey, format!("table \"{table}\" already has a row with this {key}"));
+    error.with_table(table).with_constraint(index.map_or_else(|| format!("{table}_pkey"), str::to_owned))
+}
+
+/// Like `duplicate_key_error`, with the key of the tuple, and the primary key's own name if it has one.
+pub fn duplicate_row_error(layout: &Layout, index: Option<&model::Index>, tuple: &[u8]) -> Error {
+    let table = &layout.table;
+    let error = duplicate_key_error(&table.name, index.map(|index| index.name.as_str()));
+    let (error, columns) = match index {
+        Some(index) => (error, &index.columns),
+        None => (table.primary_key_name.iter().fold(error, Error::with_constraint), &table.primary_key),
+    };
+    error.with_key(layout.violated_key(tuple, columns, model::KeyFault::Duplicate))
 }
 
 fn conflict_error(layout: &Layout) -> Error {

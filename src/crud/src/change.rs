@@ -4,7 +4,8 @@ use crate::RowWriter;
 use crate::column_codec::ColumnCodec;
 use crate::update::FIRST_FIELD_NUMBER;
 use crate::wire::OpKind;
-use model::{BucketId, Code, ColumnType, Error, Result, Table, Value, msgpack, text};
+use model::computed::CompleteRow;
+use model::{BucketId, ColumnType, Error, Result, Table, Value, msgpack, text};
 use serde::{Deserialize, Serialize};
 
 /// A change of one row, computed by a statement. Rows and keys are complete and already coerced to the column types.
@@ -51,11 +52,7 @@ impl RowChange {
     ///
     /// Errors: those of `RowWriter::check`.
     pub fn encode(&self, writer: &RowWriter<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
-        let mut whole_row = |verb: OpKind, row: &[Value]| {
-            msgpack::write_array_len(out, 2);
-            out.push(verb as u8);
-            writer.row_of_values(row, out)
-        };
+        let mut whole_row = |verb: OpKind, row: &[Value]| encode_whole_row(writer, verb, row, out);
         match self {
             RowChange::Insert { row } => whole_row(OpKind::Insert, row),
             RowChange::InsertAbsent { row } => whole_row(OpKind::InsertAbsent, row),
@@ -101,6 +98,17 @@ impl RowChange {
     }
 }
 
+/// Like `RowChange::encode` of an `Insert`, for a borrowed row.
+pub fn encode_insert(writer: &RowWriter<'_>, row: &[Value], out: &mut Vec<u8>) -> Result<BucketId> {
+    encode_whole_row(writer, OpKind::Insert, row, out)
+}
+
+fn encode_whole_row(writer: &RowWriter<'_>, verb: OpKind, row: &[Value], out: &mut Vec<u8>) -> Result<BucketId> {
+    msgpack::write_array_len(out, 2);
+    out.push(verb as u8);
+    writer.row_of_values(row, out)
+}
+
 /// Writes the verb, the key and the row's expected values. The caller must append Tarantool's update operations.
 fn encode_expected(
     writer: &RowWriter<'_>,
@@ -135,6 +143,19 @@ impl ChangeColumns {
         table.primary_key.len() + self.read.len() + self.set.as_ref().map_or(0, Vec::len)
     }
 
+    /// Like `RowChange::known_values`, with the new value of each generated column whose inputs are known.
+    ///
+    /// Errors: those of the expressions.
+    pub fn changed_row(&self, table: &Table, change: &RowChange) -> Result<Vec<Value>> {
+        let mut row = change.known_values(table);
+        let Some(set) = &self.set else { return Ok(row) };
+        let is_known = |at: usize| [&table.primary_key, &self.read, set].iter().any(|known| known.contains(&at));
+        for (at, program) in table.generated_columns().filter(|(_, program)| program.columns().all(is_known)) {
+            row[at] = program.evaluate(&CompleteRow(&row))?;
+        }
+        Ok(row)
+    }
+
     /// Returns the change that a row of the query stands for.
     ///
     /// Errors: `NullViolation`, and those of `coerce_to_column`.
@@ -149,7 +170,7 @@ impl ChangeColumns {
         let Some(set) = &self.set else { return Ok(RowChange::Delete { key, expected }) };
         let set = set.iter().map(|column| {
             let value = take(*column)?;
-            if value.is_null() && !table.columns[*column].nullable {
+            if value.is_null() && !table.columns[*column].accepts_null() {
                 return Err(null_violation(table, *column));
             }
             Ok((*column, value))
@@ -170,7 +191,7 @@ pub fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Va
             value.write_stored(&mut stored);
             ColumnCodec::new(column.ty).check_stored(&stored)?;
         }
-        Ok(value)
+        model::precision::fit(value, column.spelling)
     });
     checked.map_err(|mut error| {
         error.message = format!("column \"{}\": {}", column.name, error.message);
@@ -179,6 +200,5 @@ pub fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Va
 }
 
 pub fn null_violation(table: &Table, column: usize) -> Error {
-    let name = &table.columns[column].name;
-    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
+    table.null_violation(&table.columns[column].name)
 }

@@ -6,7 +6,8 @@
 
 use crate::json;
 use model::msgpack::Reader;
-use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal, text};
+use model::types::TypeSpelling;
+use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal, sqlstate, text};
 use std::cmp::Ordering;
 
 /// MessagePack of -0.0, which is stored as 0.0.
@@ -16,16 +17,22 @@ const NEGATIVE_ZERO: [u8; 9] = [0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColumnCodec {
     pub ty: ColumnType,
+    /// Has the precision to which times are rounded.
+    spelling: Option<TypeSpelling>,
 }
 
 impl ColumnCodec {
     pub fn new(ty: ColumnType) -> Self {
-        Self { ty }
+        Self { ty, spelling: None }
+    }
+
+    pub fn of(column: &model::Column) -> Self {
+        Self { ty: column.ty, spelling: column.spelling }
     }
 
     /// Whether the encoding sent to clients differs from the stored one.
     pub fn is_converted_for_clients(self) -> bool {
-        self.is_temporal() || matches!(self.ty, ColumnType::Decimal { scale: 2.., .. })
+        self.is_temporal() || matches!(self.ty, ColumnType::Decimal { scale: 2.., .. } | ColumnType::Array(_))
     }
 
     /// Whether box stores integers that users read as dates or times.
@@ -52,7 +59,7 @@ impl ColumnCodec {
             *reader = ahead;
             return Ok(());
         }
-        let value = self.read(reader)?.coerce(self.ty)?;
+        let value = model::precision::fit(self.read(reader)?.coerce(self.ty)?, self.spelling)?;
         self.check_json(&value)?;
         value.write_stored(out);
         Ok(())
@@ -83,9 +90,15 @@ impl ColumnCodec {
     /// Errors: `WrongType`, `Argument`.
     pub fn read(self, reader: &mut Reader<'_>) -> Result<Value> {
         match (self.ty, reader.peek()?) {
-            (ColumnType::Json, 0x80..=0x9f | 0xdc..=0xdf) => json::text_of(reader).map(Value::Text),
+            (ColumnType::Json | ColumnType::Jsonb, 0x80..=0x9f | 0xdc..=0xdf) => json::text_of(reader).map(Value::Text),
             (ColumnType::Varbinary, marker) if is_text(marker) => Ok(Value::Bytes(reader.str_bytes()?.to_vec())),
             (ty, marker) if is_text(marker) && text::is_parsed_only_in_sql(ty) => text::read(reader.str()?, ty),
+            (ColumnType::Array(element), 0x90..=0x9f | 0xdc | 0xdd) => match reader.array_len()? {
+                count if count > model::array::ELEMENTS_MAX => Err(model::array::too_many_elements()),
+                count => {
+                    (0..count).map(|_| Self::new(element.into()).read(reader)).collect::<Result<_>>().map(Value::Array)
+                }
+            },
             _ => reader.value(),
         }
     }
@@ -130,7 +143,7 @@ impl ColumnCodec {
             // A string has no more characters than bytes, so the byte length is a sufficient check.
             Varchar { length } => is_text(marker) && Reader::new(bytes).str()?.len() <= length as usize,
             Char { length } => is_text(marker) && is_ascii_of(Reader::new(bytes).str()?, length),
-            Json | Date | Time | Timestamp | TimestampTz => false,
+            Json | Jsonb | Date | Time | Timestamp | TimestampTz | Interval | Inet | Enum(_) | Array(_) => false,
             Varbinary => matches!(marker, 0xc4..=0xc6),
             Uuid => marker == 0xd8 && bytes.get(1) == Some(&(model::value::UUID_EXT_TYPE as u8)),
         })
@@ -140,7 +153,8 @@ impl ColumnCodec {
         let (ColumnType::Json, Value::Text(text)) = (self.ty, value) else { return Ok(()) };
         match serde_json::from_str::<serde::de::IgnoredAny>(text) {
             Ok(_) => Ok(()),
-            Err(error) => Err(Error::new(Code::WrongType, format!("the text is not JSON: {error}"))),
+            Err(error) => Err(Error::new(Code::WrongType, format!("the text is not JSON: {error}"))
+                .with_sqlstate(sqlstate::INVALID_TEXT_REPRESENTATION)),
         }
     }
 

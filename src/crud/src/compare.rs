@@ -22,7 +22,11 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
         Decimal { .. } => decimal_of(a).cmp(&decimal_of(b)),
         // One byte each: 0xc2 is false, 0xc3 true.
         Boolean => a.cmp(b),
-        Char { .. } | Varchar { .. } | Text | Json => text(a).cmp(text(b)),
+        Char { .. } | Varchar { .. } | Text | Json | Inet | Enum(_) => text(a).cmp(text(b)),
+        Jsonb => compare_jsonb(text(a), text(b)),
+        Interval => interval_length(a).cmp(&interval_length(b)),
+        // No key or condition can contain an array.
+        Array(_) => a.cmp(b),
         Varbinary => Reader::new(a).bin().unwrap_or_default().cmp(Reader::new(b).bin().unwrap_or_default()),
         // UUIDs compare bytewise: their fields are big-endian and follow an identical two-byte header.
         Uuid => a.cmp(b),
@@ -32,6 +36,16 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
 /// Sorts NaN after all numbers and equal to itself. Indexes never contain NaN.
 fn compare_doubles(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
+}
+
+/// Stored values are valid JSON. Other bytes are compared as they are, so that no input panics.
+fn compare_jsonb(a: &[u8], b: &[u8]) -> Ordering {
+    let by_value = || model::jsonb::compare(std::str::from_utf8(a).ok()?, std::str::from_utf8(b).ok()?).ok();
+    by_value().unwrap_or_else(|| a.cmp(b))
+}
+
+fn interval_length(stored: &[u8]) -> Option<i128> {
+    Reader::new(stored).str().ok()?.parse().ok().map(model::interval::Interval::length_us)
 }
 
 /// The bytes of a stored string. It was checked when it was written, so it is not validated again.

@@ -108,7 +108,7 @@ fn read_values(
 /// Resolves the name in a condition to an index, else a column, else the primary index.
 fn columns_of(layout: &Layout, name: &str) -> Result<(Vec<usize>, Option<u32>)> {
     if let Some(index) = layout.table.indexes.iter().find(|index| index.name == name) {
-        return Ok((index.columns.clone(), Some(index.id)));
+        return Ok((index.columns.clone(), Some(readable_id(index)?)));
     }
     if name == PRIMARY_INDEX_NAME && layout.table.column_position(name).is_none() {
         return Ok((layout.table.primary_key.clone(), Some(0)));
@@ -126,11 +126,22 @@ fn columns_of(layout: &Layout, name: &str) -> Result<(Vec<usize>, Option<u32>)> 
     })
 }
 
+/// A page continues from a row that the client has, so the key of the index must be in the visible columns.
+fn readable_id(index: &model::Index) -> Result<u32> {
+    if index.is_on_visible_columns() {
+        return Ok(index.id);
+    }
+    let message =
+        format!("crud cannot read index \"{}\": it is partial, has expressions or is not a B-tree", index.name);
+    Err(Error::new(Code::Unsupported, message).with_hint("use SQL, or another index"))
+}
+
 fn index_starting_with(layout: &Layout, column: usize) -> Option<u32> {
     if layout.table.primary_key.first() == Some(&column) {
         return Some(0);
     }
-    layout.table.indexes.iter().find(|index| index.columns.first() == Some(&column)).map(|index| index.id)
+    let mut readable = layout.table.indexes.iter().filter(|index| index.is_on_visible_columns());
+    readable.find(|index| index.columns.first() == Some(&column)).map(|index| index.id)
 }
 
 /// Consumes an index name or number and returns the number; the primary index is 0.
@@ -141,12 +152,13 @@ pub fn read_index(layout: &Layout, reader: &mut Reader<'_>) -> Result<u32> {
     let Ok(name) = { *reader }.str() else {
         let number = reader.uint().map_err(malformed)?;
         let number = u32::try_from(number).unwrap_or(u32::MAX);
-        return index_columns(layout, number).map(|_| number);
+        index_columns(layout, number)?;
+        return layout.table.indexes.iter().find(|index| index.id == number).map_or(Ok(number), readable_id);
     };
     reader.skip()?;
     let indexes = &layout.table.indexes;
     if let Some(index) = indexes.iter().find(|index| index.name == name) {
-        return Ok(index.id);
+        return readable_id(index);
     }
     if name == PRIMARY_INDEX_NAME {
         return Ok(0);

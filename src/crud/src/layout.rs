@@ -34,6 +34,8 @@ pub struct Layout {
     interim: Option<Arc<Layout>>,
     /// Whether rows have constraints that box does not check.
     has_constraints: bool,
+    has_computed_columns: bool,
+    pub(crate) has_generated_columns: bool,
     /// For each column added later, the stored value that older rows get; empty for other columns.
     fill_values: Vec<Vec<u8>>,
     positions: HashMap<Box<str>, usize>,
@@ -44,7 +46,7 @@ impl Layout {
         let sharding = table.sharding_key().unwrap_or(&[]).to_vec();
         let key_position = |column: &usize| table.primary_key.iter().position(|p| p == column);
         let sharding_in_key = sharding.iter().filter_map(key_position).collect();
-        let cells: Vec<ColumnCodec> = table.columns.iter().map(|column| ColumnCodec::new(column.ty)).collect();
+        let cells: Vec<ColumnCodec> = table.columns.iter().map(ColumnCodec::of).collect();
         let visible: Vec<usize> = table.visible_positions().collect();
         let fill = |column: &model::Column| {
             let mut bytes = Vec::new();
@@ -58,6 +60,8 @@ impl Layout {
             is_returned_as_stored: is_plain && cells.iter().all(|cell| !cell.is_converted_for_clients()),
             positions: visible.iter().map(|at| (table.columns[*at].name.as_str().into(), *at)).collect(),
             has_constraints: table.needs_row_checks(),
+            has_computed_columns: table.has_computed_columns(),
+            has_generated_columns: table.generated_columns().count() > 0,
             interim: None,
             hidden_filter: table.is_relocating().then_some(Self::is_out_of_tier),
             bucket_last: table
@@ -78,7 +82,7 @@ impl Layout {
     /// Builds the layout of the definition that succeeds `before`.
     pub fn from_previous(before: &Arc<Layout>, table: Arc<Table>) -> Self {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
-        let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
+        let interim = (is_commit && !before.table.rewrites.derived.is_empty()).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
     }
 
@@ -103,7 +107,7 @@ impl Layout {
             && new.columns.iter().zip(&old.columns).all(is_same)
             // An index reads a column that a tuple lacks as NULL, whatever its default is.
             && self.fill_values[old.columns.len()..].iter().all(|fill| *fill == [0xc0])
-            && new.columns[old.columns.len()..].iter().all(|column| column.nullable)
+            && new.columns[old.columns.len()..].iter().all(|column| column.nullable && column.expression.is_none())
             && !new.indexes.iter().any(is_new_unique)
             && new.checks.iter().all(|check| old.checks.contains(check))
             && (&new.rewrites, &new.location, &new.constraints) == (&old.rewrites, &old.location, &old.constraints)
@@ -170,6 +174,11 @@ impl Layout {
         field_of(tuple, position + self.table.first_column_field()).or_else(fill)
     }
 
+    /// Returns the values of a stored tuple in the columns of a key, for the error of its violation.
+    pub fn violated_key(&self, tuple: &[u8], columns: &[usize], fault: model::KeyFault) -> Option<model::ViolatedKey> {
+        model::ViolatedKey::new(self.table.id, columns, columns.iter().map(|at| self.column(tuple, *at)), fault)
+    }
+
     /// Decodes the columns of a stored tuple.
     ///
     /// Errors: `Corrupted` when the tuple is not one of this table.
@@ -199,28 +208,35 @@ impl Layout {
         Ok(Some(padded))
     }
 
-    /// Whether a pending change derives columns from the others.
-    pub fn has_derived_columns(&self) -> bool {
-        !self.table.rewrites.derived.is_empty()
+    /// Whether writes [compute](model::computed) some columns from the others.
+    pub fn has_computed_columns(&self) -> bool {
+        self.has_computed_columns
     }
 
-    /// Prepares a tuple for storing: pads it with added columns, verifies it and computes its derived columns.
+    /// Prepares a tuple for storing: pads it with added columns, verifies it and fills in its computed columns.
     ///
-    /// Errors: those of `padded` and `verify`.
+    /// Errors: those of `padded` and `verify`; `ValueOutOfRange` for a computed NaN in an index.
     pub fn prepare_tuple<'t>(&self, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
         let padded = if self.has_added_columns() { self.padded(tuple)? } else { None };
         let whole = padded.map_or(Cow::Borrowed(tuple), Cow::Owned);
-        self.verify(&whole)?;
-        let Some(first) = self.table.rewrites.derived.keys().next() else { return Ok(whole) };
-        let mut fields = Reader::new(&whole);
-        fields.array_len()?;
-        (0..first + self.table.first_column_field()).try_for_each(|_| fields.skip())?;
-        let mut completed = whole[..whole.len() - fields.rest().len()].to_vec();
-        for value in
-            self.table.rewrites.compute_derived_columns(&StoredRow { layout: self, tuple: &whole })?.derived.values()
-        {
-            value.write_stored(&mut completed);
+        if !self.has_computed_columns {
+            return self.verify(&whole).map(|()| whole);
         }
+        let (mut fields, mut completed) = (Reader::new(&whole), Vec::with_capacity(whole.len() + 32));
+        msgpack::write_array_len(&mut completed, fields.array_len()?);
+        let mut next_field = 0;
+        for (position, value) in self.table.check_row(&StoredRow { layout: self, tuple: &whole })? {
+            let field = position + self.table.first_column_field();
+            for _ in next_field..field {
+                completed.extend_from_slice(fields.raw()?);
+            }
+            fields.skip()?;
+            next_field = field + 1;
+            let start = completed.len();
+            value.write_stored(&mut completed);
+            crate::row::check_nan(self, position, &completed[start..])?;
+        }
+        completed.extend_from_slice(fields.rest());
         Ok(Cow::Owned(completed))
     }
 
@@ -244,7 +260,7 @@ impl Layout {
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
     pub fn verify(&self, tuple: &[u8]) -> Result<()> {
-        if self.has_constraints { self.table.check_row(&StoredRow { layout: self, tuple }) } else { Ok(()) }
+        if self.has_constraints { self.table.check_row(&StoredRow { layout: self, tuple }).map(drop) } else { Ok(()) }
     }
 
     /// Checks what box checks when it stores a tuple: each value has its column's type in box, or is an allowed NULL.
@@ -300,7 +316,7 @@ pub fn encode_metadata(table: &Table, columns: &[usize]) -> Vec<u8> {
         msgpack::write_str(&mut out, "name");
         msgpack::write_str(&mut out, &column.name);
         msgpack::write_str(&mut out, "type");
-        msgpack::write_str(&mut out, &column.ty.to_string());
+        msgpack::write_str(&mut out, &column.ty.with_jsonb_as_json().with_enum_as_text().to_string());
     }
     out
 }

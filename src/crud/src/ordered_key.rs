@@ -33,12 +33,16 @@ impl KeyFormat {
     /// The format of the primary index: the bucket, if the table is sharded, and the primary key.
     pub fn of_primary_key(layout: &Layout) -> Self {
         let bucket = layout.is_sharded().then_some((0, ColumnType::BigInt));
-        Self(bucket.into_iter().chain(Self::of_columns(layout, &layout.table.primary_key).0).collect())
+        Self(bucket.into_iter().chain(Self::fields(layout, &layout.table.primary_key)).collect())
     }
 
     pub fn of_columns(layout: &Layout, columns: &[usize]) -> Self {
+        Self(Self::fields(layout, columns).collect())
+    }
+
+    fn fields(layout: &Layout, columns: &[usize]) -> impl Iterator<Item = (usize, ColumnType)> {
         let offset = layout.table.first_column_field();
-        Self(columns.iter().map(|column| (column + offset, layout.codecs[*column].ty)).collect())
+        columns.iter().map(move |column| (column + offset, layout.codecs[*column].ty))
     }
 
     /// Returns the key of a stored tuple. A field that the tuple lacks is NULL, as it is in box.
@@ -89,8 +93,11 @@ pub fn append(ty: ColumnType, value: &[u8], out: &mut Vec<u8>) {
             out.extend(if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }.to_be_bytes());
         }
         Decimal { .. } => append_decimal(decimal_of(value).unwrap_or(model::Decimal::new(0, 0)), out),
-        Boolean | Uuid => out.extend_from_slice(value),
-        Char { .. } | Varchar { .. } | Text | Json => append_bytes(text(value), out),
+        Boolean | Uuid | Array(_) => out.extend_from_slice(value),
+        // No key can contain JSON, JSONB, intervals or arrays.
+        Char { .. } | Varchar { .. } | Text | Json | Jsonb | Interval | Inet | Enum(_) => {
+            append_bytes(text(value), out)
+        }
         Varbinary => append_bytes(Reader::new(value).bin().unwrap_or_default(), out),
     }
 }
@@ -120,11 +127,11 @@ fn take_value(ty: ColumnType, key: &mut &[u8]) -> Option<Value> {
             return Some(Value::Double(f64::from_bits(if bits >> 63 == 1 { bits ^ 1 << 63 } else { !bits })));
         }
         Decimal { .. } => return take_decimal(key).map(Value::Decimal),
-        Boolean | Uuid => {
+        Boolean | Uuid | Array(_) => {
             let length = Reader::new(key).raw().ok()?.len();
             stored.extend_from_slice(key.split_off(..length)?);
         }
-        Char { .. } | Varchar { .. } | Text | Json | Varbinary => {
+        Char { .. } | Varchar { .. } | Text | Json | Jsonb | Interval | Inet | Enum(_) | Varbinary => {
             while let byte = *key.split_off_first()?
                 && (byte != 0 || *key.split_off_first()? != 0)
             {

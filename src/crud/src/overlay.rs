@@ -4,6 +4,7 @@
 //! A `MergeCursor` walks an index of box as if the overlay were applied to it. Cursors nest, so a transaction reads
 //! its own rows over its snapshot over box.
 
+use crate::key::Key;
 use crate::layout::Layout;
 use crate::ordered_key::{AFTER_ALL, KeyFormat};
 use crate::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
@@ -18,8 +19,6 @@ use std::sync::Arc;
 /// The approximate overhead of one entry, in bytes.
 const ENTRY_BYTES: usize = 96;
 
-/// A key of `ordered_key`.
-pub type Key = Rc<[u8]>;
 pub type SharedOverlay = Rc<RefCell<Overlay>>;
 
 /// One version of a row.
@@ -45,6 +44,8 @@ pub struct Overlay {
     /// The secondary indexes that have been used. Each is built on its first use.
     indexes: Vec<SecondaryIndex>,
     bytes: usize,
+    /// Whether any version was ever one of a row that does not exist.
+    had_absent_rows: bool,
 }
 
 #[derive(Debug)]
@@ -62,6 +63,7 @@ impl Overlay {
             rows: BTreeMap::new(),
             indexes: Vec::new(),
             bytes: 0,
+            had_absent_rows: false,
         }
     }
 
@@ -92,13 +94,18 @@ impl Overlay {
         self.bytes
     }
 
+    /// False if all versions are of rows that exist.
+    pub fn may_have_absent_rows(&self) -> bool {
+        self.had_absent_rows
+    }
+
     pub fn get(&self, key: &[u8]) -> Option<&Version> {
-        self.rows.get(key)
+        self.rows.get(&key.into())
     }
 
     /// Whether the overlay has a version of this tuple's row.
     pub fn replaces(&self, tuple: &[u8]) -> bool {
-        !self.rows.is_empty() && self.rows.contains_key(self.primary.of_tuple(tuple).as_slice())
+        !self.rows.is_empty() && self.rows.contains_key(&self.primary.of_tuple(tuple).into())
     }
 
     /// Whether the overlay has a version of a row in these buckets of a sharded table.
@@ -113,22 +120,23 @@ impl Overlay {
 
     /// The versions with keys above `after`, in the order of their keys. An empty key gives all of them.
     pub fn after<'o>(&'o self, after: &[u8]) -> impl Iterator<Item = (&'o Key, &'o Version)> + use<'o> {
-        self.rows.range::<[u8], _>((Bound::Excluded(after), Bound::Unbounded))
+        self.rows.range((Bound::Excluded(Key::from(after)), Bound::Unbounded))
     }
 
     /// Sets the version of a row, or removes it from the overlay. Returns the previous one.
     pub fn set(&mut self, key: Key, version: Option<Version>) -> Option<Version> {
         let size = |version: &Version| ENTRY_BYTES + key.len() + version.tuple.len();
         self.bytes += version.as_ref().map_or(0, size);
+        self.had_absent_rows |= version.as_ref().is_some_and(|version| !version.exists);
         let added = version.as_ref().and_then(Version::row).cloned();
         let previous = match version {
-            Some(version) => self.rows.insert(Rc::clone(&key), version),
+            Some(version) => self.rows.insert(key.clone(), version),
             None => self.rows.remove(&key),
         };
         self.bytes -= previous.as_ref().map_or(0, size);
         for index in &mut self.indexes {
             if let Some(tuple) = previous.as_ref().and_then(Version::row) {
-                index.entries.remove(index.format.of_tuple(tuple).as_slice());
+                index.entries.remove(&index.format.of_tuple(tuple).into());
             }
             index.entries.extend(added.iter().map(|tuple| (index.format.of_tuple(tuple).into(), Rc::clone(tuple))));
         }
@@ -149,19 +157,20 @@ impl Overlay {
     /// Errors: `NoSuchIndex`.
     pub fn first_from(&mut self, index: u32, from: Bound<&[u8]>, descending: bool) -> Result<Option<IndexEntry>> {
         fn first<'m, V>(map: &'m BTreeMap<Key, V>, from: Bound<&[u8]>, descending: bool) -> Option<(&'m Key, &'m V)> {
+            let from = from.map(Key::from);
             match descending {
-                false => map.range::<[u8], _>((from, Bound::Unbounded)).next(),
-                true => map.range::<[u8], _>((Bound::Unbounded, from)).next_back(),
+                false => map.range((from, Bound::Unbounded)).next(),
+                true => map.range((Bound::Unbounded, from)).next_back(),
             }
         }
         if index == 0 {
-            return Ok(first(&self.rows, from, descending).map(|(key, row)| (Rc::clone(key), row.row().cloned())));
+            return Ok(first(&self.rows, from, descending).map(|(key, row)| (key.clone(), row.row().cloned())));
         }
         let at = match self.indexes.iter().position(|built| built.id == index) {
             Some(at) => at,
             None => self.build_index(index)?,
         };
-        Ok(first(&self.indexes[at].entries, from, descending).map(|(key, row)| (Rc::clone(key), Some(Rc::clone(row)))))
+        Ok(first(&self.indexes[at].entries, from, descending).map(|(key, row)| (key.clone(), Some(Rc::clone(row)))))
     }
 
     fn build_index(&mut self, id: u32) -> Result<usize> {

@@ -17,8 +17,9 @@
 
 use crate::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkLookup, ChunkPosition};
 use crate::compare::TupleOrder;
+use crate::key::Key;
 use crate::layout::Layout;
-use crate::overlay::{Key, Overlay, SharedOverlay, Version};
+use crate::overlay::{Overlay, SharedOverlay, Version};
 use crate::scan::IndexCursor;
 use crate::slice::{SLICE_BYTES_MAX, SLICE_ROWS_MAX, SliceEnd, SliceRequest, Slicer, order_of};
 use foldhash::{HashMap, HashSet};
@@ -198,7 +199,7 @@ impl ChangedRows {
             for scan in self.scans.iter().filter_map(Weak::upgrade) {
                 let mut progress = scan.borrow_mut();
                 if progress.has_passed(tuple) {
-                    progress.returned.insert(Rc::clone(&key));
+                    progress.returned.insert(key.clone());
                 }
             }
         }
@@ -477,7 +478,7 @@ impl ReadViewScan {
         let read_view = self.read_view.borrow();
         let all = self.own_rows.iter().chain(read_view.old_versions(self.table)?);
         let filled = all.filter(|overlay| !overlay.borrow().is_empty());
-        Ok(!self.remaining.insert(filled.map(|overlay| (Rc::clone(overlay), Key::from([]))).collect()).is_empty())
+        Ok(!self.remaining.insert(filled.map(|overlay| (Rc::clone(overlay), Key::default())).collect()).is_empty())
     }
 
     /// Appends the next old versions and own rows in the scan's range that it has not returned yet.
@@ -491,7 +492,7 @@ impl ReadViewScan {
             if examined >= SLICE_ROWS_MAX || bytes.len() >= SLICE_BYTES_MAX || !self.slicer.is_below_limit() {
                 return Ok(self.slicer.is_below_limit());
             }
-            *last = Rc::clone(key);
+            *last = key.clone();
             let is_wanted = version.exists && (is_own || !progress.returned.contains(key) && !is_replaced(key));
             if is_wanted && self.slicer.is_in_scan_range(&version.tuple)? {
                 bytes.extend_from_slice(&version.tuple);

@@ -1,7 +1,7 @@
-//! Rewrites the bucket id in tuples, keys and operations whose rows have moved to another tier.
+//! Rewrites the bucket id in tuples, keys and operations whose rows move to another tier, or get a new primary key.
 
 use crate::layout::Layout;
-use crate::row::{RowWriter, bucket_of_stored};
+use crate::row::{RowWriter, bucket_of_stored, check_nan};
 use crate::wire::{self, Op, OpKind};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{BucketId, Error, Result, TierBuckets, Tiering, Value};
@@ -77,6 +77,19 @@ impl Layout {
 }
 
 impl RowWriter<'_> {
+    /// Checks a complete tuple that was stored under another primary key, and appends it with its new bucket.
+    ///
+    /// Errors: `NullViolation`, `CheckViolation`; `ValueOutOfRange` for NaN in an indexed column.
+    pub fn adopt_tuple(&self, tuple: &[u8], out: &mut Vec<u8>) -> Result<BucketId> {
+        self.layout.check_format(tuple)?;
+        self.layout.verify(tuple)?;
+        let columns = columns(tuple)?.0;
+        let mut values = columns;
+        (0..self.layout.width()).try_for_each(|position| check_nan(self.layout, position, values.raw()?))?;
+        let bucket = self.bucket_of_parts(sharding_key_reader(columns, &self.layout.sharding))?;
+        write_with_bucket(tuple, bucket, out).map(|()| bucket)
+    }
+
     /// Consumes the payload of a single-row operation, and appends it with the row's current bucket.
     ///
     /// Errors: `Argument` for broken bytes.

@@ -95,7 +95,7 @@ pub fn missing_parent_error(child: &Table, key: &ForeignKey, parent: &str) -> mo
     let (child, name, columns) = (&child.name, &key.name, columns.join(", "));
     let fault = format!("its ({columns}) is not present in table \"{parent}\"");
     let message = format!("insert or update on table \"{child}\" violates foreign key \"{name}\": {fault}");
-    model::Error::new(model::Code::ForeignKeyViolation, message)
+    model::Error::new(model::Code::ForeignKeyViolation, message).with_table(child).with_constraint(name)
 }
 
 /// The hint of a `DuplicateKey` whose other row is not in the transaction's snapshot. ON CONFLICT cannot find that row.

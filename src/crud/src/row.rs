@@ -5,6 +5,7 @@
 //! shortest encoding: Tarantool compares keys by their bytes, so another encoding would be a different key.
 
 use crate::column_codec::double;
+use crate::compare::compare;
 use crate::layout::Layout;
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, TierBuckets, Tiering, Value};
@@ -51,7 +52,7 @@ impl<'a> RowWriter<'a> {
             match &column.default {
                 Some(default) => default.write_stored(out),
                 None if column.generated.is_some() => return Err(self.computed_default_error(position)),
-                None if column.nullable => msgpack::write_nil(out),
+                None if column.accepts_null() => msgpack::write_nil(out),
                 None => {
                     return Err(self.wrong_width(given).with_hint(format!(
                         "column {} is \"{}\"",
@@ -61,7 +62,7 @@ impl<'a> RowWriter<'a> {
                 }
             }
         }
-        self.finish(start, &self.layout.sharding, out)
+        self.finish_row(start, out)
     }
 
     /// Consumes a map of column names to values and appends the tuple. Names left out take the column's default, or
@@ -97,11 +98,11 @@ impl<'a> RowWriter<'a> {
                 (Some(bytes), _) => self.column(position, &mut Reader::new(bytes), out)?,
                 (None, Some(default)) => default.write_stored(out),
                 (None, None) if column.generated.is_some() => return Err(self.computed_default_error(position)),
-                (None, None) if column.nullable => msgpack::write_nil(out),
+                (None, None) if column.accepts_null() => msgpack::write_nil(out),
                 (None, None) => return Err(self.null_violation(position)),
             }
         }
-        self.finish(start, &self.layout.sharding, out)
+        self.finish_row(start, out)
     }
 
     /// Consumes a primary key to look up (an array, or a plain value for a one-column key) and appends the key of the
@@ -148,7 +149,7 @@ impl<'a> RowWriter<'a> {
     pub fn check(&self, position: usize, value: &Value) -> Result<()> {
         match (self.layout.table.columns.get(position), value) {
             (None, _) => Err(self.wrong_width(position + 1)),
-            (Some(column), Value::Null) if !column.nullable => Err(self.null_violation(position)),
+            (Some(column), Value::Null) if !column.accepts_null() => Err(self.null_violation(position)),
             (Some(_), Value::Double(number)) if number.is_nan() && self.layout.is_indexed(position) => {
                 Err(nan_in_index(self.layout, position))
             }
@@ -177,7 +178,7 @@ impl<'a> RowWriter<'a> {
     /// Consumes a value of one column and appends its stored form.
     fn column(&self, position: usize, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
         if reader.take_nil() {
-            if !self.layout.table.columns[position].nullable {
+            if !self.layout.table.columns[position].accepts_null() {
                 return Err(self.null_violation(position));
             }
             msgpack::write_nil(out);
@@ -196,6 +197,31 @@ impl<'a> RowWriter<'a> {
         msgpack::write_array_len(out, len + 1);
         out.extend_from_slice(if self.has_wide_bucket_ids() { &[0xce, 0, 0, 0, 0] } else { &[0xcd, 0, 0] });
         start
+    }
+
+    /// Completes a user's row. It is also the result of the call, so it needs the values of its generated columns.
+    #[inline]
+    fn finish_row(&self, start: usize, out: &mut Vec<u8>) -> Result<BucketId> {
+        if self.layout.has_generated_columns {
+            self.generate_columns(start, out)?;
+        }
+        self.finish(start, &self.layout.sharding, out)
+    }
+
+    /// A generated column may have its right value already, so that a row that was read can be written again.
+    fn generate_columns(&self, start: usize, out: &mut Vec<u8>) -> Result<()> {
+        let (layout, given) = (self.layout, out.split_off(start));
+        let completed = layout.prepare_tuple(&given)?;
+        for (at, _) in layout.table.generated_columns() {
+            let values = layout.column(&given, at).filter(|value| *value != [0xc0]).zip(layout.column(&completed, at));
+            if values.is_some_and(|(given, computed)| {
+                given != computed && compare(layout.codecs[at].ty, given, computed).is_ne()
+            }) {
+                return Err(layout.table.generated_column_error(at).with_hint("leave it out, or give null"));
+            }
+        }
+        out.extend_from_slice(&completed);
+        Ok(())
     }
 
     /// Fills in the bucket of the tuple or key that starts at `start`, whose sharding columns are at `positions`.
@@ -304,7 +330,7 @@ fn is_nan(stored: &[u8]) -> bool {
 /// Returns the error for NaN in an indexed column. Tarantool treats NaN as equal to every number, which would break
 /// lookups.
 fn nan_in_index(layout: &Layout, position: usize) -> Error {
-    let message = format!("column \"{}\": NaN is not allowed in an index", layout.table.columns[position].name);
+    let message = format!("column \"{}\": NaN is not allowed in an index", layout.table.columns[position].label());
     Error::new(Code::ValueOutOfRange, message)
 }
 
@@ -334,9 +360,7 @@ fn with_column_name(layout: &Layout, position: usize, mut error: Error) -> Error
 }
 
 pub(crate) fn null_violation(layout: &Layout, position: usize) -> Error {
-    let table = &layout.table;
-    let name = &table.columns[position].name;
-    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
+    layout.table.null_violation(&layout.table.columns[position].name)
 }
 
 /// The bucket of a stored tuple or key of a sharded table: its first field.

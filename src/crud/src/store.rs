@@ -45,6 +45,8 @@ pub trait Store {
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool>;
     /// Appends the new tuple, if there is a row with the key; returns whether there is one.
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool>;
+    /// Returns a tuple with the operations applied, and stores nothing.
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>>;
 }
 
 /// Identifies a row by one of two MessagePack arrays. Both begin with the bucket if the table is sharded.
@@ -62,7 +64,7 @@ impl<'a> RowRef<'a> {
 
     /// Returns the row's key in the primary index, as a MessagePack array.
     pub fn stored_key(self, layout: &Layout) -> Result<Vec<u8>> {
-        let mut key = Vec::new();
+        let mut key = Vec::with_capacity(32);
         match self {
             Self::Key(given) => key.extend_from_slice(given),
             Self::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,

@@ -61,6 +61,9 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
         let message = format!("column \"{}\" is part of the primary key and cannot be updated", name(layout, position));
         return Err(Error::new(Code::Argument, message).with_hint("delete the row and insert it again"));
     }
+    if layout.table.columns[position].expression.is_some() {
+        return Err(layout.table.generated_column_error(position));
+    }
     write_head(layout, position, operator, len, out);
     argument(layout, position, operator, reader, out)?;
     Ok(operator != "=" && layout.codecs[position].is_stricter_than_tarantool())
@@ -160,7 +163,7 @@ fn splice(
     out: &mut Vec<u8>,
 ) -> Result<()> {
     use ColumnType::*;
-    if !matches!(cell.ty, Text | Varchar { .. } | Char { .. } | Json) {
+    if !matches!(cell.ty, Text | Varchar { .. } | Char { .. } | Json | Jsonb) {
         return Err(does_not_apply(layout, position, ":"));
     }
     let wrong = |_| Error::new(Code::Argument, "':' takes a position, a length and a string");

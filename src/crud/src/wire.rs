@@ -5,7 +5,7 @@
 //! of 4 on failure: `[code, message, hint, catalog version]`.
 
 use model::msgpack::{self, Reader};
-use model::{Code, Error, Result, Table, TableId};
+use model::{Code, Error, ErrorDetails, Result, Table, TableId};
 
 /// The type of an operation. The numbers are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,8 @@ pub enum OpKind {
     /// `[operation, ...]` -> `[[response, ...]]`; atomic, and each operation sees the changes of the previous ones
     Transaction = 11,
     /// Stores a tuple of a backup as it is. With the values of columns that were added after it was written, it might
-    /// be too large. Valid only inside a `Changes` operation, from format 10 on.
+    /// be too large. Valid only inside a `Changes` operation, from format 10 on. From format 11 on, it can have a key
+    /// and update operations in place of the row (`oversized`).
     Restore = 12,
 }
 
@@ -202,14 +203,16 @@ pub fn read_response<'a>(reader: &mut Reader<'a>) -> Result<OpResponse<'a>> {
             first: Some(reader.raw().map_err(broken)?),
             second: Some(reader.raw().map_err(broken)?),
         })),
-        _ => {
+        count => {
             let number = reader.uint().map_err(broken)?;
             let code = u32::try_from(number).ok().and_then(Code::from_number).unwrap_or(Code::Internal);
             let mut error = Error::new(code, reader.str().map_err(broken)?);
             if !reader.take_nil() {
                 error.hint = Some(reader.str().map_err(broken)?.to_owned());
             }
-            Ok(OpResponse::Refused(error, reader.uint().map_err(broken)?))
+            let version = reader.uint().map_err(broken)?;
+            error.details = (count > 4).then(|| ErrorDetails::read(reader)).transpose().map_err(broken)?;
+            Ok(OpResponse::Refused(error, version))
         }
     }
 }
@@ -217,7 +220,7 @@ pub fn read_response<'a>(reader: &mut Reader<'a>) -> Result<OpResponse<'a>> {
 /// Whether a response is a refusal with this code.
 #[inline]
 pub fn is_refused_with(response: &[u8], code: Code) -> bool {
-    response.first() == Some(&0x94)
+    matches!(response.first(), Some(0x94 | 0x95))
         && matches!(read_response(&mut Reader::new(response)), Ok(OpResponse::Refused(error, _)) if error.code == code)
 }
 
@@ -231,8 +234,9 @@ pub fn write_count_result(out: &mut Vec<u8>, count: u64) {
     msgpack::write_uint(out, count);
 }
 
+/// Writes a refusal. Builds before format 11 ignore the error's details, which come last.
 pub fn write_refused(out: &mut Vec<u8>, error: &Error, version: u64) {
-    msgpack::write_array_len(out, 4);
+    msgpack::write_array_len(out, 4 + usize::from(error.details.is_some()));
     msgpack::write_uint(out, error.number().into());
     msgpack::write_str(out, &error.message);
     match &error.hint {
@@ -240,6 +244,7 @@ pub fn write_refused(out: &mut Vec<u8>, error: &Error, version: u64) {
         None => msgpack::write_nil(out),
     }
     msgpack::write_uint(out, version);
+    error.details.iter().for_each(|details| details.write(out));
 }
 
 /// A row of a multi-row operation that was not written.
@@ -250,16 +255,21 @@ pub struct FailedRow {
     pub error: Error,
 }
 
-/// Writes the response to a multi-row operation.
+/// Writes the response to a multi-row operation. Only the last failure has its details, because builds before format 11
+/// cannot skip them. An operation that stops at a failed row has no other failure.
 pub fn write_rows_result(out: &mut Vec<u8>, count: u64, failures: &[FailedRow]) {
     msgpack::write_array_len(out, 2);
     msgpack::write_uint(out, count);
     msgpack::write_array_len(out, failures.len());
-    for failure in failures {
-        msgpack::write_array_len(out, 3);
+    for (at, failure) in failures.iter().enumerate() {
+        let details = failure.error.details.as_ref().filter(|_| at + 1 == failures.len());
+        msgpack::write_array_len(out, 3 + usize::from(details.is_some()));
         msgpack::write_uint(out, failure.position as u64);
         msgpack::write_uint(out, failure.error.number().into());
         msgpack::write_str(out, &failure.error.message);
+        if let Some(details) = details {
+            details.write(out);
+        }
     }
 }
 
@@ -274,10 +284,12 @@ pub fn read_rows_result(done: OpResult<'_>) -> Result<(u64, Vec<FailedRow>)> {
         let len = reader.array_len()?;
         let mut list = Vec::with_capacity(len.min(1024));
         for _ in 0..len {
-            reader.array_len()?;
+            let has_details = reader.array_len()? > 3;
             let position = reader.uint()? as usize;
             let code = u32::try_from(reader.uint()?).ok().and_then(Code::from_number).unwrap_or(Code::Internal);
-            list.push(FailedRow { position, error: Error::new(code, reader.str()?) });
+            let mut error = Error::new(code, reader.str()?);
+            error.details = has_details.then(|| ErrorDetails::read(&mut reader)).transpose()?;
+            list.push(FailedRow { position, error });
         }
         Ok((Reader::new(count).uint()?, list))
     };
@@ -294,6 +306,7 @@ mod tests {
         for error in [
             Error::new(Code::WrongBucket, "bucket 7 is elsewhere"),
             Error::new(Code::DuplicateKey, "é").with_hint("use replace"),
+            Error::new(Code::NullViolation, "").with_table("t").with_column("c"),
         ] {
             let mut bytes = Vec::new();
             write_refused(&mut bytes, &error, 42);
@@ -303,7 +316,11 @@ mod tests {
 
     #[test]
     fn row_failures_round_trip() {
-        let failures = vec![FailedRow { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
+        let error = Error::new(Code::DuplicateKey, "there");
+        let failures = vec![
+            FailedRow { position: 3, error: error.clone() },
+            FailedRow { position: 4, error: error.with_table("t") },
+        ];
         let mut bytes = Vec::new();
         write_rows_result(&mut bytes, 9, &failures);
         let Ok(OpResponse::Done(done)) = read_response(&mut Reader::new(&bytes)) else { panic!("not an answer") };

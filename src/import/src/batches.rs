@@ -232,7 +232,7 @@ impl<R: Read + Seek> BatchReader<R> {
             if is_map {
                 write_str(out, name);
             }
-            if *ty != ColumnType::Json && row.has_lone_surrogate(cell) {
+            if !ty.is_json() && row.has_lone_surrogate(cell) {
                 return Err(format!("column \"{name}\": a \\u escape is half of a surrogate pair"));
             }
             let Some(text) = row.value(cell, *ty, &self.options) else {

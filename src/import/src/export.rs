@@ -40,6 +40,7 @@ fn value_text(value: &Value, ty: ColumnType) -> Cow<'_, str> {
         // The debug form is the shortest that reads back, and has an exponent if the number is very large or small.
         Value::Double(number) if ty == ColumnType::Real => real_text(number as f32),
         Value::Double(number) => format!("{number:?}"),
+        Value::Array(ref items) => model::array::print(items, |item| value_text(item, ty.scalar()).into_owned()),
         _ => value.to_string(),
     }
     .into()
@@ -130,7 +131,7 @@ impl Exporter {
                 }
                 Value::Boolean(_) | Value::Integer(_) | Value::Decimal(_) => true,
                 Value::Double(number) => number.is_finite(),
-                Value::Text(text) => *ty == ColumnType::Json && !needs_wrapping(text),
+                Value::Text(text) => ty.is_json() && !needs_wrapping(text),
                 _ => false,
             };
             let text = value_text(value, *ty);

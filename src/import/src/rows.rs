@@ -68,13 +68,13 @@ impl Row {
         let source = &self.text[cell.range.clone()];
         match cell.kind {
             CellKind::Json => (source != "null").then_some(source.into()),
-            CellKind::JsonString if ty == ColumnType::Json => Some(json_lines::unwrap(source)),
+            CellKind::JsonString if ty.is_json() => Some(json_lines::unwrap(source)),
             _ if text::is_text(ty) => {
                 let content = if options.trim { trimmed(self.content(cell)) } else { self.content(cell) };
                 let is_unquoted = cell.kind == CellKind::Unquoted;
                 Some(content).filter(|content| !if is_unquoted { is_null(content) } else { is_named_null(content) })
             }
-            _ if ty == ColumnType::Json => Some(self.content(cell)).filter(|content| !is_null(content.trim())),
+            _ if ty.is_json() => Some(self.content(cell)).filter(|content| !is_null(content.trim())),
             _ => Some(trimmed(self.content(cell))).filter(|content| !is_null(content)),
         }
     }

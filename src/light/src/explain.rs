@@ -60,7 +60,7 @@ impl Plan {
             None => ("the primary key".to_owned(), &table.primary_key),
         };
         let used = scan.prefix.len() + usize::from(!scan.range.is_open());
-        let names: Vec<&str> = columns[..used].iter().map(|at| table.columns[*at].name.as_str()).collect();
+        let names: Vec<&str> = columns[..used].iter().map(|at| table.columns[*at].label()).collect();
         let mut line = match (used, scan.range.is_open()) {
             (0, _) => format!("scan of \"{}\" by {index}", table.name),
             (_, true) => format!("lookup in \"{}\" by {index} ({})", table.name, names.join(", ")),

@@ -32,6 +32,9 @@ fn compare_others(a: &Value, b: &Value) -> Ordering {
         (Decimal(a), Integer(b)) => a.cmp(&model::Decimal::from(*b)),
         (Bytes(a), Bytes(b)) => a.cmp(b),
         (Uuid(a), Uuid(b)) => a.cmp(b),
+        (Array(a), Array(b)) => {
+            a.iter().zip(b).map(|(a, b)| compare(a, b)).find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
+        }
         (Date(a), Date(b)) | (Time(a), Time(b)) => a.cmp(b),
         (Timestamp(a) | TimestampTz(a), Timestamp(b) | TimestampTz(b)) => a.cmp(b),
         (Date(a), Timestamp(b) | TimestampTz(b)) => a.saturating_mul(MICROS_PER_DAY).cmp(b),

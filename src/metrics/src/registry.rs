@@ -164,6 +164,18 @@ metrics! {
         /// Updates of the role's own metrics that exceeded a limit, and were dropped.
         ROLE_DROPPED_UPDATES: Counter "picodata_role_dropped_updates_total" ["role"];
     }
+    "PostgreSQL protocol" {
+        /// Connections that have logged in.
+        PG_SESSIONS: Gauge "picodata_pg_sessions" [];
+        /// The limit on connections that have logged in.
+        PG_SESSIONS_LIMIT: Gauge "picodata_pg_sessions_limit" [];
+        /// Connections that have not logged in yet.
+        PG_PENDING_LOGINS: Gauge "picodata_pg_pending_logins" [];
+        /// Connections that were refused or closed because too many were open.
+        PG_CONNECTIONS_SHED: Counter "picodata_pg_connections_shed_total" [];
+        /// With TLS: 1 if the files of the certificate and key are unusable, so that an earlier version is served.
+        PG_CERTIFICATE_STALE: Gauge "picodata_pg_certificate_stale" [];
+    }
     "HTTP server" {
         /// Open HTTP connections.
         HTTP_CONNECTIONS: Gauge "picodata_http_connections" [];

@@ -2,6 +2,7 @@
 //!
 //! As in PostgreSQL, a user is a role that can log in.
 
+use crate::default_privileges::DefaultPrivilegesChange;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -292,6 +293,8 @@ pub enum AccessChange {
     RevokeAll {
         from: Vec<String>,
     },
+    /// From format 11 on.
+    AlterDefaultPrivileges(DefaultPrivilegesChange),
 }
 
 impl AccessChange {
@@ -309,6 +312,9 @@ impl AccessChange {
             AccessChange::RevokeRoles { roles, from, .. } => roles.iter_mut().chain(from).collect(),
             AccessChange::SetOwner { to, .. } => vec![to],
             AccessChange::ReassignOwned { from, to } => from.iter_mut().chain([to]).collect(),
+            AccessChange::AlterDefaultPrivileges(change) => {
+                change.creators.iter_mut().chain(&mut change.grantees).collect()
+            }
         }
     }
 
@@ -363,6 +369,7 @@ impl AccessChange {
             AccessChange::SetOwner { of, to } => format!("{of} is owned by {to}"),
             AccessChange::ReassignOwned { from, to } => format!("what {} owned is {to}'s", from.join(", ")),
             AccessChange::RevokeAll { from } => format!("revoke all from {}", from.join(", ")),
+            AccessChange::AlterDefaultPrivileges(change) => change.to_string(),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! plus a side: 4.6 is "greater than 4". Every comparison with the column can be derived from that.
 
 use crate::decimal::Decimal;
-use crate::error::Result;
+use crate::error::{Code, Error, Result};
 use crate::types::ColumnType;
 use crate::value::Value;
 use std::cmp::Ordering;
@@ -40,6 +40,10 @@ impl Comparand {
             (T::Varchar { length } | T::Char { length }, Value::Text(text)) => near_text(text, length, ty)?,
             (T::Date, timestamp @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
                 (timestamp.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
+            }
+            (T::Array(_), value) if !value.is_null() => {
+                let error = Error::new(Code::Unsupported, "a condition on an array is supported only in SQL");
+                return Err(error.with_hint("use picodata.sql"));
             }
             (_, value) => (value.coerce(ty)?, Ordering::Equal),
         };

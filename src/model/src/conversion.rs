@@ -3,8 +3,10 @@
 //! Values are never converted in place. A successor column is appended, and storages derive its value for every row. It
 //! then takes over the old column's name and its place in the user-visible column order.
 
+use crate::array;
 use crate::error::Result;
-use crate::program::{EvalContext, Program};
+use crate::inet::Inet;
+use crate::program::Program;
 use crate::temporal::MICROS_PER_DAY;
 use crate::text;
 use crate::types::ColumnType;
@@ -46,33 +48,6 @@ impl ColumnRewrites {
         let before = (0..successor).map(|place| self.stored_position(place));
         self.order = before.map(|at| if at == position { successor } else { at }).chain([position]).collect();
     }
-
-    /// Returns the row with its derived columns computed, ignoring any values it has in their positions.
-    ///
-    /// Errors: those of the expressions.
-    pub fn compute_derived_columns<'a>(&self, row: &'a dyn EvalContext) -> Result<RowWithDerivedValues<'a>> {
-        let mut whole = RowWithDerivedValues { row, derived: BTreeMap::new() };
-        for (position, program) in &self.derived {
-            let value = program.evaluate(&whole).map_err(|mut error| {
-                error.message = format!("{}: {}", program.text, error.message);
-                error
-            })?;
-            whole.derived.insert(*position, value);
-        }
-        Ok(whole)
-    }
-}
-
-/// A row and the values that were derived from it, by position.
-pub struct RowWithDerivedValues<'a> {
-    row: &'a dyn EvalContext,
-    pub derived: BTreeMap<usize, Value>,
-}
-
-impl EvalContext for RowWithDerivedValues<'_> {
-    fn column(&self, position: usize) -> Result<Value> {
-        self.derived.get(&position).map_or_else(|| self.row.column(position), |value| Ok(value.clone()))
-    }
 }
 
 /// Converts a value to type `to`. `from` is its declared type, if it has one.
@@ -82,6 +57,11 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
     use ColumnType as T;
     let value = match value {
         Value::Text(padded) if matches!(from, Some(T::Char { .. })) => Value::Text(padded.trim_end_matches(' ').into()),
+        Value::Text(address) if from == Some(T::Inet) => Value::Text(address.parse::<Inet>()?.with_prefix()),
+        Value::Array(items) if text::is_text(to) => Value::Text(array::to_text(&items, from == Some(T::Real.array()))),
+        Value::Array(items) if to.element().is_some() => {
+            return array::convert(items, to, &|item, to| convert(item, from.map(T::scalar), to));
+        }
         Value::Boolean(truth) if to.is_integer() => Value::Integer(truth.into()),
         Value::Integer(number) if to == T::Boolean => Value::Boolean(number != 0),
         Value::Timestamp(at) | Value::TimestampTz(at) if to == T::Time => Value::Time(at.rem_euclid(MICROS_PER_DAY)),
@@ -94,7 +74,7 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
 }
 
 /// Returns the shortest string that parses back to the number, with an exponent where PostgreSQL uses one.
-fn float_text(number: f64, is_real: bool) -> String {
+pub(crate) fn float_text(number: f64, is_real: bool) -> String {
     let (plain, scientific, digits) = match is_real {
         true => ((number as f32).to_string(), format!("{:e}", number as f32), f32::DIGITS),
         false => (number.to_string(), format!("{number:e}"), f64::DIGITS),

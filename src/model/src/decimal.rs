@@ -4,6 +4,7 @@
 //! with a sign nibble at the end (0x0c plus, 0x0d minus).
 
 use crate::error::{Code, Error, Result};
+use crate::sqlstate;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
@@ -237,8 +238,10 @@ impl FromStr for Decimal {
 
     /// Reads `-12.50`, `1e3`, `1.5E-2`.
     fn from_str(text: &str) -> Result<Self> {
-        let bad =
-            || Error::new(Code::WrongType, format!("\"{text}\" is not a decimal number of up to {DIGITS_MAX} digits"));
+        let bad = || {
+            let message = format!("\"{text}\" is not a decimal number of up to {DIGITS_MAX} digits");
+            Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, message)
+        };
         let trimmed = text.trim();
         let (mantissa, exponent) = match trimmed.split_once(['e', 'E']) {
             Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().map_err(|_| bad())?),

@@ -3,6 +3,7 @@
 //! The numbers are part of the API and never change their meaning. They start at 20000, above Tarantool's codes, and
 //! fit the 15 bits that IPROTO leaves them.
 
+use crate::error_details::ErrorDetails;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::fmt;
@@ -158,11 +159,14 @@ pub struct Error {
     /// The error number raised by user code, which callers receive instead of that of `Code::Procedure`.
     #[serde(skip)]
     pub own_number: Option<u16>,
+    /// Omitted when absent. Builds before format 11 ignore it in a map, but cannot decode it in an array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Box<ErrorDetails>>,
 }
 
 impl Error {
     pub fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), hint: None, own_number: None }
+        Self { code, message: message.into(), hint: None, own_number: None, details: None }
     }
 
     /// Creates an error raised by user code with its own number; None if that is not in `APPLICATION_ERROR_NUMBERS`.

@@ -44,9 +44,29 @@ impl SqlExpression {
         Self { text, inputs, evaluator: OnceLock::new() }
     }
 
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub fn inputs(&self) -> &[ColumnType] {
+        &self.inputs
+    }
+
     /// The name of the input at this position, from 0.
     pub fn input_name(position: usize) -> String {
         format!("c{}", position + 1)
+    }
+
+    /// Whether `jsonb` is a type of its own in this expression. Without an input of a type of format 11 it is JSON, as
+    /// it was for the builds before that format.
+    pub fn uses_jsonb(&self) -> bool {
+        self.inputs.iter().any(|ty| ty.needs_format_11())
+    }
+
+    /// The expression is planned again afterwards.
+    pub(crate) fn inputs_mut(&mut self) -> &mut [ColumnType] {
+        self.evaluator = OnceLock::new();
+        &mut self.inputs
     }
 
     /// The number of operands of `Evaluator::evaluate`.

@@ -1,7 +1,27 @@
 //! Validates JSON strings and extracts their parts as written, without building a tree. Nesting is limited.
 
-/// The maximum nesting depth of arrays and objects.
-const DEPTH_MAX: usize = 128;
+use crate::error::{Code, Error};
+use crate::jsonb::{self, DEPTH_MAX};
+use crate::sqlstate;
+
+impl From<jsonb::Error> for Error {
+    fn from(error: jsonb::Error) -> Self {
+        use jsonb::Error as E;
+        let wrong = |state: &str, message: &str| Error::precise(Code::WrongType, state, message);
+        match error {
+            E::Syntax => wrong(sqlstate::INVALID_TEXT_REPRESENTATION, "the text is not JSON"),
+            E::NulCharacter => wrong(sqlstate::UNTRANSLATABLE_CHARACTER, "jsonb cannot hold the character \\u0000"),
+            E::NumberOutOfRange => Error::new(Code::ValueOutOfRange, "a number has too many digits for jsonb"),
+            E::TooDeep => Error::new(Code::LimitExceeded, format!("JSON is nested more than {DEPTH_MAX} levels deep")),
+            E::Limit(message) => Error::new(Code::LimitExceeded, message),
+            E::Operand(message) => wrong(sqlstate::INVALID_PARAMETER_VALUE, message),
+            E::NullStep(at) => wrong(sqlstate::NULL_VALUE_NOT_ALLOWED, &format!("step {at} of the path is NULL")),
+            E::NotAnIndex(at) => {
+                wrong(sqlstate::INVALID_TEXT_REPRESENTATION, &format!("step {at} of the path must be an integer"))
+            }
+        }
+    }
+}
 
 /// Whether a string is exactly one JSON value.
 pub fn is_json(text: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Tier placement: the rules that assign a table's rows to tiers, and the statements that change tiers and rules.
 
-use crate::ids::{BucketId, TierName};
+use crate::ids::{BucketId, TableId, TierName};
 use crate::temporal::MICROS_PER_DAY;
 use crate::{Code, ColumnType, Comparand, Error, Result, Value, text};
 use serde::{Deserialize, Serialize};
@@ -211,6 +211,12 @@ pub struct TableLocation {
     pub switched: u64,
     /// The range of table versions, first and last, whose definitions differ only in tier placement.
     pub alike: (u64, u64),
+    /// Whether writes must wait, because the rows are being copied for a new primary key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_frozen: bool,
+    /// The id that the table was created with, if a new primary key has moved its rows to a space with another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original_id: Option<TableId>,
 }
 
 impl TableLocation {

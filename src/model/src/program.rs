@@ -9,6 +9,7 @@ use crate::conversion::convert;
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
 use crate::expression::SqlExpression;
+use crate::seeded::SeededProgram;
 use crate::temporal::MICROS_PER_DAY;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -81,6 +82,12 @@ pub enum Step {
     Random,
     /// An expression of the query engine. Since format 8.
     Sql(Box<SqlExpression>),
+    /// The value of a volatile default for an existing row. Since format 11.
+    Seeded(Box<SeededProgram>),
+    /// Rounds a time or a timestamp to this many digits after the seconds. Since format 11.
+    RoundTime(u8),
+    /// The second operand if the first is TRUE; otherwise NULL, even if the second has failed. Since format 11.
+    OnlyIf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +135,16 @@ impl Program {
         self.steps.iter().any(|step| matches!(step, Step::Random | Step::Sql(_)))
     }
 
+    /// Whether a step names the type `jsonb`, which needs format 11.
+    pub fn uses_jsonb(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Cast(to) => *to == ColumnType::Jsonb,
+            Step::Convert { from, to } => [*from, Some(*to)].contains(&Some(ColumnType::Jsonb)),
+            Step::Sql(expression) => expression.uses_jsonb(),
+            _ => false,
+        })
+    }
+
     /// Whether the value is the same for every row and at every time.
     pub fn is_constant(&self) -> bool {
         !self.steps.iter().any(|step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid | Step::Random))
@@ -152,6 +169,7 @@ impl Program {
                     let first = stack.len().checked_sub(expression.operand_count()).ok_or_else(malformed_program)?;
                     stack.drain(first..).collect::<Result<_>>().and_then(|operands| expression.evaluate(operands))
                 }
+                Step::Seeded(program) => program.evaluate(context),
                 step if step.is_binary() => {
                     let (right, left) = (pop(&mut stack)?, pop(&mut stack)?);
                     binary(step, left, right)
@@ -185,6 +203,7 @@ impl Step {
                 | Or
                 | Like
                 | Coalesce
+                | OnlyIf
         )
     }
 }
@@ -218,6 +237,7 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (_, Value::Null) => Ok(Value::Null),
         (Step::Cast(ty), value) => value.coerce(*ty),
         (Step::Convert { from, to }, value) => convert(value, *from, *to),
+        (Step::RoundTime(digits), value) => crate::precision::round(value, *digits),
         (Step::Cut(length), Value::Text(text)) => Ok(Value::Text(text.chars().take(*length as usize).collect())),
         (Step::ToDecimal, value) => value.to_decimal(NUMERIC).map(Value::Decimal),
         (Step::Not, Value::Boolean(b)) => Ok(Value::Boolean(!b)),
@@ -238,6 +258,10 @@ fn binary(step: &Step, left: Result<Value>, right: Result<Value>) -> Result<Valu
     match step {
         Step::And => logical(left, right, false),
         Step::Or => logical(left, right, true),
+        Step::OnlyIf => match left? {
+            Value::Boolean(true) => right,
+            _ => Ok(Value::Null),
+        },
         Step::Coalesce => match left? {
             Value::Null => right,
             value => Ok(value),

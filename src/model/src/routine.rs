@@ -32,6 +32,9 @@ pub struct Routine {
     pub place: Option<OnTableClause>,
     /// SECURITY DEFINER: the routine runs with its owner's privileges.
     pub as_owner: bool,
+    /// STRICT: the function returns NULL, or no rows, if an argument is NULL. Since format 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
     /// The privileges that a function's query requires. Those of a procedure are checked when it runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<RequiredRights>,

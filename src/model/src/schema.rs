@@ -1,12 +1,19 @@
 //! Schema changes, as SQL and Lua request them and the catalog applies them, and view definitions.
 
+use crate::comment::CommentTarget;
 use crate::constraints::{ForeignKey, GlobalUnique};
+use crate::domain::Domain;
 use crate::error::{Code, Error, Result};
+use crate::extension::Extension;
+use crate::primary_key;
 use crate::program::Program;
 use crate::routine::Routine;
 use crate::sequence::Sequence;
-use crate::table::{Check, Column, Distribution, Durability, Generated, Index, Table};
-use crate::types::ColumnType;
+use crate::sequence_change::SequenceChange;
+use crate::sqlstate;
+use crate::table::{Check, Column, Durability, Generated, Index, Table};
+use crate::types::{ColumnType, TypeSpelling};
+use crate::user_type::TypeChange;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
 
@@ -71,12 +78,25 @@ pub enum SchemaChange {
     DropRoutine {
         name: String,
     },
+    CreateExtension {
+        extension: Extension,
+    },
+    DropExtension {
+        extension: Extension,
+    },
+    /// Sets a comment, or removes it.
+    Comment {
+        on: CommentTarget,
+        comment: Option<String>,
+    },
     /// A sequence of changes that take effect atomically. Batches do not nest.
     Batch {
         changes: Vec<SchemaChange>,
         /// Names and versions of the tables whose columns the changes name by position.
         based_on: Vec<(String, u64)>,
     },
+    Sequence(SequenceChange),
+    Type(TypeChange),
 }
 
 /// One change of a table's definition.
@@ -92,7 +112,7 @@ pub enum Alteration {
     RenameColumn {
         from: String,
         to: String,
-        /// The old and the new text of each CHECK that names the column.
+        /// The old and the new text of each CHECK, generated column and index expression that names the column.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         check_texts: Vec<(String, String)>,
     },
@@ -124,15 +144,19 @@ pub enum Alteration {
     SetType {
         column: String,
         ty: ColumnType,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        spelling: Option<TypeSpelling>,
     },
     /// Changes a column to any type, within a batch of schema changes. `using` computes each row's new value. The
     /// column loses its default.
     Convert {
         column: String,
         ty: ColumnType,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        spelling: Option<TypeSpelling>,
         using: Program,
     },
-    /// Adds a primary key to an empty table that was created without one, as part of a batch.
+    /// Adds a primary key to a table that was created without one, as part of a batch.
     AddPrimaryKey {
         columns: Vec<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -167,6 +191,27 @@ pub enum Alteration {
     MarkValid {
         name: String,
     },
+    /// Renames a constraint of any kind. Since format 11.
+    RenameConstraint {
+        from: String,
+        to: String,
+    },
+    /// Makes a unique index the UNIQUE constraint of the same name. Since format 11.
+    AddUniqueUsingIndex {
+        index: String,
+    },
+    /// Appends a column, as part of a batch. `values` computes it for each existing row. Since format 11.
+    AddFilledColumn {
+        column: Column,
+        values: Program,
+    },
+    /// Replaces the primary key with a hidden one, as part of a batch. Since format 11.
+    DropPrimaryKey,
+    /// Sets the domain of a column that has its base type, or removes it.
+    SetDomain {
+        column: String,
+        domain: Option<Box<Domain>>,
+    },
 }
 
 /// A named query. Its SQL text is expanded where the view is used.
@@ -197,11 +242,15 @@ impl SchemaChange {
             | SchemaChange::Truncate { table }
             | SchemaChange::AlterTable { table, .. } => table,
             SchemaChange::DropView { view, .. } => view,
+            SchemaChange::Sequence(change) => change.object_name(),
+            SchemaChange::Type(change) => change.name(),
             SchemaChange::CreateRoutine { routine, .. } => &routine.name,
             SchemaChange::CreateSequence { name, .. }
             | SchemaChange::DropSequence { name }
             | SchemaChange::RenameRoutine { name, .. }
             | SchemaChange::DropRoutine { name } => name,
+            SchemaChange::CreateExtension { extension } | SchemaChange::DropExtension { extension } => extension.name(),
+            SchemaChange::Comment { on, .. } => on.object_name(),
             SchemaChange::Batch { changes, .. } => changes.first().map_or("", SchemaChange::object_name),
         }
     }
@@ -214,16 +263,36 @@ impl SchemaChange {
         }
     }
 
+    /// Whether existing rows have to be checked against a domain.
+    fn adds_domain_constraint(&self) -> bool {
+        match self {
+            SchemaChange::Type(change) => change.adds_constraint(),
+            SchemaChange::AlterTable {
+                alteration:
+                    Alteration::AddColumn { column: Column { domain, .. } } | Alteration::SetDomain { domain, .. },
+                ..
+            } => domain.is_some(),
+            _ => false,
+        }
+    }
+
     /// Whether the change is executed as a batch.
     pub fn is_batch(&self) -> bool {
-        matches!(
-            self,
-            SchemaChange::Batch { .. }
-                | SchemaChange::AlterTable {
-                    alteration: Alteration::Convert { .. } | Alteration::AddPrimaryKey { .. },
-                    ..
-                }
-        )
+        if let SchemaChange::CreateIndex { index, .. } = self {
+            return index.has_key_columns();
+        }
+        self.adds_domain_constraint()
+            || matches!(
+                self,
+                SchemaChange::Batch { .. }
+                    | SchemaChange::AlterTable {
+                        alteration: Alteration::Convert { .. }
+                            | Alteration::AddFilledColumn { .. }
+                            | Alteration::AddPrimaryKey { .. }
+                            | Alteration::DropPrimaryKey,
+                        ..
+                    }
+            )
     }
 
     /// Whether a CHECK or a default in this change uses the type conversion instruction `Convert`, which needs the
@@ -254,7 +323,7 @@ impl SchemaChange {
     }
 
     /// Whether a CHECK, a default or a conversion in this change passes the test.
-    fn has_program(&self, test: fn(&Program) -> bool) -> bool {
+    pub(crate) fn has_program(&self, test: fn(&Program) -> bool) -> bool {
         let is_such = |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if test(p));
         match self {
             SchemaChange::CreateTable { table } => {
@@ -278,6 +347,7 @@ impl SchemaChange {
             SchemaChange::CreateView { .. }
             | SchemaChange::DropView { .. }
             | SchemaChange::CreateSequence { .. }
+            | SchemaChange::Sequence(_)
             | SchemaChange::DropSequence { .. } => true,
             SchemaChange::AlterTable { alteration, .. } => matches!(
                 alteration,
@@ -287,12 +357,15 @@ impl SchemaChange {
                     | Alteration::DropCheck { .. }
                     | Alteration::SetType { .. }
                     | Alteration::RenameIndex { .. }
+                    | Alteration::RenameConstraint { .. }
+                    | Alteration::AddUniqueUsingIndex { .. }
                     | Alteration::SetComment { .. }
                     | Alteration::DropForeignKey { .. }
                     | Alteration::RequestValidation { .. }
                     | Alteration::MarkValid { .. }
             ),
-            change => change.is_about_routines(),
+            SchemaChange::Type(change) => !change.adds_constraint(),
+            change => change.is_about_routines() || change.is_extension_or_comment(),
         }
     }
 
@@ -326,6 +399,28 @@ impl SchemaChange {
         self
     }
 
+    /// The change as builds before format 11 read it: without the way in which types and indexes were declared.
+    pub fn without_format_11_metadata(mut self) -> Self {
+        match &mut self {
+            SchemaChange::CreateTable { table } => table.columns.iter_mut().for_each(|column| column.spelling = None),
+            SchemaChange::CreateIndex { index, .. } => (index.is_standalone, index.definition) = (false, None),
+            SchemaChange::AlterTable { alteration, .. } => match alteration {
+                Alteration::AddColumn { column } => column.spelling = None,
+                Alteration::SetType { spelling, .. } | Alteration::Convert { spelling, .. } => *spelling = None,
+                _ => {}
+            },
+            SchemaChange::Batch { changes, .. } => {
+                *changes = std::mem::take(changes).into_iter().map(Self::without_format_11_metadata).collect();
+            }
+            _ => {}
+        }
+        self
+    }
+
+    fn is_extension_or_comment(&self) -> bool {
+        matches!(self, Self::CreateExtension { .. } | Self::DropExtension { .. } | Self::Comment { .. })
+    }
+
     fn is_about_routines(&self) -> bool {
         matches!(
             self,
@@ -341,31 +436,39 @@ impl Alteration {
     pub fn apply(&self, table: &mut Table) -> Result<()> {
         match self {
             Alteration::AddColumn { column } => table.columns.push(column.clone()),
+            Alteration::AddFilledColumn { column, values } => {
+                table.rewrites.derived.insert(table.columns.len(), values.clone());
+                table.columns.push(Column { added: Some(Value::Null), loose: true, hidden: false, ..column.clone() });
+            }
             Alteration::DropColumn { column } => drop_column(table, table.require_column(column)?),
-            Alteration::Convert { column, ty, using } => {
+            Alteration::Convert { column, ty, spelling, using } => {
                 let (at, successor) = (table.require_column(column)?, table.columns.len());
                 let converted = Column::new(column, *ty, table.columns[at].nullable);
                 drop_column(table, at);
-                table.columns.push(Column { added: Some(Value::Null), loose: true, ..converted });
-                let indexed = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
-                indexed.filter(|position| **position == at).for_each(|position| *position = successor);
+                table.columns.push(Column { added: Some(Value::Null), loose: true, spelling: *spelling, ..converted });
+                table.indexes.iter_mut().for_each(|index| index.replace_column(at, successor));
                 table.rewrites.swap_with_converted_column(at, successor);
                 table.rewrites.derived.insert(successor, using.clone());
             }
             Alteration::RenameColumn { from, to, check_texts } => {
                 let at = table.require_column(from)?;
                 table.columns[at].name.clone_from(to);
-                for check in table.checks.iter_mut().filter(|check| check.program.columns().any(|read| read == at)) {
-                    if let Some((_, new)) = check_texts.iter().find(|(old, _)| *old == check.program.text) {
-                        check.program.text.clone_from(new);
+                for program in table.row_programs_mut().filter(|program| program.columns().any(|read| read == at)) {
+                    if let Some((_, new)) = check_texts.iter().find(|(old, _)| *old == program.text) {
+                        program.text.clone_from(new);
                     }
                 }
             }
             Alteration::AddPrimaryKey { columns, name } => {
-                add_primary_key(table, columns)?;
+                primary_key::add(table, columns)?;
                 table.primary_key_name.clone_from(name);
             }
+            Alteration::DropPrimaryKey => primary_key::remove(table),
             Alteration::RenameTable { .. } => {}
+            Alteration::SetDomain { column, domain } => {
+                let at = table.require_column(column)?;
+                table.columns[at].set_domain(domain.clone());
+            }
             Alteration::SetDefault { column, default, generated } => {
                 let at = table.require_column(column)?;
                 table.columns[at].default.clone_from(default);
@@ -382,10 +485,11 @@ impl Alteration {
             Alteration::AddCheck { check } => table.checks.push(check.clone()),
             Alteration::DropCheck { name } => table.checks.retain(|check| check.name != *name),
             Alteration::SetDurability { durability } => table.durability = *durability,
-            Alteration::SetType { column, ty } => {
+            Alteration::SetType { column, ty, spelling } => {
                 let at = table.require_column(column)?;
                 let column = &mut table.columns[at];
                 let before = std::mem::replace(&mut column.ty, *ty);
+                column.spelling = column.spelling.filter(|known| *known == TypeSpelling::Serial).or(*spelling);
                 if let Some(Generated::Identity { sequence, .. }) = &mut column.generated {
                     sequence.adjust_limits_to_type(before.integer_range(), ty.integer_range());
                 }
@@ -408,6 +512,12 @@ impl Alteration {
             }
             Alteration::RequestValidation { .. } => {}
             Alteration::MarkValid { name } => mark_valid(table, name),
+            Alteration::RenameConstraint { from, to } => rename_constraint(table, from, to),
+            Alteration::AddUniqueUsingIndex { index } => {
+                for known in table.indexes.iter_mut().filter(|known| known.name == *index) {
+                    (known.is_standalone, known.definition) = (false, None);
+                }
+            }
         }
         Ok(())
     }
@@ -431,26 +541,24 @@ fn mark_valid(table: &mut Table, name: &str) {
     constraints.global_unique.iter_mut().for_each(|unique| unique.is_valid |= Some(unique.index) == index);
 }
 
+fn rename_constraint(table: &mut Table, from: &str, to: &str) {
+    if table.key_name().is_some_and(|name| name == from) {
+        table.primary_key_name = Some(to.to_owned());
+        return;
+    }
+    // A plain index may have the name of a constraint, so indexes come last.
+    let checks = table.checks.iter_mut().map(|check| &mut check.name);
+    let foreign_keys = table.constraints.foreign_keys.iter_mut().map(|key| &mut key.name);
+    let indexes = table.indexes.iter_mut().map(|index| &mut index.name);
+    if let Some(name) = checks.chain(foreign_keys).chain(indexes).find(|name| name.as_str() == from) {
+        to.clone_into(name);
+    }
+}
+
 /// Hides the column, which keeps its position.
 fn drop_column(table: &mut Table, at: usize) {
     let slot = &mut table.columns[at];
     *slot = slot.dropped(at);
-}
-
-/// Replaces the hidden primary key. A table that was sharded by it is sharded by the new key.
-fn add_primary_key(table: &mut Table, columns: &[String]) -> Result<()> {
-    let new: Vec<usize> = columns.iter().map(|name| table.require_column(name)).collect::<Result<_>>()?;
-    new.iter().for_each(|at| table.columns[*at].nullable = false);
-    if let Some(row_id) = table.primary_key.iter().copied().find(|at| table.columns[*at].hidden) {
-        drop_column(table, row_id);
-        if let Distribution::Sharded { key, .. } = &mut table.distribution
-            && key.contains(&row_id)
-        {
-            key.clone_from(&new);
-        }
-    }
-    table.primary_key = new;
-    Ok(())
 }
 
 impl View {
@@ -463,7 +571,8 @@ impl View {
         for (at, (_, name)) in self.columns.iter().enumerate() {
             if self.columns[..at].iter().any(|(_, other)| other == name) {
                 let message = format!("view \"{}\" has two columns named \"{name}\"", self.name);
-                return Err(Error::new(Code::InvalidStatement, message).with_hint("give them different names with AS"));
+                return Err(Error::precise(Code::InvalidStatement, sqlstate::DUPLICATE_COLUMN, message)
+                    .with_hint("give them different names with AS"));
             }
         }
         Ok(())

@@ -3,15 +3,18 @@
 
 use crate::constraints::{Constraints, ForeignKey, GlobalUnique};
 use crate::conversion::ColumnRewrites;
+use crate::domain::Domain;
 use crate::error::{Code, Error, Result, closest_name};
 use crate::ids::{BucketId, TableId, TierName};
+use crate::index::IndexDefinition;
 use crate::location::TableLocation;
 use crate::program::{EvalContext, Program, Step};
 use crate::sequence::Sequence;
-use crate::types::ColumnType;
+use crate::sqlstate;
+use crate::types::{ColumnType, TypeSpelling};
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The Tarantool storage engine of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +78,8 @@ pub struct Column {
     /// The default, if INSERT computes it for each row.
     #[serde(default)]
     pub generated: Option<Generated>,
-    /// Whether the column is hidden from users: the key of a table created without one, or a dropped column.
+    /// Whether the column is hidden from users: the key of a table created without one, a dropped column, or the key
+    /// column of an index.
     #[serde(default)]
     pub hidden: bool,
     /// For a column added after the table was created: its value in older rows, whose tuples end before it.
@@ -84,6 +88,15 @@ pub struct Column {
     /// Whether Tarantool's space format allows NULL regardless of `nullable`; the storage layer then enforces NOT NULL.
     #[serde(default)]
     pub loose: bool,
+    /// Since format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spelling: Option<TypeSpelling>,
+    /// The expression from which every write [computes](crate::computed) the value. Since format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expression: Option<Box<Program>>,
+    /// The domain with which the column was declared; `ty` is its base type. Since format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<Box<Domain>>,
 }
 
 /// A default that is computed for each row.
@@ -106,18 +119,32 @@ impl Column {
     /// A column without a default.
     pub fn new(name: impl Into<String>, ty: ColumnType, nullable: bool) -> Self {
         let name = name.into();
-        Self { name, ty, nullable, default: None, generated: None, hidden: false, added: None, loose: false }
+        let (default, generated) = (None, None);
+        Self {
+            name,
+            ty,
+            nullable,
+            default,
+            generated,
+            hidden: false,
+            added: None,
+            loose: false,
+            spelling: None,
+            expression: None,
+            domain: None,
+        }
     }
 
     /// Returns the hidden placeholder that keeps the position of a dropped column.
     pub fn dropped(&self, position: usize) -> Self {
-        let bare = Column::new(format!("_pico_dropped_{position}"), self.ty, true);
+        let name = if self.is_key_column() { self.name.clone() } else { format!("_pico_dropped_{position}") };
+        let bare = Column::new(name, self.ty.with_enum_as_text(), true);
         Self { hidden: true, added: self.added.clone(), ..bare }
     }
 
-    /// Whether the column is GENERATED ALWAYS AS IDENTITY.
+    /// Whether the column is GENERATED ALWAYS, as an identity or from an expression.
     pub fn is_always_generated(&self) -> bool {
-        matches!(self.generated, Some(Generated::Identity { always: true, .. }))
+        matches!(self.generated, Some(Generated::Identity { always: true, .. })) || self.expression.is_some()
     }
 
     /// Whether the box space allows NULL in the column.
@@ -158,7 +185,7 @@ impl Check {
         }
     }
 
-    /// Returns a constraint that no row satisfies, used while a primary key is being added.
+    /// Returns a constraint that no row satisfies, used while a primary key is being added before format 11.
     pub fn always_false() -> Self {
         let program = Program { text: "FALSE".into(), steps: vec![Step::Constant(Value::Boolean(false))] };
         Self { name: "no rows before the primary key is added".into(), program }
@@ -167,24 +194,35 @@ impl Check {
     fn violation(&self, table: &str) -> Error {
         if *self == Self::always_false() {
             let message = format!("a primary key can only be added to an empty table, and \"{table}\" would have rows");
-            return Error::new(Code::CheckViolation, message)
-                .with_hint("create another table with the key and INSERT ... SELECT into it");
+            return Error::new(Code::CheckViolation, message).with_hint(
+                "upgrade all instances, or create another table with the key and INSERT ... SELECT into it",
+            );
         }
         let message = format!("a row of table \"{table}\" violates the check constraint \"{}\"", self.name);
-        Error::new(Code::CheckViolation, message).with_hint(format!("the row must satisfy {}", self.program.text))
+        Error::new(Code::CheckViolation, message)
+            .with_hint(format!("the row must satisfy {}", self.program.text))
+            .with_table(table)
+            .with_constraint(&self.name)
     }
 }
 
 /// A secondary index. In a sharded table it is local to each replicaset, so a unique one must contain the sharding key.
 /// An index without it is made unique by a `GlobalUnique`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Index {
     /// Tarantool's index number: from 1, not reused while the table exists.
     pub id: u32,
     pub name: String,
-    /// Positions of the columns, in the order of the key.
+    /// Positions of the columns, in the order of the stored key. Empty for an index that is not built.
     pub columns: Vec<usize>,
     pub unique: bool,
+    /// Whether CREATE UNIQUE INDEX made it, not a UNIQUE constraint. Only `pg_catalog` tells them apart. Since format
+    /// 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standalone: bool,
+    /// None if `columns` says everything. Since format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub definition: Option<Box<IndexDefinition>>,
 }
 
 /// The state of a table. Only an operable one can be used.
@@ -254,6 +292,20 @@ impl Table {
         }
         let error = Error::new(Code::AccessDenied, format!("table \"{}\" is internal", self.name));
         Err(error.with_hint(format!("use {TASK_VIEW_NAME} and picodata.task")))
+    }
+
+    /// The id that the table was created with. Unlike `id`, which names its space, ADD PRIMARY KEY does not change it.
+    pub fn stable_id(&self) -> TableId {
+        self.location.original_id.unwrap_or(self.id)
+    }
+
+    /// Errors: `BucketLocked`, on which routers retry, while the table's rows are being copied for a new primary key.
+    #[inline]
+    pub fn check_not_frozen(&self) -> Result<()> {
+        match self.location.is_frozen {
+            true => Err(Error::new(Code::BucketLocked, format!("table \"{}\" is getting a primary key", self.name))),
+            false => Ok(()),
+        }
     }
 
     pub fn is_global(&self) -> bool {
@@ -404,43 +456,45 @@ impl Table {
     }
 
     /// The names of all constraints but the primary key.
-    fn constraint_names(&self) -> impl Iterator<Item = &String> {
+    pub fn constraint_names(&self) -> impl Iterator<Item = &String> {
         let checks = self.checks.iter().map(|check| &check.name);
         let foreign = self.constraints.foreign_keys.iter().map(|key| &key.name);
         self.unique_indexes().map(|index| &index.name).chain(checks).chain(foreign)
     }
 
-    /// Removes an index, with the constraint that makes it unique across replicasets.
-    pub fn remove_index(&mut self, name: &str) {
-        self.indexes.retain(|index| index.name != name);
-        self.constraints.global_unique.retain(|unique| self.indexes.iter().any(|index| index.id == unique.index));
-    }
-
     /// Whether rows need checks beyond the space format.
     pub fn needs_row_checks(&self) -> bool {
         !self.checks.is_empty()
-            || !self.rewrites.derived.is_empty()
-            || self.columns.iter().any(|column| column.loose && !column.nullable)
+            || self.has_computed_columns()
+            || self.columns.iter().any(|column| column.loose && !column.nullable || column.domain.is_some())
     }
 
-    /// Checks a row's values against NOT NULL and the CHECK constraints.
+    /// Returns the error for NULL in a NOT NULL column.
+    pub fn null_violation(&self, column: &str) -> Error {
+        let message = format!("column \"{column}\" of table \"{}\" cannot be null", self.name);
+        Error::new(Code::NullViolation, message).with_table(&self.name).with_column(column)
+    }
+
+    /// Checks a row's values against NOT NULL and the CHECK constraints. Returns the values of its computed columns.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
-    pub fn check_row(&self, row: &dyn EvalContext) -> Result<()> {
-        let row = &self.rewrites.compute_derived_columns(row)?;
+    pub fn check_row(&self, row: &dyn EvalContext) -> Result<BTreeMap<usize, Value>> {
+        let row = self.compute_columns(row)?;
         for (position, column) in self.columns.iter().enumerate() {
             if column.loose && !column.nullable && row.column(position)?.is_null() {
-                let message = format!("column \"{}\" of table \"{}\" cannot be null", column.name, self.name);
-                return Err(Error::new(Code::NullViolation, message));
+                return Err(self.null_violation(&column.name));
+            }
+            if let Some(domain) = &column.domain {
+                domain.check(&row.column(position)?)?;
             }
         }
         for check in &self.checks {
             // A CHECK that evaluates to NULL passes.
-            if check.program.evaluate(row)? == Value::Boolean(false) {
+            if check.program.evaluate(&row)? == Value::Boolean(false) {
                 return Err(check.violation(&self.name));
             }
         }
-        Ok(())
+        Ok(row.computed)
     }
 
     /// Returns the position of a visible column, or an error that suggests the closest name.
@@ -467,7 +521,7 @@ impl Table {
         for column in &self.columns {
             check_name("column", &column.name)?;
             if !names.insert(&column.name) {
-                return invalid(format!("column \"{}\" is named twice", column.name));
+                return Err(named_twice("column", &column.name, sqlstate::DUPLICATE_COLUMN));
             }
         }
         if self.primary_key.is_empty() {
@@ -500,6 +554,7 @@ impl Table {
             return Err(Error::new(Code::InvalidStatement, message));
         }
         self.validate_checks()?;
+        self.validate_generated_columns()?;
         self.validate_foreign_key_names()?;
         self.indexes.iter().try_for_each(|index| self.validate_index(index))
     }
@@ -512,7 +567,7 @@ impl Table {
         for (at, check) in self.checks.iter().enumerate() {
             check_name("constraint", &check.name)?;
             if self.checks[..at].iter().any(|other| other.name == check.name) {
-                return invalid(format!("constraint \"{}\" is named twice", check.name));
+                return Err(named_twice("constraint", &check.name, sqlstate::DUPLICATE_OBJECT));
             }
             if check.program.columns().any(|column| column >= self.columns.len()) {
                 return invalid(format!("constraint \"{}\" reads a column that does not exist", check.name));
@@ -529,7 +584,7 @@ impl Table {
         for key in &self.constraints.foreign_keys {
             check_name("constraint", &key.name)?;
             if self.constraint_names().filter(|name| **name == key.name).count() > 1 {
-                return invalid(format!("constraint \"{}\" is named twice", key.name));
+                return Err(named_twice("constraint", &key.name, sqlstate::DUPLICATE_OBJECT));
             }
         }
         Ok(())
@@ -538,7 +593,7 @@ impl Table {
     /// Checks an index against this table.
     pub fn validate_index(&self, index: &Index) -> Result<()> {
         check_name("index", &index.name)?;
-        self.validate_key("index", &index.columns)?;
+        self.validate_index_keys(index)?;
         if index.unique && !self.is_sharding_key_within(&index.columns) {
             return Err(Error::new(
                 Code::InvalidStatement,
@@ -565,14 +620,18 @@ impl Table {
                 ));
             };
             if positions[..at].contains(position) {
-                return invalid(format!("the {what} names column \"{}\" twice", column.name));
+                return invalid(format!("the {what} names column \"{}\" twice", column.label()));
             }
-            if column.ty == ColumnType::Json {
-                return invalid(format!("the {what} cannot contain \"{}\" of type json", column.name));
+            if !column.ty.can_be_in_key() {
+                return invalid(format!("the {what} cannot contain \"{}\" of type {}", column.label(), column.ty));
             }
         }
         Ok(())
     }
+}
+
+fn named_twice(what: &str, name: &str, sqlstate: &str) -> Error {
+    Error::precise(Code::InvalidStatement, sqlstate, format!("{what} \"{name}\" is named twice"))
 }
 
 /// Checks the name of a new object; `what` is its kind.

@@ -3,12 +3,15 @@
 //! The calendar is the proleptic Gregorian one; years go from 1 to 9999.
 
 use crate::error::{Code, Error, Result};
+use crate::sqlstate;
 use std::ops::RangeInclusive;
 
 pub const MICROS_PER_SECOND: i64 = 1_000_000;
 pub const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 /// The range of valid dates, in days since 1970-01-01.
 pub const DATE_RANGE_DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
+/// The length of the longest text of a valid timestamp.
+const TEXT_BYTES: usize = "2013-01-01 05:00:00.123456+00".len();
 
 /// Days since 1970-01-01 of a calendar date (Howard Hinnant's algorithm, in eras of 400 years).
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
@@ -35,38 +38,62 @@ pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
 }
 
 pub fn format_date(days: i64) -> String {
-    let (date, era) = date_and_era(days);
-    date + era
-}
-
-/// Formats a date, and returns the suffix ` BC` if it is before the year 1, as a computed date may be.
-fn date_and_era(days: i64) -> (String, &'static str) {
-    let (year, month, day) = civil_from_days(days);
-    let (year, era) = if year < 1 { (1 - year, " BC") } else { (year, "") };
-    (format!("{year:04}-{month:02}-{day:02}"), era)
+    let mut text = String::with_capacity(TEXT_BYTES);
+    let era = push_date(days, &mut text);
+    text + era
 }
 
 pub fn format_time(micros: i64) -> String {
-    let (seconds, fraction) = (micros.div_euclid(MICROS_PER_SECOND), micros.rem_euclid(MICROS_PER_SECOND));
-    let text = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-    if fraction == 0 {
-        return text;
-    }
-    format!("{text}.{fraction:06}").trim_end_matches('0').to_owned()
+    let mut text = String::with_capacity(TEXT_BYTES);
+    push_time("", micros, &mut text);
+    text
 }
 
 /// `2013-01-01 05:00:00`; with a zone, `+00` follows.
 pub fn format_timestamp(micros: i64, with_zone: bool) -> String {
-    let (days, rest) = (micros.div_euclid(MICROS_PER_DAY), micros.rem_euclid(MICROS_PER_DAY));
-    let zone = if with_zone { "+00" } else { "" };
-    let (date, era) = date_and_era(days);
-    format!("{date} {}{zone}{era}", format_time(rest))
+    let mut text = String::with_capacity(TEXT_BYTES);
+    let era = push_date(micros.div_euclid(MICROS_PER_DAY), &mut text);
+    push_time(" ", micros.rem_euclid(MICROS_PER_DAY), &mut text);
+    text + if with_zone { "+00" } else { "" } + era
+}
+
+/// Appends a date, and returns the suffix ` BC` if it is before the year 1, as a computed date may be.
+fn push_date(days: i64, text: &mut String) -> &'static str {
+    let (year, month, day) = civil_from_days(days);
+    let (year, era) = if year < 1 { (1 - year, " BC") } else { (year, "") };
+    push_number("", year, 4, text);
+    push_number("-", month, 2, text);
+    push_number("-", day, 2, text);
+    era
+}
+
+fn push_time(separator: &str, micros: i64, text: &mut String) {
+    let (seconds, fraction) = (micros.div_euclid(MICROS_PER_SECOND), micros.rem_euclid(MICROS_PER_SECOND));
+    push_number(separator, seconds / 3600, 2, text);
+    push_number(":", seconds / 60 % 60, 2, text);
+    push_number(":", seconds % 60, 2, text);
+    if fraction != 0 {
+        push_number(".", fraction, 6, text);
+        text.truncate(text.trim_end_matches('0').len());
+    }
+}
+
+/// Appends a number with leading zeros. It avoids `format!`, which is slow for the millions of values of a result.
+#[inline]
+fn push_number(separator: &str, number: i64, width: u32, text: &mut String) {
+    text.push_str(separator);
+    match (0..10_i64.pow(width)).contains(&number) {
+        true => {
+            (0..width).rev().for_each(|place| text.push(char::from(b'0' + (number / 10_i64.pow(place) % 10) as u8)))
+        }
+        false => text.push_str(&number.to_string()),
+    }
 }
 
 /// Parses `2013-01-31`, `2013-1-31`, `2013/1/31`, `2013.1.31` or `20130131` as days since 1970-01-01. A trailing time
 /// is ignored.
 pub fn parse_date(text: &str) -> Result<i64> {
-    let bad = || Error::new(Code::WrongType, format!("\"{text}\" is not a date")).with_hint("write it as 2013-01-31");
+    let bad = || format_error(text, "date", "2013-01-31");
     let (date, clock) = split_clock(text);
     let mut parts = date_parts(date).ok_or_else(bad)?.into_iter();
     let mut number = |widths: RangeInclusive<usize>| -> Option<i64> {
@@ -77,10 +104,15 @@ pub fn parse_date(text: &str) -> Result<i64> {
     let (Some(year), Some(month), Some(day)) = (year, month, day) else { return Err(bad()) };
     let days = days_from_civil(year, month, day);
     let is_clock = clock.is_none_or(|clock| split_offset(clock).and_then(|(clock, _)| micros_of(clock)).is_some());
-    if year < 1 || !(1..=12).contains(&month) || civil_from_days(days) != (year, month, day) || !is_clock {
-        return Err(bad());
+    if year < 1 || !(1..=12).contains(&month) || civil_from_days(days) != (year, month, day) {
+        return Err(bad().with_sqlstate(sqlstate::DATETIME_FIELD_OVERFLOW));
     }
-    Ok(days)
+    if is_clock { Ok(days) } else { Err(bad()) }
+}
+
+fn format_error(text: &str, kind: &str, example: &str) -> Error {
+    Error::precise(Code::WrongType, sqlstate::INVALID_DATETIME_FORMAT, format!("\"{text}\" is not a {kind}"))
+        .with_hint(format!("write it as {example}"))
 }
 
 /// Splits a date into year, month and day.
@@ -96,9 +128,7 @@ fn date_parts(date: &str) -> Option<[&str; 3]> {
 /// Parses `5:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. A trailing offset is ignored.
 pub fn parse_time(text: &str) -> Result<i64> {
     let micros = split_offset(text.trim()).and_then(|(clock, _)| micros_of(clock));
-    micros.filter(|micros| *micros < MICROS_PER_DAY).ok_or_else(|| {
-        Error::new(Code::WrongType, format!("\"{text}\" is not a time")).with_hint("write it as 05:00:00.25")
-    })
+    micros.filter(|micros| *micros < MICROS_PER_DAY).ok_or_else(|| format_error(text, "time", "05:00:00.25"))
 }
 
 /// Parses a time of day as microseconds. Rounding a fraction of more than six digits can yield a full day.
@@ -165,17 +195,15 @@ fn check_year_range(micros: i64, text: &str) -> Result<i64> {
     if DATE_RANGE_DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)) {
         return Ok(micros);
     }
-    Err(Error::new(Code::ValueOutOfRange, format!("\"{text}\" is outside the years 1 to 9999")))
+    let message = format!("\"{text}\" is outside the years 1 to 9999");
+    Err(Error::precise(Code::ValueOutOfRange, sqlstate::DATETIME_FIELD_OVERFLOW, message))
 }
 
 /// Parses a timestamp into its local time and its UTC offset, both in microseconds.
 fn parse_clock(text: &str) -> Result<(i64, i64)> {
-    let bad = || {
-        Error::new(Code::WrongType, format!("\"{text}\" is not a timestamp"))
-            .with_hint("write it as 2013-01-31 05:00:00")
-    };
+    let bad = || format_error(text, "timestamp", "2013-01-31 05:00:00");
     let (date, clock) = split_clock(text);
-    let midnight = parse_date(date).map_err(|_| bad())? * MICROS_PER_DAY;
+    let midnight = parse_date(date).map_err(|error| bad().with_sqlstate(error.sqlstate()))? * MICROS_PER_DAY;
     let Some(clock) = clock else { return Ok((midnight, 0)) };
     let (clock, offset_minutes) = split_offset(clock).ok_or_else(bad)?;
     let micros = micros_of(clock).ok_or_else(bad)?;
@@ -245,6 +273,8 @@ mod tests {
         assert_eq!(parse_time("00:00:01+02").unwrap(), 1_000_000);
         assert_eq!(format_timestamp(1_357_016_400_250_000, false), "2013-01-01 05:00:00.25");
         assert_eq!(format_timestamp(days_from_civil(0, 2, 3) * MICROS_PER_DAY, true), "0001-02-03 00:00:00+00 BC");
+        assert_eq!(format_date(days_from_civil(12_345, 10, 9)), "12345-10-09");
+        assert_eq!(format_time(36_000_000_010), "10:00:00.00001");
         assert_eq!(format_date(days_from_civil(-43, 3, 15)), "0044-03-15 BC");
         for text in ["9999-12-31 23:59:59-01", "0001-01-01 00:59:59+01", "9999-12-31 23:59:59.9999999"] {
             assert_eq!(parse_timestamp(text).unwrap_err().code, Code::ValueOutOfRange, "{text}");

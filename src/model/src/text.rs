@@ -3,6 +3,7 @@
 
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
+use crate::sqlstate;
 use crate::types::ColumnType;
 use crate::value::Value;
 
@@ -22,7 +23,15 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
         T::Decimal { .. } => Value::Decimal(decimal(text, ty)?).coerce(ty),
         T::Varbinary => bytes(text).map(Value::Bytes),
         T::Uuid | T::Date | T::Time | T::Timestamp | T::TimestampTz => Value::Text(trimmed.to_owned()).coerce(ty),
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => Value::Text(text.to_owned()).coerce(ty),
+        T::Char { .. }
+        | T::Varchar { .. }
+        | T::Text
+        | T::Json
+        | T::Jsonb
+        | T::Interval
+        | T::Inet
+        | T::Enum(_)
+        | T::Array(_) => Value::Text(text.to_owned()).coerce(ty),
     }
 }
 
@@ -34,6 +43,7 @@ pub fn assignment_cast(value: Value, ty: ColumnType) -> Result<Value> {
     match value {
         Value::Text(text) if is_parsed_only_in_sql(ty) => read(&text, ty),
         value if is_text(ty) && has_canonical_string(&value) => Value::Text(value.to_string()).coerce(ty),
+        Value::Array(items) if ty.element().is_some() => crate::array::convert(items, ty, &assignment_cast),
         value => value.coerce(ty),
     }
 }
@@ -67,7 +77,13 @@ pub fn is_parsed_only_in_sql(ty: ColumnType) -> bool {
 /// Returns the error for a string that is not a valid value of the type.
 pub fn invalid_input(text: &str, ty: ColumnType) -> Error {
     let shown: String = text.chars().take(SHOWN_MAX).collect();
-    Error::new(Code::WrongType, format!("\"{shown}\" is not a value of type {ty}"))
+    let state = match ty {
+        ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::TimestampTz => {
+            sqlstate::INVALID_DATETIME_FORMAT
+        }
+        _ => sqlstate::INVALID_TEXT_REPRESENTATION,
+    };
+    Error::precise(Code::WrongType, state, format!("\"{shown}\" is not a value of type {ty}"))
 }
 
 /// Reads a decimal with all its digits, to be rounded by the caller.
@@ -151,6 +167,12 @@ fn escaped(text: &[u8]) -> Option<Vec<u8>> {
         out.push(byte);
     }
     Some(out)
+}
+
+/// Quotes the start of a text for an error message.
+pub fn quoted(text: &str) -> String {
+    let end = text.char_indices().nth(SHOWN_MAX).map_or(text.len(), |(at, _)| at);
+    format!("\"{}{}\"", &text[..end], if end < text.len() { "..." } else { "" })
 }
 
 #[cfg(test)]

@@ -111,6 +111,17 @@ impl IsolationLevel {
 pub struct TransactionModes {
     pub isolation: Option<IsolationLevel>,
     pub is_read_only: Option<bool>,
+    /// Whether `isolation` was written as READ UNCOMMITTED, which READ COMMITTED serves.
+    pub is_read_uncommitted: bool,
+    /// DEFERRABLE asks that a read-only transaction never fail to serialize, which always holds.
+    pub is_deferrable: Option<bool>,
+}
+
+impl TransactionModes {
+    /// Whether it names a mode that affects how a transaction runs. The others are only shown.
+    pub fn has_effect(self) -> bool {
+        self.isolation.is_some() || self.is_read_only.is_some()
+    }
 }
 
 /// The strength of a row lock, weakest first. The modes and their conflicts are PostgreSQL's.

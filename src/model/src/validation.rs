@@ -40,7 +40,7 @@ impl SchemaChange {
                         let renamed = named.iter_mut().filter(|(known, _)| known.table == table);
                         renamed.for_each(|(known, _)| known.table.clone_from(to));
                     }
-                    Alteration::RenameIndex { from, to } => {
+                    Alteration::RenameIndex { from, to } | Alteration::RenameConstraint { from, to } => {
                         let renamed = named.iter_mut().filter(|(known, _)| is(known, from));
                         renamed.for_each(|(known, _)| known.constraint.clone_from(to));
                     }

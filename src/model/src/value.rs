@@ -2,9 +2,13 @@
 //!
 //! They differ for dates and times only, which Tarantool stores as integers and users read as ISO 8601 text.
 
+use crate::array;
 use crate::decimal::{self, Decimal};
 use crate::error::{Code, Error, Result};
+use crate::inet::Inet;
+use crate::interval::Interval;
 use crate::msgpack::{self, Reader};
+use crate::sqlstate;
 use crate::temporal;
 use crate::text;
 use crate::types::ColumnType;
@@ -30,7 +34,7 @@ pub enum Value {
     Timestamp(i64),
     /// Microseconds since 1970-01-01 UTC.
     TimestampTz(i64),
-    /// An array, in results and parameters only: no column has this type yet.
+
     Array(Vec<Value>),
 }
 
@@ -93,8 +97,14 @@ impl Value {
             (T::Json, Value::Text(s)) if crate::json::is_json(&s) => Value::Text(s),
             (T::Json, Value::Text(s)) => {
                 let what = format!("{} is not JSON", Value::Text(s));
-                return Err(Error::new(Code::WrongType, what));
+                return Err(Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, what));
             }
+            (T::Jsonb, Value::Text(s)) => Value::Text(crate::jsonb::normalize(&s)?),
+            (T::Interval, Value::Text(s)) => Value::Text(s.parse::<Interval>()?.to_string()),
+            (T::Inet, Value::Text(s)) => Value::Text(s.parse::<Inet>()?.to_string()),
+            (T::Enum(ty), Value::Text(s)) => ty.position(&s).map(|_| Value::Text(s))?,
+            (T::Array(_), Value::Array(items)) => array::convert(items, ty, &Value::coerce)?,
+            (T::Array(_), Value::Text(s)) => array::read(&s, ty)?,
             (T::Varbinary, Value::Bytes(b)) => Value::Bytes(b),
             (T::Varbinary, Value::Text(s)) => Value::Bytes(text::bytes(&s)?),
             (T::Uuid, Value::Uuid(u)) => Value::Uuid(u),
@@ -112,9 +122,16 @@ impl Value {
             (T::TimestampTz, Value::Timestamp(t) | Value::TimestampTz(t)) => Value::TimestampTz(t),
             (T::TimestampTz, Value::Date(d)) => Value::TimestampTz(d.saturating_mul(temporal::MICROS_PER_DAY)),
             (T::TimestampTz, Value::Text(s)) => Value::TimestampTz(temporal::parse_timestamp(&s)?),
-            (_, v) => return Err(v.wrong_type(ty)),
+            (T::Boolean | T::Text | T::Varchar { .. } | T::Char { .. } | T::Json | T::Jsonb, v)
+            | (T::Interval | T::Inet | T::Enum(_) | T::Array(_), v)
+            | (T::Varbinary | T::Uuid | T::Date | T::Time | T::Timestamp | T::TimestampTz, v) => {
+                return Err(v.wrong_type(ty));
+            }
         };
-        if kept.is_in_calendar_range() { Ok(kept) } else { Err(out_of_range(&kept)) }
+        match kept.is_in_calendar_range() {
+            true => Ok(kept),
+            false => Err(out_of_range(&kept).with_sqlstate(sqlstate::DATETIME_FIELD_OVERFLOW)),
+        }
     }
 
     /// Whether a date or a timestamp is in the years 1 to 9999, and a time is within a day. True for other values.
@@ -178,6 +195,10 @@ impl Value {
             }
             // Normalise NaN: SQL would sort a negative one, such as Lua's 0/0, before all numbers.
             Value::Double(d) if d.is_nan() => msgpack::write_double(out, f64::NAN),
+            Value::Array(items) => {
+                msgpack::write_array_len(out, items.len());
+                items.iter().for_each(|item| item.write_stored(out));
+            }
             other => other.write_external(out),
         }
     }
@@ -197,9 +218,10 @@ impl Value {
             Value::Text(s) => msgpack::write_str(out, s),
             Value::Bytes(b) => msgpack::write_bin(out, b),
             Value::Uuid(u) => msgpack::write_ext(out, UUID_EXT_TYPE, u),
-            Value::Date(_) | Value::Time(_) | Value::Timestamp(_) | Value::TimestampTz(_) => {
-                msgpack::write_str(out, &self.to_string());
-            }
+            Value::Date(d) => msgpack::write_str(out, &temporal::format_date(*d)),
+            Value::Time(t) => msgpack::write_str(out, &temporal::format_time(*t)),
+            Value::Timestamp(t) => msgpack::write_str(out, &temporal::format_timestamp(*t, false)),
+            Value::TimestampTz(t) => msgpack::write_str(out, &temporal::format_timestamp(*t, true)),
             Value::Array(items) => {
                 msgpack::write_array_len(out, items.len());
                 items.iter().for_each(|item| item.write_external(out));
@@ -228,13 +250,21 @@ impl Value {
 
     /// Reads a value that box stored for a column of type `ty`.
     pub fn read_stored(reader: &mut Reader<'_>, ty: ColumnType) -> Result<Value> {
-        Ok(match (ty, reader.value()?) {
+        Ok(reader.value()?.with_stored_type(ty))
+    }
+
+    #[inline]
+    fn with_stored_type(self, ty: ColumnType) -> Value {
+        match (ty, self) {
             (ColumnType::Date, Value::Integer(i)) => Value::Date(i),
             (ColumnType::Time, Value::Integer(i)) => Value::Time(i),
             (ColumnType::Timestamp, Value::Integer(i)) => Value::Timestamp(i),
             (ColumnType::TimestampTz, Value::Integer(i)) => Value::TimestampTz(i),
+            (ColumnType::Array(element), Value::Array(items)) => {
+                Value::Array(items.into_iter().map(|item| item.with_stored_type(element.into())).collect())
+            }
             (_, value) => value,
-        })
+        }
     }
 }
 
@@ -249,12 +279,14 @@ fn fit_text(mut text: String, length: u32, ty: ColumnType) -> Result<String> {
         return Ok(text);
     }
     let chars = text.chars().count();
-    Err(Error::new(Code::ValueOutOfRange, format!("a value of {chars} characters is too long for {ty}")))
+    let message = format!("a value of {chars} characters is too long for {ty}");
+    Err(Error::precise(Code::ValueOutOfRange, sqlstate::STRING_DATA_RIGHT_TRUNCATION, message))
 }
 
 /// Reads `64d22e4d-ac92-4a23-899a-e59f34af5479`, hyphens optional.
 pub fn parse_uuid(text: &str) -> Result<[u8; 16]> {
-    let bad = || Error::new(Code::WrongType, format!("\"{text}\" is not a UUID"));
+    let bad =
+        || Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, format!("\"{text}\" is not a UUID"));
     let mut uuid = [0u8; 16];
     let digits: Vec<u8> = text.bytes().filter(|b| *b != b'-').collect();
     if digits.len() != 32 {

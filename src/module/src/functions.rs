@@ -19,10 +19,12 @@ use crate::query;
 use crate::replication;
 use crate::roles;
 use crate::router;
+use crate::schema;
 use crate::start;
 use crate::storage;
 use crate::tasks;
 use crate::vshard;
+use catalog::op::FORMAT_WITH_POSTGRES;
 
 /// Each function with its handler and the privilege check for its caller; see `access`.
 const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
@@ -114,6 +116,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (admin::usage::SIZES_RPC, admin::usage::serve_peer_sizes),
     (governor::report::REPORT_RPC, governor::report::serve_instance_report),
     (governor::APPLY_SCHEMA_RPC, governor::serve_apply_schema),
+    (schema::resharding::RESHARD_RPC, schema::resharding::serve_reshard),
     (router::stopping::SHUTDOWN_NOTICE_RPC, router::stopping::serve_shutdown_notice),
     (router::tasks::TASKS_RPC, tasks::requests::serve_task_requests),
     (tasks::waiting::TASK_END_RPC, tasks::waiting::serve_task_end),
@@ -124,6 +127,8 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (vshard::rpc::VSHARD_RPC, vshard::rpc::serve),
     (query::running::LIST_RPC, query::running::serve_peer_list),
     (query::running::CANCEL_RPC, query::running::serve_peer_cancel),
+    (query::activity::cluster::ACTIVITY_RPC, query::activity::cluster::serve),
+    (query::advisory::ADVISORY_RPC, query::advisory::serve),
     (query::statistics::LIST_RPC, query::statistics::serve_peer_list),
     (query::statistics::RESET_RPC, query::statistics::serve_peer_reset),
     (query::fragments::FRAGMENT_RPC, query::fragments::serve_start_fragment),
@@ -202,5 +207,9 @@ pub fn register_all() {
     DRAINED.iter().for_each(|(name, work)| endpoint::set_work_kind(name, *work));
     endpoint::set_peer_check(|session, name| {
         if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_connection_accepted(session) }
+    });
+    // A process that is not a member yet may be of any build.
+    endpoint::set_details_check(|name| {
+        !STARTUP_RPCS.contains(&name) && node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_POSTGRES)
     });
 }

@@ -7,6 +7,7 @@
 //! | `functions` | the functions that users and other instances call |
 //! | `start` | from options to a running member: discovery, joining (both sides), component setup |
 //! | `http` | the HTTP server's access to this instance: health, metrics, logins and calls |
+//! | `pg` | the PostgreSQL protocol's access to this instance: logins, sessions and statements |
 //! | `governor` | on the Raft leader: collects reports, plans and runs steps; this instance's own report |
 //! | `mastership` | makes this instance a master or a replica, following the catalog |
 //! | `admin` | status, settings, expel, switchover, recover, DDL without SQL, graceful shutdown |
@@ -47,6 +48,7 @@ mod mastership;
 mod moving;
 mod net;
 mod node;
+mod pg;
 mod placement;
 mod query;
 mod replication;
@@ -104,7 +106,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"end_stream", sessions::streams::end_stream),
                 (c"current_stream", sessions::streams::current_stream),
                 (c"outside_of_stream", sessions::streams::outside_of_stream),
-                (c"connection_closed", sessions::connection_closed),
+                (c"connection_closed", connection_closed),
                 (c"call_in_task", crud::atomic::call_in_task),
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),
                 (c"group", host::lua::sandbox::group),
@@ -129,13 +131,29 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
     }
 }
 
+/// Called by Tarantool's trigger when a connection has been closed: ends the work that belonged to it.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
+    _ = host::guard::catch_panic(|| {
+        let connection = host::session::id();
+        sessions::on_disconnect(connection);
+        query::fragments::on_disconnect(connection);
+        Ok(())
+    });
+    0
+}
+
 /// Called by Tarantool when it begins to shut down: drains running work, hands leadership over to other instances, and
 /// disconnects the worker threads from Tarantool. Yields.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
 unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
+    pg::begin_stop();
     let _ = host::guard::catch_panic(admin::shutdown::run);
+    let _ = host::guard::catch_panic(pg::finish_stop);
     let _ = host::guard::catch_panic(|| {
         bridge::shut_down();
         host::audit::record("stop", &[]);

@@ -5,6 +5,7 @@
 //! bound to a transaction instead (`binding`), which is how `picodata.transaction`, Lua procedures and `streams` work.
 
 pub mod binding;
+pub mod connection;
 pub mod streams;
 
 pub use binding::check_not_bound;
@@ -12,15 +13,13 @@ pub use binding::check_not_bound;
 use crate::host::{Deadline, Session, WorkSignal, drain, fiber, guard, session};
 use crate::router::coordinator::{Statement, Transaction};
 use binding::Binding;
-use model::{Code, Error, Result, TransactionId, TransactionModes};
-use sql::front::control::Control;
+use model::{Code, Error, Result, TransactionId, TransactionModes, sqlstate};
+use postgres::control::Control;
 use sql::result::StatementResult;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::ffi::c_int;
 use std::rc::Rc;
 use std::time::Duration;
-use tlua::ffi::lua_State;
 
 const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 const TRANSACTIONS_MAX: usize = 100_000;
@@ -35,7 +34,7 @@ const EXPIRY_PAUSE_MS: u64 = 100;
 pub struct Interactive {
     transaction: Rc<Transaction>,
     connection: u64,
-    /// Whether it was opened over a connection, and the tracked work that opened it; see `on_stop`.
+    /// Whether it was opened over IPROTO or HTTP, and the tracked work that opened it; see `on_stop`.
     opened_by: (bool, Option<u64>),
     idle_timeout: Duration,
     /// When it ends unless another call comes; NEVER while a call runs.
@@ -239,7 +238,8 @@ fn open_interactive(
         transaction,
         connection: session.origin().id,
         opened_by: (
-            session::is_connected() || drain::current_work_kind() == Some(drain::WorkKind::Client),
+            session.client_session().is_none()
+                && (session::is_connected() || drain::current_work_kind() == Some(drain::WorkKind::Client)),
             drain::current_work(),
         ),
         idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
@@ -380,7 +380,8 @@ impl Interactive {
                 self.savepoints.borrow_mut().truncate(at);
             }
             Control::SetTransaction(modes) if modes.isolation.is_some() && !self.savepoints.borrow().is_empty() => {
-                return Err(Error::new(Code::InvalidStatement, "the isolation level must be set before any savepoint"));
+                let message = "the isolation level must be set before any savepoint";
+                return Err(Error::precise(Code::InvalidStatement, sqlstate::ACTIVE_SQL_TRANSACTION, message));
             }
             Control::SetTransaction(modes) => transaction.set_modes(modes)?,
             Control::SetLockTimeout(timeout) => self.lock_timeout.set(timeout),
@@ -447,17 +448,9 @@ fn expiry_signal() -> Result<&'static WorkSignal> {
     Ok(EXPIRY.with(|cell| *cell.get_or_init(|| signal)))
 }
 
-/// `core.connection_closed()`, called by Tarantool's trigger: rolls back the connection's transactions.
-///
-/// # Safety
-/// Called by Lua only, on the tx thread.
-pub unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
-    _ = guard::catch_panic(|| {
-        let (connection, cause) =
-            (session::id(), Error::new(Code::Cancelled, "the transaction's connection was closed"));
-        abandon_all(&cause, |interactive| interactive.connection == connection);
-        streams::forget_connection(connection);
-        Ok(())
-    });
-    0
+/// Rolls back the transactions of an IPROTO connection that was closed.
+pub fn on_disconnect(connection: u64) {
+    let cause = Error::new(Code::Cancelled, "the transaction's connection was closed");
+    abandon_all(&cause, |interactive| interactive.connection == connection);
+    streams::forget_connection(connection);
 }

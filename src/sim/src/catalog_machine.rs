@@ -170,6 +170,7 @@ fn settings(rng: &mut Rng) -> Op {
 fn bootstrap() -> Op {
     Op::Bootstrap {
         cluster: "simulated".into(),
+        format: model::Format::FIRST,
         id: "3a1f0c52-9c3e-4c0f-8b8e-000000000001".into(),
         instance: joining_instance(1),
         tier: TierSpec { name: "default".into(), replication_factor: 2, bucket_count: BUCKETS, can_vote: true },

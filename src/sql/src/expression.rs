@@ -1,23 +1,25 @@
 //! Plans and evaluates the scalar expressions of constraints, defaults, column conversions and procedures.
 //!
 //! The engine plans an expression like the select list of a query, and the light executor's evaluator computes it.
-//! Plans depend only on the text and the types of the inputs, so one cache serves all tables and procedures of the
-//! process.
+//! Plans depend only on the text, the types of the inputs and the time zone, so one cache serves all tables and
+//! procedures of the process.
 
 use crate::engine::expression::{self, LoweredExpression, TIME_SLOT};
 use crate::engine::{STACK_BYTES, with_row_limits};
 use light::{Abort, Budget};
 use model::expression::Evaluator;
+use model::temporal::MICROS_PER_DAY;
 use model::{ColumnType, Error, Result, Value};
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
+use zones::TimeZone;
 
 /// The cache is emptied when it exceeds either limit. Tables and procedures keep the plans that they have used.
 const CACHED_PLANS_MAX: usize = 2_048;
 const CACHE_BYTES_MAX: usize = 8 << 20;
 
-/// Plans and planning errors, by the types of the inputs and the text.
+/// Plans and planning errors, by the time zone, the types of the inputs and the text.
 struct Cache {
     plans: BTreeMap<String, Result<Arc<PlannedExpression>>>,
     bytes: usize,
@@ -43,15 +45,20 @@ pub fn register_planner() {
 ///
 /// Errors: type errors; `Unsupported` for what cannot be evaluated for a single row on the tx thread.
 pub(crate) fn plan(text: &str, inputs: &[ColumnType]) -> Result<Arc<PlannedExpression>> {
+    plan_in_zone(text, inputs, TimeZone::UTC)
+}
+
+/// Like `plan`, for a session in a time zone.
+pub(crate) fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<PlannedExpression>> {
     static CACHE: Mutex<Cache> = Mutex::new(Cache::EMPTY);
     let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     // A process that compiles an expression may also evaluate it.
     register_planner();
-    let key = format!("{inputs:?} {text}");
+    let key = format!("{zone} {inputs:?} {text}");
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
     }
-    let lowered = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan(text, inputs)))
+    let lowered = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan(text, inputs, zone)))
         .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
     let mut cache = lock();
     cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
@@ -64,6 +71,14 @@ pub(crate) fn plan(text: &str, inputs: &[ColumnType]) -> Result<Arc<PlannedExpre
         drop(cache);
     }
     planned
+}
+
+/// Whether the value of an expression depends on the session's time zone, which is so if two zones give it different
+/// plans.
+pub(crate) fn reads_time_zone(text: &str, inputs: &[ColumnType]) -> bool {
+    let [east, west] = [MICROS_PER_DAY / 2, -MICROS_PER_DAY / 2]
+        .map(|offset_us| plan_in_zone(text, inputs, TimeZone::Fixed(offset_us)));
+    !matches!((east, west), (Ok(east), Ok(west)) if east.expr == west.expr)
 }
 
 impl PlannedExpression {

@@ -17,19 +17,19 @@
 //!
 //! | in `front` | |
 //! |---|---|
+//! | `definitions` | describes stored expressions and views for PostgreSQL's catalog |
 //! | `bridge` | implements `QueryEngine` with the engine |
 //! | `statistics` | counts executions by user and redacted text |
 //! | `exec` | executes a statement of any kind on a worker thread, and retries it |
 //! | `routine` | compiles procedures, and runs their scripts |
 //! | `prepared` | compiles short statements for the light executor, caches and runs them |
 //! | `rights` | the privileges that a statement needs |
-//! | `dml`, `ddl` | compute and write row changes; compute schema changes |
+//! | `ddl`, `dml` | compute schema changes; compute and write row changes |
 //! | `point` | plans for statements on one or a few keys |
 //! | `locking` | the steps of SELECT ... FOR UPDATE |
 //! | `expand` | replaces the names of views, functions, variables and sequences |
 //! | `submission` | recognises the INSERT of a task |
 //! | `parse` | from text to a statement or a routine's body |
-//! | `control` | parses BEGIN, COMMIT and the other transaction control statements |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
 //! | `names`, `params` | look up tables and columns; substitute parameters |
@@ -37,6 +37,7 @@
 //!
 //! | in `engine` | |
 //! |---|---|
+//! | `query` | takes a query through all its steps, and collects or streams its rows |
 //! | `expression` | plans a scalar expression outside any query |
 //! | `session` | DataFusion's rules and settings |
 //! | `lowering` | converts logical plans for the light executor |

@@ -49,18 +49,23 @@ const OPERATORS: &str = "s + s; i - b; b * i; b / i; i % s; -b; n * 19 / 100; n 
     j -> 'a'; j ->> 0; (ARRAY[i, s])[i]; position(v IN t); substring(t FROM i FOR 2); substring(t FROM '[a-z]+'); \
     overlay(t PLACING v FROM 2); trim(LEADING 'a' FROM t); - -i; t = 'it''''s'; CAST(t AS INT); CAST(f AS INT); \
     CAST(n AS SMALLINT); CAST(t AS DATE); CAST(t AS VARCHAR(2)); CAST(t AS CHAR(3)); CAST(f AS DECIMAL(5,1)); \
-    CAST(i AS BOOLEAN); CAST(tz AS DATE); CAST(ts AS TIME); CAST(t AS JSON); CAST(t AS UUID)";
+    CAST(i AS BOOLEAN); CAST(tz AS DATE); CAST(ts AS TIME); CAST(t AS JSON); CAST(t AS UUID); \
+    j::jsonb ? 'a'; j::jsonb || '[1]'; j::jsonb = '[1.0,2]'; j::jsonb @> '[1]'; j::jsonb - 0; j::jsonb #- '{a,b}'";
 
-/// A constraint must be deterministic, and needs one value. The last two have a syntax of their own.
-const NOT_COMPARED: &str = "age current_date current_time current_timestamp gen_random_uuid grouping localtime \
-    localtimestamp nextval now rand random regexp_matches statement_timestamp today transaction_timestamp uuid \
-    version overlay position";
+/// A constraint must be deterministic, and needs one value, not a whole row. The last two have a syntax of their own.
+/// No argument here is an enum: test/sql/enums.slt has those functions in a constraint.
+const NOT_COMPARED: &str = "age clock_timestamp current_date current_time current_timestamp gen_random_uuid grouping \
+    localtime localtimestamp nextval now rand random regexp_matches statement_timestamp today transaction_timestamp \
+    uuid version currval setval row_to_json enum_first enum_last enum_range overlay position";
 
-/// The names of the scalar functions in docs/functions.md.
-fn function_names() -> Vec<&'static str> {
+/// The headings in docs/functions.md at which the functions of values, those of the server, and the aggregates begin.
+const SECTIONS: [&str; 3] = ["## Numbers", "## Locks and sessions", "## Aggregates"];
+
+/// The names of the functions in docs/functions.md between two headings.
+fn function_names(from: &str, to: &str) -> Vec<&'static str> {
     let page = include_str!("../../../docs/functions.md");
-    let scalars = &page[..page.find("## Aggregates").expect("a section on aggregates")];
-    let names = scalars.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+    let [from, to] = [from, to].map(|heading| page.find(heading).expect("the page has this heading"));
+    let names = page[from..to].lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
     names.map(|(name, _)| name).filter(|name| !NOT_COMPARED.split_whitespace().any(|other| other == *name)).collect()
 }
 
@@ -165,6 +170,24 @@ impl Comparison {
         }
         compared > 0
     }
+
+    /// Checks that a constraint refuses a function of the server, whose value can differ between instances. Returns
+    /// whether any call was valid in a query.
+    async fn expect_refusal(&mut self, name: &str) -> bool {
+        for list in LISTS.split(';') {
+            let call = format!("{name}({})", list.trim());
+            if self.is_valid_in_query(&call).await {
+                let create = format!("CREATE TABLE refused ({}, CHECK ({call} IS NULL))", self.declared);
+                let outcome = self.run(&create, &[]).await;
+                if !outcome.as_ref().is_err_and(|error| error.code == Code::Unsupported) {
+                    self.differences.push(format!("{call} in a constraint: {outcome:?}"));
+                    self.execute("DROP TABLE IF EXISTS refused").await;
+                }
+                return true;
+            }
+        }
+        false
+    }
 }
 
 #[test]
@@ -185,9 +208,14 @@ fn functions_and_operators_mean_the_same_in_queries_constraints_and_procedures()
             }
         }
         let mut never_called = Vec::new();
-        for name in function_names() {
+        for name in function_names(SECTIONS[0], SECTIONS[1]) {
             never_called.extend((!test.compare_function(name).await).then_some(name));
         }
+        // Some of these need a PostgreSQL client, and so are not valid in a query here either.
+        for name in function_names(SECTIONS[1], SECTIONS[2]) {
+            test.expect_refusal(name).await;
+        }
+        assert!(test.expect_refusal("clock_timestamp").await);
         println!("{} expressions were compared", test.compared_count);
         assert!(
             test.differences.is_empty(),

@@ -45,6 +45,7 @@ impl TaskPolicy {
 /// The table and hashes of a task's key, which determine its bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct HashedShardingKey {
+    /// `Table::stable_id`, so that ADD PRIMARY KEY does not separate a table from its tasks.
     pub table: TableId,
     /// The hash of the sharding key.
     pub hash: u64,

@@ -198,7 +198,7 @@ impl Task {
         progress.is_some_and(|progress| progress.last_skipped_us > progress.last_run_us)
     }
 
-    /// The table and key that the task is colocated with.
+    /// The stable id of the table, and the key, that the task is colocated with.
     pub fn table_and_key(&self) -> Option<(TableId, &[u8])> {
         Some((self.table_id?, self.key.as_ref()?))
     }

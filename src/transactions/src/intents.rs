@@ -303,7 +303,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         let fields = index.columns.iter().map(|column| column + row.layout.table.first_column_field());
         fields.for_each(|field| stored_value.extend_from_slice(field_of(tuple, field).unwrap_or(&[0xc0])));
         let (committed, own) = (self.committed.get(table, index.id, &stored_value)?, self.own_rows(table));
-        let duplicate = || crud::batch::duplicate_key_error(&row.layout.table.name, Some(&index.name));
+        let duplicate = || crud::batch::duplicate_row_error(&row.layout, Some(index), tuple);
         if let Some(other) = committed.filter(|other| own.as_ref().is_none_or(|own| !own.borrow().replaces(other))) {
             let is_newer = self.old_version(&self.row(table, RowRef::Tuple(&other))?)?.is_some();
             return Err(match is_newer {
@@ -377,12 +377,14 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         let row = self.row(space, RowRef::Tuple(tuple))?;
         // A row that nobody is deleting is a duplicate at once, even if it is locked, unless reads must lock.
+        // Most keys are new, so box is asked first: that spares them the searches of locks and intents.
         let is_there = !self.locks_reads
+            && (self.is_serializable || self.committed.get(space, 0, &row.stored_key)?.is_some())
             && self.blockers(&row, LockMode::KeyShare).is_empty()
             && self.read(&row)?.is_some()
             && self.old_version(&row)?.is_none();
         match is_there || self.lock_key(&row, LockMode::Update)?.is_some() {
-            true => Err(crud::batch::duplicate_key_error(&row.layout.table.name, None)),
+            true => Err(crud::batch::duplicate_row_error(&row.layout, None, tuple)),
             false => self.write(&row, None, Some(tuple)),
         }
     }
@@ -398,6 +400,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         let Some(old) = self.lock_existing(&row, LockMode::Update)? else { return Ok(false) };
         out.into_iter().for_each(|out| out.extend_from_slice(&old));
         self.write(&row, Some(old), None).map(|()| true)
+    }
+
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+        self.committed.updated(tuple, operations)
     }
 
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {

@@ -5,6 +5,7 @@
 //!
 //! The crate `module` supplies box, fibers and connections; the tests supply rows in memory.
 
+pub mod advisory;
 pub mod commit;
 pub mod deadlock;
 pub mod intents;

@@ -6,12 +6,10 @@
 //! otherwise a waiting DELETE of a parent would stop all inserts of its children. A holder that strengthens its lock
 //! passes it too, because the waiters may be waiting for it.
 
-use crud::overlay::Key;
+use crud::Key;
 use model::{BucketId, LockMode, TableId, TransactionId};
 use sharding::BucketRange;
-use std::collections::BTreeMap;
-use std::ops::Bound;
-use std::rc::Rc;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 /// The length of the bucket, the table and the index at the start of a name.
 const HEAD_BYTES: usize = 12;
@@ -102,12 +100,12 @@ impl LockTable {
     }
 
     pub fn get(&self, name: &[u8]) -> Option<&Lock> {
-        self.locks.get(name)
+        self.locks.get(&name.into())
     }
 
     /// The locks from this name on, in the order of their names.
     pub fn from<'t>(&'t self, name: &[u8]) -> impl Iterator<Item = (&'t Key, &'t Lock)> + use<'t> {
-        self.locks.range::<[u8], _>((Bound::Included(name), Bound::Unbounded))
+        self.locks.range(Key::from(name)..)
     }
 
     pub fn in_buckets(&self, buckets: BucketRange) -> impl Iterator<Item = &Lock> {
@@ -117,10 +115,13 @@ impl LockTable {
 
     /// Grants a lock if nothing blocks it. That also takes the transaction out of the lock's queue.
     pub fn try_acquire(&mut self, name: &[u8], id: TransactionId, mode: LockMode) -> Acquisition {
-        let Some(lock) = self.locks.get_mut(name) else {
-            let name = Key::from(name);
-            self.locks.insert(Rc::clone(&name), Lock { holders: vec![(id, mode)], queue: Vec::new() });
-            return Acquisition::Granted(name, None);
+        let name = Key::from(name);
+        let lock = match self.locks.entry(name.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => {
+                place.insert(Lock { holders: vec![(id, mode)], queue: Vec::new() });
+                return Acquisition::Granted(name, None);
+            }
         };
         let previous = lock.mode_of(id);
         if previous >= Some(mode) {
@@ -132,7 +133,7 @@ impl LockTable {
         lock.queue.retain(|(waiter, _)| *waiter != id);
         lock.holders.retain(|(holder, _)| *holder != id);
         lock.holders.push((id, mode));
-        Acquisition::Granted(name.into(), previous)
+        Acquisition::Granted(name, previous)
     }
 
     /// Puts a request at the end of a lock's queue. It stays there until it is granted or `dequeue` is called.
@@ -158,12 +159,13 @@ impl LockTable {
     }
 
     fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Lock)) {
-        let Some(lock) = self.locks.get_mut(name) else { return };
-        change(lock);
+        // Most locks have one holder and end here, which then takes one search.
+        let Some((name, mut lock)) = self.locks.remove_entry(&name.into()) else { return };
+        change(&mut lock);
         let grantable = lock.queue.iter().filter(|(id, mode)| lock.blockers(*id, *mode).next().is_none());
         self.woken.extend(grantable.map(|(id, _)| *id));
-        if lock.holders.is_empty() && lock.queue.is_empty() {
-            self.locks.remove(name);
+        if !lock.holders.is_empty() || !lock.queue.is_empty() {
+            self.locks.insert(name, lock);
         }
     }
 }

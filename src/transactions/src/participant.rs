@@ -8,8 +8,8 @@ use crate::commit::Holdings;
 use crate::locks::{Acquisition, LockTable};
 use crate::protocol::Home;
 use crate::read_set::ReadSet;
-use crud::Layout;
-use crud::overlay::{Key, Overlay, SharedOverlay, Version};
+use crud::overlay::{Overlay, SharedOverlay, Version};
+use crud::{Key, Layout};
 use foldhash::HashMap;
 use model::{Code, Error, LockMode, Result, TableId, Timestamp, TransactionId};
 use sharding::BucketRange;
@@ -89,6 +89,13 @@ impl Participant {
         if self.commands.last().is_none_or(|(last, _)| *last < command) {
             self.commands.push((command, self.position()));
         }
+    }
+
+    /// Refuses the requests below a command from now on. Returns false if the transaction has gone on since.
+    pub fn refuse_below(&mut self, command: u32) -> bool {
+        let is_current = self.command_min < command && self.commands.last().is_none_or(|(last, _)| *last < command);
+        self.command_min = if is_current { command } else { self.command_min };
+        is_current
     }
 
     /// Returns the position before a command. Unless `keeps_locks`, the commands from there on are forgotten.

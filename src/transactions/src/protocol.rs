@@ -197,6 +197,11 @@ pub enum Request {
         id: TransactionId,
         user: Option<u32>,
     },
+    /// Fails the requests with numbers below `command`, also one that waits for a lock. Since format 11.
+    Interrupt {
+        id: TransactionId,
+        command: u32,
+    },
 }
 
 /// The result of a part of a statement.

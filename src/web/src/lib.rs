@@ -3,7 +3,7 @@
 //!
 //! | | |
 //! |---|---|
-//! | `server`, `connections`, `tls` | the listener, the limit on connections, and certificates |
+//! | `server`, `connections` | the listener, and the limit on connections |
 //! | `routes`, `limits`, `response` | the paths; the limits on a request's body; errors as JSON |
 //! | `health`, `scrape` | `/health/*` and `/metrics` |
 //! | `api`, `console` | the JSON API with its sessions; the files of the web console |
@@ -18,7 +18,6 @@ pub mod response;
 mod routes;
 mod scrape;
 mod server;
-pub mod tls;
 
 pub use backend::{Backend, User};
 pub use routes::{Context, Peer};

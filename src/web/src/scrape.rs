@@ -7,7 +7,6 @@
 use crate::backend::is_logged_out;
 use crate::connections::Connections;
 use crate::health::Problem;
-use crate::tls::Certificate;
 use crate::{Backend, Context, Peer, User, lock, response};
 use axum::Extension;
 use axum::extract::State;
@@ -20,17 +19,21 @@ use model::{Code, Error};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tls::Certificate;
 use tokio::sync::Semaphore;
 
 /// The most scrapers whose logins are remembered. Others log in for each request.
 const SCRAPERS_MAX: usize = 1_000;
+/// A login is forgotten when it has not been used for this long.
+const SCRAPER_IDLE: Duration = Duration::from_secs(15 * 60);
 /// The most scrapes that run or wait. Their connections are busy, and could otherwise leave none for health checks.
 const CONCURRENT_MAX: usize = 64;
 
 pub struct Scrapes {
     is_open: bool,
-    /// The users whose last request from an address was allowed.
-    scrapers: Mutex<HashMap<(IpAddr, String), User>>,
+    /// The users whose last request from an address was allowed, each with the time of that request.
+    scrapers: Mutex<HashMap<(IpAddr, String), (User, Instant)>>,
     /// Held during a collection, so that many scrapers cannot keep the tx thread busy.
     collecting: tokio::sync::Mutex<()>,
     concurrent: Semaphore,
@@ -99,8 +102,9 @@ impl Scrapes {
         let user = login.map_err(|error| with_status(StatusCode::UNAUTHORIZED, error))?;
         backend.check_monitor(user.clone(), peer).await.map_err(|error| with_status(StatusCode::FORBIDDEN, error))?;
         let mut scrapers = lock(&self.scrapers);
+        scrapers.retain(|_, (_, used_at)| used_at.elapsed() < SCRAPER_IDLE);
         if scrapers.len() < SCRAPERS_MAX {
-            scrapers.insert(key, user);
+            scrapers.insert(key, (user, Instant::now()));
         }
         Ok(())
     }
@@ -109,11 +113,12 @@ impl Scrapes {
     /// guess among many would skip the delay after wrong passwords.
     fn known_scraper(&self, key: &(IpAddr, String), password: &[u8]) -> Option<User> {
         let (hash, mut scrapers) = (wire::verifier::chap_sha1(password), lock(&self.scrapers));
-        let user = scrapers.get(key).filter(|user| user.password_hash == hash).cloned();
-        if user.is_none() {
-            scrapers.remove(key);
-        }
-        user
+        let (user, used_at) = scrapers.remove(key)?;
+        let is_known = user.password_hash == hash && used_at.elapsed() < SCRAPER_IDLE;
+        is_known.then(|| {
+            scrapers.insert(key.clone(), (user.clone(), Instant::now()));
+            user
+        })
     }
 
     async fn collect(&self, backend: &dyn Backend) -> Snapshot {
@@ -157,6 +162,17 @@ mod tests {
     fn a_password_may_have_colons() {
         let encoded = BASE64_STANDARD.encode("j\u{fc}rgen:a:b");
         assert_eq!(credentials(&format!("bAsic  {encoded}")), Some(("j\u{fc}rgen".into(), b"a:b".to_vec())));
+    }
+
+    #[test]
+    fn an_idle_scraper_has_to_log_in_again() {
+        let scrapes = Scrapes::new(false, Connections::new(1), None);
+        let key = (IpAddr::from([127, 0, 0, 1]), "prometheus".to_owned());
+        let user = User { id: 40, name: key.1.clone(), password_hash: wire::verifier::chap_sha1(b"pw"), session: 1 };
+        for (idle, is_known) in [(SCRAPER_IDLE / 2, true), (SCRAPER_IDLE, false)] {
+            lock(&scrapes.scrapers).insert(key.clone(), (user.clone(), Instant::now() - idle));
+            assert_eq!(scrapes.known_scraper(&key, b"pw").is_some(), is_known);
+        }
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use crate::connections::{Connection, Connections};
 use crate::scrape::Scrapes;
-use crate::tls::Certificate;
 use crate::{Backend, Context, Peer, routes};
 use axum::Router;
 use hyper::Request;
@@ -15,6 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tls::Certificate;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -112,7 +112,7 @@ impl Site {
     async fn serve_stream(self, stream: TcpStream, peer: Peer, connection: &Arc<Connection>) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let Some(certificate) = &self.certificate else { return self.serve_requests(stream, peer, connection).await };
-        let stream = tokio::time::timeout(READ_TIMEOUT, certificate.acceptor().accept(stream)).await??;
+        let stream = tokio::time::timeout(READ_TIMEOUT, certificate.credentials().acceptor.accept(stream)).await??;
         self.serve_requests(stream, peer, connection).await
     }
 

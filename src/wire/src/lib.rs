@@ -3,10 +3,11 @@
 //! `frame` encodes and decodes requests and responses, and `inbound` and `outbound` buffer them. `greeting` and
 //! `scramble` implement the handshake, and `verifier` password hashes. `message` serialises structures, `batch` packs
 //! many operations into one call, `parts` splits large requests, and `slots` tracks requests in flight.
-//! `execute` decodes the SQL request of connectors.
+//! `execute` decodes the SQL request of connectors, and `failure` encodes an error with its details.
 
 pub mod batch;
 pub mod execute;
+pub mod failure;
 pub mod frame;
 pub mod greeting;
 pub mod inbound;

@@ -13,21 +13,61 @@ pub const SALT_BYTES: usize = 16;
 const SCRAM: &str = "SCRAM-SHA-256";
 const CHAP: &str = "chap-sha1";
 
+/// The verifier of SCRAM-SHA-256 (RFC 5802 and 7677), with which a server checks a client's proof.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ScramVerifier {
+    pub rounds: u32,
+    pub salt: Vec<u8>,
+    stored_key: [u8; 32],
+    server_key: [u8; 32],
+}
+
+impl ScramVerifier {
+    /// Parses `SCRAM-SHA-256$<rounds>:<salt>$<stored key>:<server key>`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (how, keys) = text.strip_prefix(SCRAM)?.strip_prefix('$')?.split_once('$')?;
+        let ((rounds, salt), (stored, server)) = (how.split_once(':')?, keys.split_once(':')?);
+        let key = |text| BASE64_STANDARD.decode(text).ok()?.try_into().ok();
+        Some(Self {
+            rounds: rounds.parse().ok().filter(|rounds| *rounds > 0)?,
+            salt: BASE64_STANDARD.decode(salt).ok().filter(|salt| !salt.is_empty())?,
+            stored_key: key(stored)?,
+            server_key: key(server)?,
+        })
+    }
+
+    /// Returns a verifier that no password satisfies, for a user who cannot log in. Its salt looks like a real one to
+    /// a client who does not know `secret`, and like a real one it is the same in each attempt.
+    pub fn mock(user: &str, secret: &str) -> Result<Self> {
+        let salt = hmac(secret.as_bytes(), user)?[..SALT_BYTES].to_vec();
+        Ok(Self { rounds: ROUNDS, salt, stored_key: [0; 32], server_key: [0; 32] })
+    }
+
+    /// Checks a client's proof for the messages of an exchange. Returns the server's signature if it is right.
+    pub fn verify(&self, messages: &str, proof: &[u8; 32]) -> Result<Option<[u8; 32]>> {
+        let (client_signature, signature) = (hmac(&self.stored_key, messages)?, hmac(&self.server_key, messages)?);
+        let client_key: [u8; 32] = std::array::from_fn(|at| proof[at] ^ client_signature[at]);
+        // The time of the comparison does not depend on where the keys differ.
+        let difference = Sha256::digest(client_key).iter().zip(self.stored_key).fold(0, |all, (a, b)| all | (a ^ b));
+        Ok((difference == 0).then_some(signature))
+    }
+}
+
+fn hmac(key: &[u8], text: &str) -> Result<[u8; 32]> {
+    let mac = Hmac::<Sha256>::new_from_slice(key).map_err(|_| Error::internal("invalid HMAC key length"))?;
+    Ok(mac.chain_update(text).finalize().into_bytes().into())
+}
+
 /// Computes both verifiers of a password. Takes milliseconds, so do not call it on the tx thread.
 ///
 /// Errors: `Internal`, which no password causes.
 pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<PasswordVerifier> {
-    let broken = |_| Error::internal("invalid HMAC key length");
     // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
     let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
     let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
     let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared, salt, ROUNDS);
-    let keyed = |text: &str| {
-        let mac = Hmac::<Sha256>::new_from_slice(&salted).map_err(broken)?;
-        Ok(mac.chain_update(text).finalize().into_bytes())
-    };
-    let stored = Sha256::digest(keyed("Client Key")?);
-    let server = keyed("Server Key")?;
+    let stored = Sha256::digest(hmac(&salted, "Client Key")?);
+    let server = hmac(&salted, "Server Key")?;
     let [salt, stored, server] = [&salt[..], &stored, &server].map(|bytes| BASE64_STANDARD.encode(bytes));
     Ok(PasswordVerifier {
         chap_sha1: Some(chap_sha1(password)),
@@ -59,7 +99,7 @@ pub fn parse_verifier(text: &str) -> Result<Option<PasswordVerifier>> {
     for part in text.split(',') {
         match part.split_once('$') {
             Some((CHAP, hash)) if decodes_to(hash, 20) => verifier.chap_sha1 = Some(hash.to_owned()),
-            Some((SCRAM, rest)) if is_scram(rest) => verifier.scram_sha_256 = Some(part.to_owned()),
+            Some((SCRAM, _)) if ScramVerifier::parse(part).is_some() => verifier.scram_sha_256 = Some(part.to_owned()),
             _ => {
                 let message = "the password looks like a verifier but is malformed";
                 return Err(Error::new(Code::InvalidStatement, message)
@@ -72,20 +112,6 @@ pub fn parse_verifier(text: &str) -> Result<Option<PasswordVerifier>> {
 
 fn decodes_to(text: &str, bytes: usize) -> bool {
     BASE64_STANDARD.decode(text).is_ok_and(|decoded| decoded.len() == bytes)
-}
-
-/// `<rounds>:<salt>$<stored key>:<server key>`
-fn is_scram(text: &str) -> bool {
-    let parts = || {
-        let (how, keys) = text.split_once('$')?;
-        let ((rounds, salt), (stored, server)) = (how.split_once(':')?, keys.split_once(':')?);
-        let is_whole = rounds.parse::<u32>().is_ok_and(|rounds| rounds > 0)
-            && BASE64_STANDARD.decode(salt).is_ok_and(|salt| !salt.is_empty())
-            && decodes_to(stored, 32)
-            && decodes_to(server, 32);
-        Some(is_whole)
-    };
-    parts().unwrap_or(false)
 }
 
 #[cfg(test)]

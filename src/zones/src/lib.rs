@@ -3,8 +3,10 @@
 //! Time zone rules change several times a year, more often than a database is upgraded. So the module passes the
 //! machine's tzdata to [`install`] at startup, and the compiled-in copy is used if that is older or missing.
 
+mod time_zone;
 mod zone;
 
+pub use time_zone::TimeZone;
 pub use zone::{Zone, ZoneOffset};
 
 use chrono_tz::TZ_VARIANTS;
@@ -72,9 +74,15 @@ pub fn version() -> &'static str {
 
 /// Finds a zone by name, ignoring case.
 pub fn find(name: &str) -> Option<Zone> {
+    find_with_name(name).map(|(_, zone)| zone)
+}
+
+/// Like `find`, and also returns the name as the database spells it.
+pub fn find_with_name(name: &str) -> Option<(&'static str, Zone)> {
     let installed = INSTALLED.get().and_then(|database| database.zones.get(&name.to_ascii_lowercase()));
     let built_in = || TZ_VARIANTS.iter().find(|known| known.name().eq_ignore_ascii_case(name));
-    installed.map(|(_, rules)| Zone::Installed(rules)).or_else(|| built_in().copied().map(Zone::BuiltIn))
+    let installed = installed.map(|(name, rules)| (name.as_str(), Zone::Installed(rules)));
+    installed.or_else(|| built_in().map(|zone| (zone.name(), Zone::BuiltIn(*zone))))
 }
 
 /// Returns all zone names, for hints. Some appear twice.

@@ -1,12 +1,13 @@
 """Checks every statement, and every function authorized by the objects that it names, for every user on every
-instance."""
+instance. Statements are checked over both protocols."""
 
 import itertools
 
+import psycopg
 import pytest
 import tarantool
 
-from harness import connect, programs
+from harness import connect, pg, programs
 from harness.errors import CODES
 from harness.users import ACCESS_DENIED, PASSWORD, functions
 
@@ -108,6 +109,8 @@ PROGRAMS = {
 USERS = ["stranger", "grantee", "member", "owner"]
 # ALREADY_EXISTS, DUPLICATE_KEY and IN_USE occur only after authorization has passed.
 ERRORS_AFTER_AUTHORIZATION = {20105, 20109, 20113}
+SQLSTATES_AFTER_AUTHORIZATION = {"42P07", "42723", "23505", "2BP01"}
+INSUFFICIENT_PRIVILEGE = "42501"
 
 
 class Matrix:
@@ -118,6 +121,7 @@ class Matrix:
         for text in ["CREATE ROLE team", "GRANT team TO member", f"GRANT {CREATE} TO owner"]:
             self.admin.sql(text)
         self.connections = {user: [i.connect(user, PASSWORD) for i in cluster] for user in USERS}
+        self.sessions = {user: [pg.connect(i, user=user, password=PASSWORD) for i in cluster] for user in USERS}
         self.connections["guest"] = [connect(i.host, i.port, None, None) for i in cluster]
 
     def renew(self):
@@ -130,6 +134,8 @@ class Matrix:
 
     def check(self, function, arguments, allowed, instances=range(4)):
         """Calls the function as each user. Allowed users go last, because their calls change things."""
+        if function == "postgresql":
+            return self.check_statement(*arguments, allowed, instances)
         for user, at in itertools.product(sorted(self.connections, key=lambda user: user in allowed), instances):
             try:
                 self.connections[user][at].call(f"picodata.{function}", arguments)
@@ -141,6 +147,28 @@ class Matrix:
                     at,
                     error,
                 )
+
+    def check_statement(self, text, allowed, instances):
+        """Like `check`, over the PostgreSQL protocol: as a simple query on some instances, and prepared on others."""
+        for user, at in itertools.product(sorted(self.sessions, key=lambda user: user in allowed), instances):
+            session = self.sessions[user][at]
+            try:
+                session.execute(text, prepare=at % 2 == 1 and not text.startswith("BEGIN"))
+                assert user in allowed, (user, at)
+            except psycopg.Error as error:
+                session.rollback()
+                expected = SQLSTATES_AFTER_AUTHORIZATION if user in allowed else {INSUFFICIENT_PRIVILEGE}
+                assert error.sqlstate in expected, (user, at, error)
+
+
+def over_both_protocols(calls):
+    """Repeats each statement for the PostgreSQL protocol."""
+    return calls + [("postgresql", *rest) for function, *rest in calls if function == "sql"]
+
+
+@pytest.fixture(scope="module")
+def cluster(shared_factory):
+    return pg.start(shared_factory.cluster(4, replication_factor=2), tls=False).wait_balanced()
 
 
 @pytest.fixture(scope="module")
@@ -155,7 +183,7 @@ def test_the_privilege_matrix_covers_every_function_with_per_object_checks():
     assert tried == {name for name, asks in functions() if asks == "defer_to_handler"}
 
 
-@pytest.mark.parametrize(("function", "arguments", "rights"), GRANTABLE, ids=str)
+@pytest.mark.parametrize(("function", "arguments", "rights"), over_both_protocols(GRANTABLE), ids=str)
 def test_each_call_needs_exactly_its_listed_privileges(matrix, function, arguments, rights):
     for lacking in rights:
         matrix.renew()
@@ -168,7 +196,7 @@ def test_each_call_needs_exactly_its_listed_privileges(matrix, function, argumen
     matrix.check(function, arguments, set(USERS))
 
 
-@pytest.mark.parametrize(("function", "arguments"), OWNER_ONLY, ids=str)
+@pytest.mark.parametrize(("function", "arguments"), over_both_protocols(OWNER_ONLY), ids=str)
 def test_owner_only_statements_are_denied_despite_all_privileges(matrix, function, arguments):
     for instance in range(4):
         matrix.renew()
@@ -176,9 +204,10 @@ def test_owner_only_statements_are_denied_despite_all_privileges(matrix, functio
         matrix.check(function, arguments, {"owner"}, [instance])
 
 
+@pytest.mark.parametrize("function", ["sql", "postgresql"])
 @pytest.mark.parametrize("text", ADMIN_ONLY)
-def test_only_admin_can_manage_users(matrix, text):
-    matrix.check("sql", (text,), set())
+def test_only_admin_can_manage_users(matrix, function, text):
+    matrix.check(function, (text,), set())
 
 
 @pytest.mark.parametrize("function", PROGRAMS)

@@ -193,6 +193,7 @@ MANUALS = {
         "CREATE ROLE readers",
         "GRANT USAGE ON SCHEMA public TO readers",
         "GRANT SELECT ON ALL TABLES IN SCHEMA public TO readers",
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO readers",
         "GRANT pg_read_all_data TO analytics",
         "GRANT readers TO analytics",
     ],
@@ -212,8 +213,6 @@ def test_setup_statements_from_tool_manuals_work(shop, tool):
         shop[0].sql(text)
     user = re.search(r"(?:USER|ROLE) (\w+)", MANUALS[tool][0])[1]
     assert sql(login(shop[1], user, "a password"), "SELECT count(*) FROM visits") == [[2]]
-    with pytest.raises(Exception, match="pg_read_all_data"):
-        shop[0].sql("ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO readers")
 
 
 # Arguments that a function rejects only after it has authorized the caller.

@@ -346,14 +346,16 @@ def test_a_row_above_the_tuple_size_limit_is_refused(cluster, table):
 
 
 def test_a_select_above_the_result_size_limit_is_refused(cluster, table):
-    rows = 160
-    for first in range(0, rows, 16):
-        cluster[0].call("crud.insert_many", table, [[i, "x" * 900_000, 0] for i in range(first, first + 16)])
+    # Each select reads over 100 MB, which can outlast the default timeout on a busy machine.
+    slow = {"timeout": 60}
+    for first in range(0, 160, 16):
+        batch = [[i, "x" * 900_000, 0] for i in range(first, first + 16)]
+        cluster[0].call("crud.insert_many", table, batch, {"noreturn": True, **slow})
     for instance in cluster:
-        code, message = error_of(instance.call, "crud.select", table, [])
+        code, message = error_of(instance.call, "crud.select", table, [], slow)
         assert code == LIMIT_EXCEEDED and "first" in message, message
-        assert len(instance.call("crud.select", table, [], {"first": 3})["rows"]) == 3
-    cluster[0].call("crud.truncate", table)
+        assert len(instance.call("crud.select", table, [], {"first": 3, **slow})["rows"]) == 3
+    cluster[0].call("crud.truncate", table, slow)
 
 
 def test_writes_continue_when_a_replica_dies(factory):

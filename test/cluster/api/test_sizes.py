@@ -14,6 +14,8 @@ LIMIT_EXCEEDED, PROCEDURE, CHECK_VIOLATION = 20200, 20402, 20112
 # Close to the maximum row size.
 LARGE = "x" * 940_000
 MEMORY_BYTES = 640 << 20
+# A virtual machine can take many seconds to provide hundreds of megabytes of new memory.
+TIMEOUT_S = 60
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +23,7 @@ def pair(shared_factory):
     """Returns two masters, and the keys of table t that the second one owns."""
     cluster = shared_factory.cluster(2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
     # Lua decodes a 150 MB argument without yielding, which takes long on a busy machine.
-    cluster[0].call("set_setting", "offline_after_ms", 10_000)
+    cluster[0].call("set_setting", "offline_after_ms", TIMEOUT_S * 1000)
     # Buckets must not move, however full one master gets.
     cluster[0].call("balance", "off")
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, x TEXT)")
@@ -34,13 +36,11 @@ class Bystander:
     """A concurrent client that writes small rows to the same master and must see no error."""
 
     def __init__(self, gateway, key):
-        self.slowest_s = 0
-        connection = gateway.connect(timeout_s=30)
+        connection = gateway.connect(timeout_s=2 * TIMEOUT_S)
 
         def write(_):
-            began = time.monotonic()
-            connection.call("picodata.crud.replace", ("t", [key, "small"], {"noreturn": True}))
-            self.slowest_s = max(self.slowest_s, time.monotonic() - began)
+            # A write can queue behind the large request, so it needs as long a timeout.
+            connection.call("picodata.crud.replace", ("t", [key, "small"], {"noreturn": True, "timeout": TIMEOUT_S}))
 
         self.worker = Worker(write)
 
@@ -59,14 +59,17 @@ def insert_large_rows(instance, keys, **options):
     local large, rows = ('x'):rep(bytes), {}
     for i, key in ipairs(keys) do rows[i] = {key, large} end
     require('picodata').crud.insert_many('t', rows, options)"""
-    instance.eval(code, list(keys), len(LARGE), {"noreturn": True, "timeout": 60, **options})
+    instance.eval(code, list(keys), len(LARGE), {"noreturn": True, "timeout": TIMEOUT_S, **options})
 
 
 def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     gateway, other, remote_keys = pair
     with Bystander(gateway, remote_keys[-1]):
         gateway.call(
-            "crud.replace_many", "t", [[key, LARGE] for key in remote_keys[:150]], {"noreturn": True, "timeout": 60}
+            "crud.replace_many",
+            "t",
+            [[key, LARGE] for key in remote_keys[:150]],
+            {"noreturn": True, "timeout": TIMEOUT_S},
         )
     expected = [[150, 150 * len(LARGE)]]
     assert other.sql("SELECT count(*), sum(length(x)) FROM t WHERE length(x) > 10") == expected
@@ -95,7 +98,7 @@ def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
     keys = remote_keys[:150]
     for start in range(0, len(keys), 50):
         rows = [[key, LARGE] for key in keys[start : start + 50]]
-        gateway.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
+        gateway.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": TIMEOUT_S})
     # Request every key twice in one event loop turn, so that the responses exceed one frame.
     code = """
         local fiber, keys, left, bytes, failure = require('fiber'), ..., 0, 0, nil
@@ -121,11 +124,11 @@ def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refus
     gateway, other, remote_keys = pair
     for instance in (gateway, other):
         instance.eval("function measure(text) return #text end function make(n) return ('x'):rep(n) end")
-    arguments = [remote_keys[0], "read", "measure", ["x" * 150_000_000], {"timeout": 30}]
+    arguments = [remote_keys[0], "read", "measure", ["x" * 150_000_000], {"timeout": TIMEOUT_S}]
     with Bystander(gateway, remote_keys[-1]):
         assert gateway.call("call", "t", *arguments) == 150_000_000
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            gateway.call("call", "t", remote_keys[0], "read", "make", [270_000_000], {"timeout": 30})
+            gateway.call("call", "t", remote_keys[0], "read", "make", [270_000_000], {"timeout": TIMEOUT_S})
         assert raised.value.args[0] == LIMIT_EXCEEDED and "258 MiB" in raised.value.args[1], raised.value
 
 
@@ -182,16 +185,18 @@ def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
     call, largest = LIMITS[what]
     gateway.sql("CREATE TABLE IF NOT EXISTS g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
     gateway.call("crud.replace", "t", [remote_keys[1], LARGE], {"noreturn": True})
+    # The accepted request may overwrite the bystander's row, which the bystander changes again at any moment.
+    summary = f"SELECT count(*), sum(length(x)), max(id) FROM t WHERE id <> {remote_keys[-1]}"
     with Bystander(gateway, remote_keys[-1]):
         gateway.call(*call(remote_keys, largest))
-        before = gateway.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'")
+        before = gateway.sql(summary)
         for size in (largest + max(1, largest // 100), 10 * largest):
             arguments, began = call(remote_keys, size), time.monotonic()
             with pytest.raises(tarantool.error.DatabaseError) as raised:
                 gateway.call(*arguments)
             print(f"{what}: {time.monotonic() - began:.2f} s, {raised.value.args}"[:300])
             assert raised.value.args[0] == LIMIT_EXCEEDED, raised.value
-        assert gateway.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'") == before
+        assert gateway.sql(summary) == before
     gateway.sql("DELETE FROM t WHERE id >= 400")
     gateway.sql("UPDATE t SET x = ''")
 
@@ -217,7 +222,7 @@ def large_tenants(factory, size_bytes, env=None):
     count = size_bytes // len(row)
     for start in range(0, count, 50):
         rows = [[tenant_id, n + 1, row, n + 1] for n in range(start, min(start + 50, count))]
-        first.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
+        first.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": TIMEOUT_S})
     first.call("crud.replace_many", "w", [[tenant_id, n] for n in range(5000)], {"noreturn": True})
     return cluster, first, second, tenant_id, count
 
@@ -239,7 +244,7 @@ def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
             f"UPDATE t SET u = {round_number + 1_000_000} WHERE tenant = {tenant} AND id = {b};"
             f"UPDATE t SET u = {round_number + 2_000_000} WHERE tenant = {tenant} AND id = {a}; COMMIT"
         )
-        connection.call("picodata.sql", (text, [], {"timeout": 60}))
+        connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))
         written[0] = round_number
 
     worker = Worker(write)

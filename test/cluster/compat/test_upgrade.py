@@ -138,6 +138,13 @@ def test_an_older_build_is_refused_once_the_format_is_raised(factory, old):
     cluster.wait_on(second, lambda i: i.sql("SELECT id FROM t") == [[1]], "the rows")
 
 
+def test_a_new_cluster_has_the_newest_format_without_raising_it(factory):
+    cluster = factory.cluster(3).start()
+    for instance in cluster:
+        assert instance.status()["format"] == FORMAT
+        assert "all instances read format" not in instance.log()
+
+
 def test_an_offline_instance_prevents_raising_the_format(factory):
     cluster = factory.cluster(3, replication_factor=3, env=BEHAVES_AS_FIRST).start()
     cluster.wait_in_sync()
@@ -166,6 +173,7 @@ def test_user_management_needs_all_instances_upgraded(factory):
                 "CREATE ROLE reader",
                 "GRANT admin TO admin",
                 "COMMENT ON TABLE t IS 'x'",
+                "CREATE EXTENSION pgcrypto",
             ]:
                 with pytest.raises(tarantool.error.DatabaseError) as raised:
                     instance.sql(text)

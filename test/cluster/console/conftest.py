@@ -12,7 +12,7 @@ def chromium():
 @pytest.fixture
 def console(chromium):
     """A new browser tab. The test fails if its page raises an exception or violates its policy."""
-    tab = browser.Console(chromium)
+    tab = browser.Console(chromium, ignore_https_errors=True)
     yield tab
     tab.page.close()
     assert tab.faults == []

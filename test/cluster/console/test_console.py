@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 from console.large_cluster import status_of_100
 from harness import PASSWORD, programs, wait_until
 from harness.http import with_http
+from harness.pg import make_certificate
 
 MARKUP = "<img src=x onerror=alert(1)>"
 ODD_TABLE = f"{MARKUP}/%?#'"
@@ -38,6 +39,25 @@ def test_login_overview_and_logout(cluster, console):
     expect(page.get_by_label("Password")).to_be_visible()
     page.reload()
     expect(page.get_by_label("Password")).to_be_visible()
+
+
+def test_the_console_works_over_tls(factory, console, tmp_path):
+    cluster = with_http(factory.cluster(1), **make_certificate(tmp_path, "console")).start()
+    console.log_in(cluster[0])
+    expect(console.panel("Health")).to_contain_text("1 instance")
+    [cookie] = console.page.context.cookies()
+    assert (cookie["secure"], cookie["httpOnly"], cookie["sameSite"]) == (True, True, "Strict")
+    for view in VIEWS:
+        console.go(view)
+    console.go("SQL")
+    expect(console.run("SELECT 6 * 7").locator("tbody td:not(.rest)")).to_have_text(["42"])
+
+    cluster[0].stop()
+    cluster.start()
+    console.page.reload()
+    console.submit_login()
+    expect(console.panel("Result")).to_have_count(0)
+    expect(console.run("SELECT 6 * 8").locator("tbody td:not(.rest)")).to_have_text(["48"])
 
 
 def test_results_are_exact_and_stay_text(cluster, console):

@@ -28,6 +28,8 @@ POINTS = [p for p in POINTS if not p.startswith(("task.", "migration.", "relocat
 POINTS = [p for p in POINTS if not p.startswith(("commit.", "participant.", "home."))]
 # These are covered by test_backup_chaos.py, test_cluster_backup.py and test_import_faults.py.
 POINTS = [p for p in POINTS if not p.startswith(("export.", "restore.", "import."))]
+# This is covered by test_add_primary_key.py.
+POINTS = [p for p in POINTS if not p.startswith("reshard.")]
 POINTS_MIN = 30
 REACH_S = 60
 SETTLE_S = 60

@@ -37,7 +37,8 @@ class Console:
         self.page.on("console", lambda line: "Content Security" in line.text and self.faults.append(line.text))
 
     def open(self, instance):
-        self.page.goto(f"http://{instance.config['http']['listen']}/")
+        http = instance.config["http"]
+        self.page.goto(f"{'https' if 'certificate' in http else 'http'}://{http['listen']}/")
         return self
 
     def submit_login(self, user="admin", password=PASSWORD):

@@ -15,8 +15,8 @@ import subprocess
 import tempfile
 
 import psycopg
-from psycopg import adapt
-from psycopg.types.string import TextLoader
+
+from harness import pg_text
 
 USER = "postgres"
 START_TIMEOUT_S = 30
@@ -90,19 +90,13 @@ class Server:
         connection = psycopg.connect(
             host=str(self.folder), port=self.port, user=USER, dbname="postgres", autocommit=True
         )
-        _as_text(connection.adapters)
+        pg_text.register(connection.adapters)
         connection.execute("SET client_min_messages = error")
         if schema:
             connection.execute(f"DROP SCHEMA IF EXISTS {schema} CASCADE")
             connection.execute(f"CREATE SCHEMA {schema}")
             connection.execute(f"SET search_path = {schema}")
         return connection
-
-
-def _as_text(adapters: adapt.AdaptersMap):
-    """Returns times and JSON as the server's text, as picodata's results have them."""
-    for name in ("date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb"):
-        adapters.register_loader(name, TextLoader)
 
 
 _PLACEMENT = re.compile(
@@ -116,7 +110,12 @@ def run(connection, sql):
     changed."""
     if re.match(r"\s*CREATE\s+TABLE", sql, re.IGNORECASE):
         sql = _PLACEMENT.sub("", sql)
+    return execute(connection, sql)
+
+
+def execute(connection, sql, **options):
+    """Like `run`, for the statement as it is. `options` are those of psycopg."""
     cursor = connection.cursor()
     # Without parameters, psycopg treats a percent sign literally.
-    cursor.execute(sql.encode())
+    cursor.execute(sql.encode(), **options)
     return cursor.fetchall() if cursor.description is not None else cursor.rowcount

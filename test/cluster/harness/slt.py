@@ -6,6 +6,7 @@
     ----
     <one line a row, cells separated by blanks>
 
+`skipif memory` marks a record that needs real instances: only the in-memory tests of the crate `sql` skip it.
 `skipif ENGINE`, `onlyif ENGINE` (picodata or postgresql; also before `halt`) are obeyed; lines that begin with # are
 comments. The files are run by picodata and by PostgreSQL: where both agree, we take the result to be
 standard. The pattern of `statement error` applies to picodata; on PostgreSQL any error passes.
@@ -50,6 +51,8 @@ def parse(path, engine="picodata"):
             if not skip:
                 break
             skip = False
+            continue
+        if words[:2] == ["skipif", "memory"]:
             continue
         if words[0] in ("skipif", "onlyif") and len(words) >= 2 and words[1] in ENGINES:
             skip = skip or (words[1] == engine) == (words[0] == "skipif")

@@ -4,12 +4,11 @@ import contextlib
 import json
 import resource
 import ssl
-import subprocess
 import time
 
 import pytest
 
-from harness import lua, ports, wait_until
+from harness import lua, pg, ports, wait_until
 from harness.http import get, health, open_socket, request, scrape, wait_health, with_http
 from harness.users import PASSWORD
 
@@ -40,10 +39,7 @@ def stalled(one):
 
 def make_certificate(folder, name):
     """Writes NAME.crt and NAME.key, and returns a client context that trusts only that certificate."""
-    options = "-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -addext subjectAltName=IP:127.0.0.1"
-    files = ["-subj", f"/CN={name}", "-out", f"{name}.crt", "-keyout", f"{name}.key"]
-    subprocess.run(["openssl", "req", *options.split(), *files], cwd=folder, check=True, capture_output=True)
-    return ssl.create_default_context(cafile=folder / f"{name}.crt")
+    return ssl.create_default_context(cafile=pg.make_certificate(folder, name)["certificate"])
 
 
 def monitor(instance, name):

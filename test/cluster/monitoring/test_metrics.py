@@ -13,6 +13,7 @@ from harness import PASSWORD, ROOT, ports, wait_until
 from harness.errors import expect_error
 from harness.http import ADMIN, get, scrape, wait_health, wait_metric, with_http
 from harness.instance import die_with_parent
+from harness.pg import with_pg
 from harness.programs import Client, deploy, run, submit
 
 FILES = ROOT / "docs/monitoring"
@@ -41,7 +42,7 @@ role.tasks.bad = function(tx) if tx.attempt > 1 then tx.give_up('no') end error(
 @pytest.fixture(scope="module")
 def pair(shared_factory):
     """A master and its replica, with a table t and the role shop."""
-    cluster = with_http(shared_factory.cluster(2, replication_factor=2)).start()
+    cluster = with_pg(with_http(shared_factory.cluster(2, replication_factor=2))).start()
     cluster.wait_in_sync()
     # The tests know which instance is the master, so a busy machine must not cause a failover.
     cluster[0].call("set_setting", "offline_after_ms", 60_000)

@@ -1,14 +1,18 @@
-"""Runs test/sql/*.slt on PostgreSQL, and on clusters of two replicasets with the executors `auto` and `datafusion`.
+"""Runs test/sql/*.slt on PostgreSQL, and on clusters of two replicasets: over IPROTO with the executors `auto` and
+`datafusion`, and through the PostgreSQL port.
 
 The statements of a file rotate over the instances of the cluster.
 """
 
+import dataclasses
+import functools
 import re
 
+import psycopg
 import pytest
 import tarantool
 
-from harness import ROOT, postgres, slt
+from harness import ROOT, pg, pg_text, postgres, slt
 
 # Error names by code, from the documentation.
 CODES = {
@@ -18,7 +22,14 @@ CODES = {
 FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 
 
-def run(record, instance, executor):
+# As PostgreSQL does, the port accepts several statements in one text, sums BIGINT without overflow, and prints the
+# conditions in `information_schema` in its own way.
+ONLY_IPROTO = re.compile(r"^(SELECT 1; SELECT 2|BEGIN; SELECT 1|SELECT sum\(b\) FROM measure)$|\bcheck_clause\b")
+# The options of psycopg for a simple query, a prepared statement, and one with a binary result.
+PORT_MODES = [{"prepare": False}, {"prepare": True}, {"prepare": False, "binary": True}]
+
+
+def run_over_iproto(executor, record, instance):
     """Runs a record on an instance. Returns a description of the mismatch, or None."""
     try:
         result = instance.call("sql", record.sql, [], {"executor": executor})
@@ -36,31 +47,82 @@ def run(record, instance, executor):
     return slt.compare(record, result["rows"]) if record.kind == "query" else None
 
 
-@pytest.fixture(scope="module", params=["auto", "datafusion"])
-def executor(request):
+def run_through_port(connections, record, instance):
+    """Like `run_over_iproto`. A query runs in all modes, and any other statement in one of them."""
+    if re.search(r";\s*\S", record.sql):
+        modes = PORT_MODES[:1]
+    elif record.kind == "query" and not re.search(
+        r"\b(insert|update|delete|call|nextval)\b", record.sql, re.IGNORECASE
+    ):
+        modes = PORT_MODES
+    else:
+        modes = [PORT_MODES[record.line % len(PORT_MODES)]]
+    # psycopg would reuse the prepared statement of an earlier record, whose table may have had other columns.
+    record = dataclasses.replace(record, sql=f"/* {record.line} */ {record.sql}")
+    for mode in modes:
+        if reason := run_with_psycopg(record, connections[instance.name], **mode):
+            return f"with {mode}: {reason}"
+    return None
+
+
+def run_with_psycopg(record, connection, run=postgres.execute, **options):
+    """Returns a description of the mismatch, or None. Error messages are not compared."""
+    try:
+        result = run(connection, record.sql, **options)
+    except psycopg.Error as error:
+        is_expected = record.kind == "error" and error.sqlstate not in (None, "XX000")
+        return None if is_expected else f"refused: {error}"
+    if record.kind == "error":
+        return "no error was raised"
+    if record.kind == "count":
+        return None if result == int(record.expected[0]) else f"{result} rows changed, not {record.expected[0]}"
+    return slt.compare(record, result) if record.kind == "query" else None
+
+
+@pytest.fixture(scope="module", params=["auto", "datafusion", "port"])
+def way(request):
     return request.param
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_factory, executor):
-    """Each executor gets a new cluster, because the files leave functions and sequences behind. Replicas take no part
-    in executing a statement, so one run with them is enough."""
-    copies = 2 if executor == "auto" else 1
-    cluster = shared_factory.cluster(2 * copies, replication_factor=copies).start().wait_balanced()
-    yield cluster
+def cluster(shared_factory, way):
+    """Each way gets a new cluster, because the files leave functions and sequences behind. Replicas take no part in
+    executing a statement, so one run with them is enough."""
+    copies = 2 if way == "auto" else 1
+    cluster = shared_factory.cluster(2 * copies, replication_factor=copies)
+    yield (pg.start(cluster, tls=False) if way == "port" else cluster.start()).wait_balanced()
     cluster.kill()
 
 
+@pytest.fixture
+def run(cluster, way):
+    """A function that runs a record on an instance."""
+    if way != "port":
+        yield functools.partial(run_over_iproto, way)
+        return
+    connections = {instance.name: pg.connect(instance) for instance in cluster}
+    for connection in connections.values():
+        pg_text.register(connection.adapters)
+    yield functools.partial(run_through_port, connections)
+    for connection in connections.values():
+        connection.close()
+
+
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
-def test_file(cluster, executor, path):
+def test_file(cluster, way, run, path):
     records = slt.parse(path)
+    if way == "port":
+        if path.stem == "batches":
+            # The port applies the schema changes of one text in turn, so an error does not undo the earlier ones.
+            records = [record for record in records if not (record.kind == "error" and ";" in record.sql)]
+        records = [record for record in records if not ONLY_IPROTO.search(record.sql)]
     assert records, "the file holds no record"
     has_global_tables = any("global" in record.sql.lower() for record in records)
     wrong = []
     try:
         for number, record in enumerate(records):
             instance = cluster[number % len(cluster)]
-            reason = run(record, instance, executor)
+            reason = run(record, instance)
             if has_global_tables and not record.sql.lstrip().upper().startswith("SELECT"):
                 cluster.wait_global_writes(instance)
             if reason:
@@ -71,27 +133,13 @@ def test_file(cluster, executor, path):
     assert not wrong, f"{len(wrong)} of {len(records)} records:\n\n" + "\n\n".join(wrong[:20])
 
 
-def run_on_postgresql(record, connection):
-    """Runs a record on PostgreSQL. Returns a description of the mismatch, or None. Error messages are not
-    compared."""
-    try:
-        result = postgres.run(connection, record.sql)
-    except postgres.psycopg.Error as error:
-        return None if record.kind == "error" else f"refused: {error}"
-    if record.kind == "error":
-        return "no error was raised"
-    if record.kind == "count":
-        return None if result == int(record.expected[0]) else f"{result} rows changed, not {record.expected[0]}"
-    return slt.compare(record, result) if record.kind == "query" else None
-
-
 @pytest.mark.parametrize("path", [p for p in FILES if slt.parse(p, "postgresql")], ids=lambda p: p.stem)
 def test_sql_logic_file_passes_on_postgresql(server, path):
     records = slt.parse(path, "postgresql")
     connection = server.connect("slt_" + re.sub(r"\W", "_", path.stem))
     wrong = []
     for record in records:
-        reason = run_on_postgresql(record, connection)
+        reason = run_with_psycopg(record, connection, postgres.run)
         if reason:
             wrong.append(f"{record}\n{record.sql}\n{reason}")
     connection.close()

@@ -4,8 +4,10 @@ import hashlib
 import json
 import os
 import shutil
+import signal
 
 import pytest
+import tarantool
 
 from harness import backups, cli, placement, programs, wait_until
 from harness.backups import Snapshot, back_up, fail, restore, succeed
@@ -47,6 +49,8 @@ SCHEMA = [
     "COMMENT ON TABLE orders IS 'all orders'",
     "CREATE VIEW totals AS SELECT country, sum(price) AS total FROM orders GROUP BY country",
     "CREATE FUNCTION twice(n INT) RETURNS INT LANGUAGE sql AS $$ SELECT n * 2 $$",
+    "COMMENT ON VIEW totals IS 'by country'",
+    'CREATE EXTENSION "uuid-ossp"',
 ]
 ROLE = """
 function role.tasks.mark(tx, country, id) tx.upsert('done', {country, id, 1}, {{'+', 'times', 1}}) end
@@ -55,6 +59,8 @@ QUERIES = [
     *(f"SELECT * FROM {name} ORDER BY 1, 2" for name in ("countries", "customers", "orders", "totals", "typed")),
     'SELECT at, what, amount, u FROM "a/b ё"',
     "SELECT twice(21)",
+    "SELECT uuid_nil()",
+    "SELECT description FROM pg_description ORDER BY 1",
     "SELECT table_name, column_name, data_type FROM information_schema.columns ORDER BY 1, ordinal_position",
     "SELECT id, task, state, idempotency_key FROM _pico_task WHERE queue = 'held' ORDER BY 1",
     "SELECT name FROM _pico_schedule",
@@ -280,6 +286,36 @@ def test_a_damaged_backup_is_refused_before_anything_is_restored(source, folder,
     expect_error("NO_SUCH_TABLE", source.sql, "SELECT * FROM damaged")
 
 
+def test_a_global_row_that_has_outgrown_a_log_entry_is_restored(source, folder, tmp_path):
+    source.sql("CREATE TABLE large (a TEXT UNIQUE, id INT PRIMARY KEY, b BYTEA) DISTRIBUTED GLOBALLY")
+    source.sql("INSERT INTO large VALUES (repeat('ё', 262000), 1, NULL), ('', 2, NULL)")
+    source.sql("UPDATE large SET b = CAST(repeat('b', 523000) AS BYTEA) WHERE id = 1")
+    source.sql("ALTER TABLE large ADD COLUMN later INT DEFAULT 5")
+    query = "SELECT id, md5(a), length(b), later FROM large ORDER BY id"
+    rows = source.sql(query)
+    back_up(source, tmp_path / "backup")
+    source.sql("DROP TABLE large")
+    restore(source, tmp_path / "backup", "--table", "large")
+    assert source.sql(query) == rows
+    source.sql("DROP TABLE large")
+
+
+def test_an_interrupted_backup_leaves_no_folder(factory, tmp_path):
+    failpoints = tmp_path / "failpoints"
+    db = factory.cluster(1, env={"PICODATA_FAILPOINTS": str(failpoints)}).start()[0]
+    for number in (signal.SIGINT, signal.SIGTERM):
+        failpoints.write_text("export.reading park 10000")
+        command = backups.start("backup", "--cluster", tmp_path / "interrupted", cli.address(db))
+        try:
+            wait_until(lambda: not failpoints.exists(), "the backup to read")
+            assert list(tmp_path.glob("interrupted.partial-*"))
+            command.send_signal(number)
+            assert command.wait(60) == -number
+        finally:
+            command.kill()
+        assert not list(tmp_path.glob("interrupted*"))
+
+
 def test_the_folder_is_private_checked_and_never_overwritten(source, folder, tmp_path):
     assert {path.stat().st_mode & 0o077 for path in [folder, *folder.iterdir()]} == {0}
     assert succeed("backup", "--check", folder)[0]["rows"] == ROWS
@@ -332,3 +368,33 @@ def test_a_task_that_was_running_in_the_backup_runs_again(factory, tmp_path):
     new.eval("rawset(_G, 'may_end', true)")
     restore(new, tmp_path / "backup")
     assert programs.wait_finished(new, task)["state"] == "done"
+
+
+def test_waiting_follow_ups_and_an_unchecked_unique_key_survive_a_change_of_shape(factory, tmp_path):
+    cluster, new = factory.cluster(2), factory.cluster(1, bucket_count=77).start()[0]
+    old, failpoints = cluster[0], tmp_path / "failpoints"
+    old.env = {"PICODATA_FAILPOINTS": str(failpoints)}
+    cluster.start().wait_balanced()
+    old.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    old.sql("INSERT INTO t SELECT n, 0 FROM generate_series(1, 20) AS s(n)")
+    programs.deploy(old, "w", "function role.tasks.step(tx, n) tx.update('t', tx.key, {{'=', 'v', n}}) note(n) end")
+    old.call("task.set_queue", "steps", {"ordered": True, "waiting_max": 3})
+    old.call("task.pause", "steps")
+    rows = ", ".join(f"('w.step', 't', '[1]', '[{n}]', 'steps')" for n in range(12))
+    insert = f"INSERT INTO _pico_task (task, on_table, key, args, queue) VALUES {rows}"
+    old.sql(f"BEGIN; UPDATE t SET v = 0 WHERE id = 2; {insert}; COMMIT")
+    failpoints.write_text("schema.finished exit")
+    with pytest.raises(tarantool.NetworkError):
+        old.sql("CREATE UNIQUE INDEX t_v ON t (v)")
+    old.exit_code()
+    old.start()
+    cluster.wait_ready()
+    back_up(old, tmp_path / "backup")
+
+    restore(new, tmp_path / "backup")
+    assert new.sql("SELECT count(*) FROM t WHERE v = 0") == [[20]]
+    assert new.sql("SELECT is_valid FROM _pico_index WHERE name = 't_v'") == [[False]]
+    new.sql("DROP INDEX t_v")
+    new.call("task.resume", "steps")
+    programs.wait_idle(new)
+    assert programs.notes(new, "w") == list(range(12))

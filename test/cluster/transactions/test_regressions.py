@@ -200,6 +200,9 @@ SCHEMA_CHANGES = {
         ALTER TABLE c ADD CONSTRAINT k FOREIGN KEY (r, v) REFERENCES p (id, v) | {ORPHANS}""",
     "a unique index and a new duplicate": f"""{PLAIN} | INSERT INTO p VALUES (23, 1) | CREATE UNIQUE INDEX ON p (v)
         | SELECT v FROM p GROUP BY v HAVING count(*) > 1""",
+    "an expression index and a row without its key": f"""{PLAIN} | INSERT INTO p VALUES (23, 1)
+        | CREATE INDEX ON p ((v + 1))
+        | SELECT id FROM p WHERE v = 1 EXCEPT SELECT id FROM p WHERE v + 1 = 2""",
     "an index on a new column and rows without it": f"""{PLAIN} | UPDATE p SET v = 0
         | ALTER TABLE p ADD COLUMN w INT NOT NULL DEFAULT 7; CREATE INDEX ON p (w)
         | SELECT id FROM p EXCEPT SELECT id FROM p WHERE w = 7""",

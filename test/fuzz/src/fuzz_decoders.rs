@@ -6,6 +6,6 @@ mod decoders;
 mod harness;
 
 #[global_allocator]
-static MEMORY: harness::Memory = harness::Memory { bytes_max: 64 << 20 };
+static MEMORY: harness::LimitedAllocator = harness::LimitedAllocator { bytes_max: 64 << 20 };
 
 libfuzzer_sys::fuzz_target!(init: harness::start(decoders::TARGETS), |data: &[u8]| harness::run(data));

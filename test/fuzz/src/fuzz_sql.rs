@@ -6,6 +6,6 @@ mod harness;
 mod sql;
 
 #[global_allocator]
-static MEMORY: harness::Memory = harness::Memory { bytes_max: 512 << 20 };
+static MEMORY: harness::LimitedAllocator = harness::LimitedAllocator { bytes_max: 512 << 20 };
 
 libfuzzer_sys::fuzz_target!(init: harness::start(sql::TARGETS), |data: &[u8]| harness::run(data));

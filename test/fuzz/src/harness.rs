@@ -31,7 +31,7 @@ pub fn joined<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> Vec<u8> {
 }
 
 #[cfg(feature = "libfuzzer")]
-pub use live::{Memory, run, start};
+pub use live::{LimitedAllocator, run, start};
 
 #[cfg(feature = "libfuzzer")]
 mod live {
@@ -60,7 +60,7 @@ mod live {
     }
 
     // SAFETY: the system's allocator does all the work; a null pointer says that there is no memory.
-    unsafe impl GlobalAlloc for Memory {
+    unsafe impl GlobalAlloc for LimitedAllocator {
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
             if HELD.fetch_add(layout.size(), Relaxed) + layout.size() > self.bytes_max {
                 HELD.fetch_sub(layout.size(), Relaxed);
@@ -91,10 +91,10 @@ mod live {
     /// aborts.
     fn ignore_caught_dependency_panics() {
         // The first backtrace loads the symbols permanently, which would look like a leak later.
-        is_in_engine();
+        is_in_datafusion();
         let end = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            if panic.location().is_none_or(|place| !place.file().contains("/registry/")) && !is_in_engine() {
+            if panic.location().is_none_or(|place| !place.file().contains("/registry/")) && !is_in_datafusion() {
                 end(panic);
             }
         }));
@@ -126,7 +126,7 @@ mod live {
             write("words".into(), words.as_bytes());
             std::process::exit(0);
         }
-        forgive_dependencies();
+        ignore_caught_dependency_panics();
         TARGET.get_or_init(|| target);
     }
 

@@ -39,7 +39,7 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
     let documented: BTreeSet<&str> = errors.text.lines().filter(|l| l.starts_with("| 2")).collect();
     for code in Code::ALL {
         let retry = if code.is_retryable() { "yes" } else { "no" };
-        let start = format!("| {} | `{}` | {retry} |", *code as u32, code.name());
+        let start = format!("| {} | `{}` | {retry} | {} |", *code as u32, code.name(), code.sqlstate());
         if !documented.iter().any(|line| line.starts_with(&start)) {
             findings.push(missing(path, format!("lacks the line that begins {start}")));
         }

@@ -10,6 +10,7 @@ const CHARS_MAX: usize = 120;
 fn is_foreign(source: &Source) -> bool {
     source.path == "Cargo.lock"
         || source.path.starts_with("test/fuzz/found/")
+        || source.path.starts_with("test/cluster/pg/recordings/")
         || source.path.contains("/scripts/")
         || matches!(source.extension(), "slt" | "golden")
 }

@@ -1,6 +1,6 @@
 //! GRANT and REVOKE of privileges on objects, and changes of ownership.
 
-use super::{Access, GrantedRights, Identity, Object, Role, check_may_own, granted_by_another};
+use super::{Access, GrantedRights, Identity, Object, Role, check_may_own, default_privileges, granted_by_another};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
@@ -8,12 +8,41 @@ use model::access::{ADMIN, PUBLIC};
 use model::routine::RoutineKind;
 use model::{Code, Error, PrivilegeTarget, Result, Rights, RoleId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 impl GrantedRights {
     pub(super) fn add(&mut self, other: GrantedRights) {
         self.rights = self.rights.with(other.rights);
         self.grantable = self.grantable.with(other.grantable);
     }
+
+    /// The remainder after a REVOKE of privileges, or only of their grant options.
+    pub(super) fn without(self, rights: Rights, option_only: bool) -> GrantedRights {
+        GrantedRights {
+            rights: if option_only { self.rights } else { self.rights.without(rights) },
+            grantable: self.grantable.without(rights),
+        }
+    }
+}
+
+/// The privileges that a statement names for a target that has the `valid` ones. ALL means each of those.
+///
+/// Errors: `InvalidStatement` for any other.
+pub(super) fn applicable_rights(named: Rights, valid: Rights, target: &dyn Display) -> Result<Rights> {
+    let rights = if named == Rights::ALL { valid } else { named };
+    let unfit = rights.without(valid);
+    if !unfit.is_empty() {
+        let message = format!("privilege {unfit} does not apply to {target}");
+        return Err(Error::new(Code::InvalidStatement, message).with_hint(format!("valid privileges: {valid}")));
+    }
+    Ok(rights)
+}
+
+pub(super) fn check_grant_option(grantable: bool, grantees: &[RoleId]) -> Result<()> {
+    if grantable && grantees.contains(&PUBLIC) {
+        return Err(Error::new(Code::InvalidStatement, "grant options cannot be granted to PUBLIC"));
+    }
+    Ok(())
 }
 
 /// One object of a GRANT or REVOKE, with the privileges concerned.
@@ -37,14 +66,7 @@ impl State {
     ) -> Result<Vec<GrantItem>> {
         let mut resolved = Vec::new();
         for target in on {
-            // ALL means every privilege that applies to this kind of object.
-            let rights = if named == Rights::ALL { target.rights() } else { named };
-            let unfit = rights.without(target.rights());
-            if !unfit.is_empty() {
-                let message = format!("privilege {unfit} does not apply to {target}");
-                let hint = format!("valid privileges: {}", target.rights());
-                return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
-            }
+            let rights = applicable_rights(named, target.rights(), target)?;
             let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
             for target in self.single_targets(by, target, is_revoke)? {
                 resolved.push(GrantItem { object: self.object(&target)?, rights, target, is_partial });
@@ -100,10 +122,7 @@ impl State {
         grantable: bool,
     ) -> Result<()> {
         let grantees = roles(access, to)?;
-        if grantable && grantees.contains(&PUBLIC) {
-            let message = "grant options cannot be granted to PUBLIC";
-            return Err(Error::new(Code::InvalidStatement, message));
-        }
+        check_grant_option(grantable, &grantees)?;
         for aim in self.grant_items(by, what, false)? {
             for (grantor, rights) in grantors(access, by, &aim)? {
                 let held = GrantedRights { rights, grantable: if grantable { rights } else { Rights::NONE } };
@@ -143,10 +162,7 @@ impl State {
                 let (mut has_taken, mut other) = (false, None);
                 for (grantor, held) in role.grants.get(&aim.object).cloned().unwrap_or_default() {
                     let rights = if takes_all { aim.rights } else { own.get(&grantor).copied().unwrap_or_default() };
-                    let left = GrantedRights {
-                        rights: if option_only { held.rights } else { held.rights.without(rights) },
-                        grantable: held.grantable.without(rights),
-                    };
+                    let left = held.without(rights, option_only);
                     if left != held {
                         (has_taken, lost) = (true, lost.with(held.grantable.and(rights)));
                         set_grant(role, &aim.object, grantor, left);
@@ -183,7 +199,8 @@ impl State {
             let message = format!("only members of \"{to}\" may make it the owner of an object");
             return Err(Error::new(Code::AccessDenied, message));
         }
-        let objects: BTreeSet<Object> = objects.into_iter().collect();
+        let mut objects: BTreeSet<Object> = objects.into_iter().collect();
+        self.add_owned_sequences(&mut objects, new)?;
         if objects.iter().any(|object| matches!(object, Object::Program(_))) {
             let error = Error::new(Code::InvalidStatement, "only admin can own the functions of application roles");
             return Err(error.with_hint("GRANT EXECUTE on them instead"));
@@ -231,8 +248,8 @@ impl State {
                 None => format!("table {id}"),
             },
             Object::View(name) => format!("view \"{name}\""),
-            Object::Sequence(id) => match self.sequences.named.iter().find(|(_, known)| *known == id) {
-                Some((name, _)) => format!("sequence \"{name}\""),
+            Object::Sequence(id) => match self.sequences.name_of(*id) {
+                Some(name) => format!("sequence \"{name}\""),
                 None => format!("sequence {id}"),
             },
             Object::Routine(id) => match self.schema.routine_by_id(*id) {
@@ -246,15 +263,13 @@ impl State {
         }
     }
 
-    /// The objects that a role owns.
+    /// The objects that a role owns, without the sequences that are dropped with its tables.
     pub fn owned_by(&self, role: RoleId) -> Vec<PrivilegeTarget> {
         let target = |object: &Object| match object {
             Object::Table(id) => self.schema.table_by_id(*id).map(|table| PrivilegeTarget::Table(table.name.clone())),
             Object::View(name) => Some(PrivilegeTarget::Table(name.clone())),
-            Object::Sequence(id) => {
-                let found = self.sequences.named.iter().find(|(_, known)| *known == id);
-                found.map(|(name, _)| PrivilegeTarget::Sequence(name.clone()))
-            }
+            Object::Sequence(id) if self.sequences.owners.contains_key(id) => None,
+            Object::Sequence(id) => self.sequences.name_of(*id).map(|name| PrivilegeTarget::Sequence(name.to_owned())),
             Object::Routine(id) => {
                 self.schema.routine_by_id(*id).map(|routine| PrivilegeTarget::Routine(routine.name.clone()))
             }
@@ -269,7 +284,7 @@ impl State {
     }
 }
 
-/// Revokes all privileges of these roles on all objects.
+/// Revokes all privileges of these roles on all objects, and the default privileges that they give or get.
 ///
 /// Errors: `AccessDenied`, `NoSuchRole`; `InUse` when they were passed on.
 pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) -> Result<()> {
@@ -279,6 +294,7 @@ pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) ->
             let message = format!("only members of \"{name}\" may revoke all its privileges");
             return Err(Error::new(Code::AccessDenied, message));
         }
+        default_privileges::remove_role(access, id);
         let Some(role) = access.roles.get_mut(&id) else { continue };
         let grants = std::mem::take(&mut role.make_mut().grants);
         for (object, grants) in grants {
@@ -291,7 +307,7 @@ pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) ->
     Ok(())
 }
 
-fn roles(access: &Access, names: &[String]) -> Result<Vec<RoleId>> {
+pub(super) fn roles(access: &Access, names: &[String]) -> Result<Vec<RoleId>> {
     names.iter().map(|name| access.role(name).map(|role| role.id)).collect()
 }
 

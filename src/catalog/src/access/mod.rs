@@ -4,6 +4,7 @@
 //! directly or indirectly. An owner has all privileges on its object. `admin` and its members have all privileges.
 
 mod authorize;
+mod default_privileges;
 mod grants;
 mod roles;
 #[cfg(test)]
@@ -16,13 +17,14 @@ use crate::state::State;
 use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, READ_ALL, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
 use model::routine::Language;
 use model::{
-    AccessChange, Alteration, AuditScope, Code, Error, Generated, PasswordVerifier, PrivilegeTarget, RequiredRights,
-    Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
+    AccessChange, Alteration, AuditScope, Code, CommentTarget, Error, Generated, PasswordVerifier, PrivilegeTarget,
+    RequiredRights, Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use authorize::AuthorizedTables;
+pub use default_privileges::{DefaultPrivileges, DefaultScope};
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 
 /// An object that has an owner and on which privileges are granted.
@@ -86,10 +88,13 @@ pub struct Access {
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
     id_last: RoleId,
-    /// The default privileges (CONNECT on the database, USAGE on the schema) that were revoked from PUBLIC. From format
+    /// The initial privileges (CONNECT on the database, USAGE on the schema) that were revoked from PUBLIC. From format
     /// 7 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     withheld: Rights,
+    /// From format 11 on.
+    #[serde(default, skip_serializing_if = "default_privileges::is_empty")]
+    pub defaults: Shared<DefaultPrivileges>,
 }
 
 impl Default for Access {
@@ -111,6 +116,7 @@ impl Default for Access {
             owners: Shared::default(),
             id_last: ROLE_ID_FIRST - ROLE_ID_STEP,
             withheld: Rights::NONE,
+            defaults: Shared::default(),
         }
     }
 }
@@ -146,8 +152,13 @@ impl Access {
     /// Errors: `NoSuchRole` with the nearest name.
     pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
         let names = self.names.keys().map(String::as_str);
-        let found = self.names.get(name).and_then(|id| self.roles.get(id));
+        let found = self.find_role(name);
         found.ok_or_else(|| model::error::unknown_name_error(Code::NoSuchRole, "user or role", name, names))
+    }
+
+    /// Like `role`, but spends no time on the search for a similar name.
+    pub fn find_role(&self, name: &str) -> Option<&Shared<Role>> {
+        self.names.get(name).and_then(|id| self.roles.get(id))
     }
 
     /// The role's name for messages, or a placeholder if it was dropped.
@@ -233,6 +244,8 @@ impl Access {
             let is_known = grantors.chain(role_grantors).all(|grantor| self.roles.contains_key(grantor));
             ensure(is_known, "a grant has an unknown grantor")?;
         }
+        let mut in_defaults = self.defaults.iter().flat_map(|(scope, list)| list.keys().chain([&scope.creator]));
+        ensure(in_defaults.all(|role| self.roles.contains_key(role)), "a default privilege has an unknown role")?;
         ensure(self.owners.values().all(|owner| self.roles.contains_key(owner)), "an object has an unknown owner")
     }
 }
@@ -279,7 +292,7 @@ impl State {
     /// Resolves a target that names a single object.
     ///
     /// Errors: `NoSuchTable`.
-    fn object(&self, target: &PrivilegeTarget) -> Result<Object> {
+    pub(crate) fn object(&self, target: &PrivilegeTarget) -> Result<Object> {
         match target {
             PrivilegeTarget::Table(name) if self.schema.views.contains_key(name) => Ok(Object::View(name.clone())),
             PrivilegeTarget::Table(name) => match self.schema.table(name) {
@@ -355,7 +368,13 @@ impl State {
             {
                 PrivilegeTarget::Routine(routine.name.clone())
             }
+            SchemaChange::DropExtension { extension }
+            | SchemaChange::Comment { on: CommentTarget::Extension(extension), .. } => {
+                return self.require_extension_owner(&by, *extension);
+            }
+            SchemaChange::Comment { on: CommentTarget::Object(target, _), .. } => target.clone(),
             SchemaChange::CreateTable { .. }
+            | SchemaChange::CreateExtension { .. }
             | SchemaChange::CreateView { .. }
             | SchemaChange::CreateRoutine { .. }
             | SchemaChange::CreateSequence { .. } => {
@@ -369,6 +388,8 @@ impl State {
             | SchemaChange::DropView { view: name, .. } => table(name),
             // Its changes are authorized one by one.
             SchemaChange::Batch { .. } => return Ok(()),
+            SchemaChange::Sequence(change) => return self.authorize_sequence_change(&by, change),
+            SchemaChange::Type(change) => return self.authorize_type_change(&by, change),
             SchemaChange::DropSequence { name } => PrivilegeTarget::Sequence(name.clone()),
             SchemaChange::RenameRoutine { name, .. } | SchemaChange::DropRoutine { name } => {
                 PrivilegeTarget::Routine(name.clone())
@@ -397,12 +418,16 @@ impl State {
         self.access.identity(by).ok_or_else(dropped)
     }
 
-    /// Makes the requesting user the owner of the object that a schema change creates.
+    /// Makes the requesting user the owner of the object that a schema change creates, with its default privileges.
     pub(crate) fn set_creator_as_owner(&mut self, by: RoleId, change: &SchemaChange) {
-        if by == ADMIN {
-            return;
+        if let SchemaChange::CreateExtension { extension } = change {
+            self.schema.make_mut().extensions.install(*extension, by);
+        }
+        if let SchemaChange::Type(model::user_type::TypeChange::Create(definition)) = change {
+            self.create_type(definition, by);
         }
         let object = match change {
+            SchemaChange::CreateTable { table } if by == ADMIN && table.is_internal() => return,
             SchemaChange::CreateTable { table } => Object::Table(table.id),
             // A replaced view keeps its owner.
             SchemaChange::CreateView { view, .. } if self.schema.views.contains_key(&view.name) => return,
@@ -412,7 +437,18 @@ impl State {
             SchemaChange::CreateRoutine { routine, .. } => Object::Routine(routine.id),
             _ => return,
         };
-        self.access.make_mut().set_owner(object, by);
+        if by != ADMIN {
+            self.access.make_mut().set_owner(object.clone(), by);
+        }
+        self.grant_default_privileges(&object);
+    }
+
+    /// Makes the owner of a table the owner of a sequence.
+    pub(crate) fn give_sequence_to_owner_of(&mut self, sequence: SequenceId, table: TableId) {
+        let (object, owner) = (Object::Sequence(sequence), self.access.owner(&Object::Table(table)));
+        if self.access.owner(&object) != owner {
+            self.access.make_mut().set_owner(object, owner);
+        }
     }
 
     /// Removes the owners and grants of dropped objects.
@@ -420,6 +456,21 @@ impl State {
         if !self.access.is_initial() {
             dropped.into_iter().for_each(|object| self.access.make_mut().remove_object(&object));
         }
+    }
+
+    /// Moves the owner and the grants of a table to its new id.
+    pub(crate) fn transfer_table_access(&mut self, old: TableId, new: TableId) {
+        if self.access.is_initial() {
+            return;
+        }
+        let (access, old, new) = (self.access.make_mut(), Object::Table(old), Object::Table(new));
+        access.set_owner(new.clone(), access.owner(&old));
+        for role in access.roles.values_mut() {
+            if let Some(grants) = role.grants.get(&old).cloned() {
+                role.make_mut().grants.insert(new.clone(), grants);
+            }
+        }
+        access.remove_object(&old);
     }
 
     /// Returns the access state after a change. Works on a copy, so a failure changes nothing.
@@ -480,6 +531,7 @@ impl State {
             }
             AccessChange::ReassignOwned { from, to } => self.reassign(access, by, from, to),
             AccessChange::RevokeAll { from } => grants::revoke_all(access, by, from),
+            AccessChange::AlterDefaultPrivileges(change) => default_privileges::alter(access, by, change),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, ROLE_ID_FIRST, ROLE_ID_STEP};
 use model::table::NAME_BYTES_MAX;
-use model::{AuditScope, Code, Error, PasswordVerifier, Result, RoleId};
+use model::{AuditScope, Code, Error, PasswordVerifier, Result, RoleId, sqlstate};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ROLES_MAX: usize = 50_000;
@@ -47,7 +47,8 @@ fn check_new_name(access: &Access, name: &str) -> Result<()> {
         return Err(invalid("the name of a user or role must not contain control characters"));
     }
     if access.names.contains_key(name) {
-        return Err(Error::new(Code::AlreadyExists, format!("user or role \"{name}\" exists already")));
+        return Err(Error::new(Code::AlreadyExists, format!("user or role \"{name}\" exists already"))
+            .with_sqlstate(sqlstate::DUPLICATE_OBJECT));
     }
     if RESERVED_NAMES.contains(&name) || RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
         let message = format!("the name \"{name}\" is reserved");
@@ -212,6 +213,7 @@ fn drop(access: &mut Access, id: RoleId) {
     if let Some(role) = access.roles.remove(&id) {
         access.names.make_mut().remove(&role.name);
     }
+    super::default_privileges::remove_role(access, id);
     let owners = access.owners.arc();
     for role in access.roles.values_mut() {
         let has_membership = role.member_of.iter().any(|(of, makers)| *of == id || makers.contains_key(&id));

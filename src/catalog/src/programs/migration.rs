@@ -140,7 +140,7 @@ impl ExistingObjects {
         let checks = schema.tables.values().flat_map(|table| &table.checks).map(|check| &check.name);
         let foreign_keys = schema.tables.values().flat_map(|table| &table.constraints.foreign_keys);
         ExistingObjects {
-            tables: schema.tables.values().map(|table| (table.id, table.columns.len())).collect(),
+            tables: schema.tables.values().map(|table| (table.stable_id(), table.columns.len())).collect(),
             names: indexes
                 .chain(checks)
                 .chain(foreign_keys.map(|key| &key.name))
@@ -157,11 +157,11 @@ impl ExistingObjects {
     fn is_harmed_by(&self, state: &State, change: &SchemaChange) -> bool {
         use SchemaChange::{AlterTable, DropIndex, DropRoutine, DropTable, DropView, Truncate};
         let table = state.schema.table(change.object_name()).ok();
-        let width = table.and_then(|table| self.tables.get(&table.id));
+        let width = table.and_then(|table| self.tables.get(&table.stable_id()));
         match change {
-            DropTable { .. } | Truncate { .. } | AlterTable { alteration: Alteration::Convert { .. }, .. } => {
-                width.is_some()
-            }
+            DropTable { .. }
+            | Truncate { .. }
+            | AlterTable { alteration: Alteration::Convert { .. } | Alteration::DropPrimaryKey, .. } => width.is_some(),
             AlterTable { alteration: Alteration::DropColumn { column }, .. } => {
                 table.and_then(|table| table.column_position(column)).zip(width).is_some_and(|(at, width)| at < *width)
             }

@@ -280,10 +280,10 @@ impl Programs {
 }
 
 impl State {
-    /// Resolves a schedule's table name to the current table id, and returns it with the schedule's key.
+    /// Resolves a schedule's table name to the table's stable id, and returns it with the schedule's key.
     pub fn schedule_key<'s>(&self, schedule: &'s Schedule) -> Option<(TableId, &'s [u8])> {
         let (table, key) = schedule.submission.place.as_ref()?;
-        Some((self.schema.tables.get(table)?.id, key))
+        Some((self.schema.tables.get(table)?.stable_id(), key))
     }
 
     /// The schedules of a role that cannot fire because their table was renamed or dropped, each with that table.

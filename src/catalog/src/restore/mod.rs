@@ -203,7 +203,7 @@ impl State {
         let is_refused = match op {
             Op::Programs(change) => !matches!(change, ProgramChange::SetLabels { .. }),
             Op::ChangePlacement { change, .. } => matches!(change, model::PlacementChange::Relocate { .. }),
-            op => matches!(op, Op::SchemaPrepare { .. } | Op::ChangeAccess { .. }),
+            op => matches!(op, Op::SchemaPrepare { .. } | Op::ChangeAccess { .. } | Op::SequenceSet { .. }),
         };
         self.restores.unfinished_cluster().filter(|_| is_refused).map_or(Ok(()), |it| Err(it.unfinished_error()))
     }
@@ -291,11 +291,13 @@ impl State {
         let tables = backup.schema.tables.iter().map(place).collect::<Result<_>>()?;
         self.version = version - 1;
         let (schema, saved) = (self.schema.make_mut(), &backup.schema);
-        schema.tables = tables;
+        (schema.tables, schema.types) = (tables, saved.types.clone());
         (schema.views, schema.routines) = (saved.views.clone(), saved.routines.clone());
         (schema.comments, schema.index_id_last) = (saved.comments.clone(), saved.index_id_last.clone());
+        (schema.object_comments, schema.extensions) = (saved.object_comments.clone(), saved.extensions.clone());
         (schema.table_id_last, schema.routine_id_last) = (saved.table_id_last, saved.routine_id_last);
         self.sequences = backup.sequences.clone();
+        self.name_all_column_sequences();
         let keys = backup.programs.schedules.iter().filter_map(|(name, schedule)| {
             backup.schedule_key(schedule).map(|(table, key)| (name.clone(), (table, ByteBuf::from(key))))
         });
@@ -348,6 +350,10 @@ impl State {
         let access = self.access.make_mut();
         (access.version, access.logins_version) = (version, version);
         access.roles.entry(ADMIN).and_modify(|admin| admin.make_mut().verifier = verifier);
+        // A backup of an older format has no owners for the sequences of columns.
+        for (sequence, table) in self.tables_of_sequences() {
+            self.give_sequence_to_owner_of(sequence, table);
+        }
     }
 
     /// Takes everything but what describes the instances of the backup's cluster.

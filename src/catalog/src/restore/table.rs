@@ -1,13 +1,16 @@
 //! Adds one table of a backup to a cluster that is in use.
 
 use super::tiers::TierMapping;
+use crate::access::Object;
 use crate::apply::conflict;
+use crate::schema::comments::ObjectComments;
 use crate::schema::{TABLES_MAX, owned_sequence};
 use crate::shared::Shared;
 use crate::state::State;
 use crate::{SequenceState, Tier};
 use model::constraints::Constraints;
 use model::error::unknown_name_error;
+use model::types::TypeSpelling;
 use model::{Code, Error, Generated, Result, SchemaChange, Table, TableId, TierName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,6 +24,9 @@ pub struct RestoredTable {
     next_values: Vec<Option<i64>>,
     comments: Option<BTreeMap<usize, String>>,
     index_id_last: u32,
+    /// The comments on its indexes and constraints, which only backups of format 11 have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    part_comments: Option<ObjectComments>,
 }
 
 impl State {
@@ -36,20 +42,27 @@ impl State {
         let mut definition = TierMapping::new(backup, self, tiers)?.place(saved)?;
         definition.name = new_name.to_owned();
         definition.rewrites.version_min = 0;
+        definition.location.original_id = None;
         let global_unique = std::mem::take(&mut definition.constraints.global_unique);
         definition.constraints = Constraints { global_unique, ..Constraints::default() };
-        for generated in definition.columns.iter_mut().filter_map(|column| column.generated.as_mut()) {
+        let owned = backup.sequences.owned_by(saved);
+        for (at, column) in definition.columns.iter_mut().enumerate() {
+            let Some(Generated::NextOf { name, sequence }) = column.generated.clone() else { continue };
+            // A sequence that the original owns is restarted and dropped with it, so the copy needs its own.
+            let is_serial = owned.contains(&(sequence.id, at));
             // Only the very sequence that has numbered the rows is sure to be beyond them.
-            if let Generated::NextOf { name, sequence } = generated
-                && (self.cluster != backup.cluster || self.sequences.named.get(name) != Some(&sequence.id))
-            {
-                *generated = Generated::Identity { sequence: sequence.clone(), always: false };
+            if is_serial || self.cluster != backup.cluster || self.sequences.named.get(&name) != Some(&sequence.id) {
+                column.generated = Some(Generated::Identity { sequence, always: false });
+            }
+            if is_serial {
+                column.spelling = Some(TypeSpelling::Serial);
             }
         }
         let next = |sequence: &model::Sequence| backup.sequences.running.get(&sequence.id)?.next;
         Ok(RestoredTable {
             next_values: definition.columns.iter().filter_map(owned_sequence).map(next).collect(),
             comments: backup.schema.comments.get(&saved.id).cloned(),
+            part_comments: backup.schema.object_comments.get(&Object::Table(saved.id)).cloned(),
             index_id_last: backup.schema.index_id_last.get(&saved.id).copied().unwrap_or(0),
             definition,
         })
@@ -60,6 +73,7 @@ impl State {
         self.check_restored_table(&restored.definition)?;
         let id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
         let mut table = Table { id, version: self.version + 1, ..restored.definition.clone() };
+        self.schema.adopt_types(&mut table)?;
         let identities = table.columns.iter_mut().filter_map(|column| match &mut column.generated {
             Some(Generated::Identity { sequence, .. }) => Some(sequence),
             _ => None,
@@ -67,12 +81,14 @@ impl State {
         for (at, sequence) in identities.enumerate() {
             let (sequences, next) = (self.sequences.make_mut(), restored.next_values.get(at).copied().flatten());
             sequence.id = sequences.allocate_id();
-            sequences.running.insert(sequence.id, SequenceState { sequence: sequence.clone(), next });
+            sequences.running.insert(sequence.id, SequenceState::new(sequence.clone(), next));
         }
+        self.name_column_sequences(&table);
         let schema = self.schema.make_mut();
         schema.table_id_last = id;
         schema.index_id_last.insert(id, restored.index_id_last);
         schema.comments.extend(restored.comments.clone().map(|comments| (id, comments)));
+        schema.object_comments.extend(restored.part_comments.clone().map(|comments| (Object::Table(id), comments)));
         schema.tables.insert(table.name.clone(), Shared::new(table));
         Ok(id)
     }

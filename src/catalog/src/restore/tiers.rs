@@ -63,7 +63,7 @@ impl<'a> TierMapping<'a> {
     /// Errors: `Config` when a tier is missing or cannot store rows yet.
     pub fn place(&self, table: &Table) -> Result<Table> {
         let mut table = table.clone();
-        let saved = std::mem::take(&mut table.location).present;
+        let TableLocation { present: saved, original_id, .. } = std::mem::take(&mut table.location);
         let is_internal = table.is_internal();
         let Distribution::Sharded { tier, .. } = &mut table.distribution else { return Ok(table) };
         let rest = match initial_tier(self.cluster).filter(|_| is_internal) {
@@ -77,7 +77,8 @@ impl<'a> TierMapping<'a> {
             rule.buckets = self.buckets_of(&rule.buckets.tier)?;
         }
         let is_default = tiering.rest.offset == 0 && tiering.rules.is_empty();
-        table.location = TableLocation { present: (!is_default).then(|| tiering.into()), ..TableLocation::default() };
+        let present = (!is_default).then(|| tiering.into());
+        table.location = TableLocation { present, original_id, ..TableLocation::default() };
         Ok(table)
     }
 

@@ -2,18 +2,18 @@
 //!
 //! An added column comes last, and existing rows are read as if they had its default. A dropped column is hidden and
 //! keeps its position. A new constraint applies to writes as soon as the change is pending; masters then validate the
-//! existing rows, and the change commits if all of them pass. None of these rewrites the table. Only converting a
-//! column to another type does, as part of a batch.
+//! existing rows, and the change commits if all of them pass. None of these rewrites the table. Converting a
+//! column, adding one with a volatile default and changing the primary key do, as part of a batch.
 
 use crate::op::FORMAT_WITH_DDL_BATCHES;
+use crate::schema::constraint_names::check_index_of_constraint;
 use crate::schema::{Schema, owned_sequence};
 use crate::state::State;
 use model::{
     Alteration, Code, Column, ColumnType, Engine, Error, Format, Index, Result, SchemaChange, SequenceId, Table, Value,
+    sqlstate,
 };
 use std::mem::discriminant;
-
-const COMMENT_BYTES_MAX: usize = 4096;
 
 impl State {
     /// Validates an alteration and fills in its derived fields.
@@ -32,6 +32,7 @@ impl State {
             | Alteration::RequestValidation { .. }
             | Alteration::MarkValid { .. } => self.schema.validate_constraint_alteration(table, &mut completed)?,
             Alteration::AddColumn { column } => validate_new_column(table, column)?,
+            Alteration::AddFilledColumn { column, .. } => check_filled_column(table, column)?,
             Alteration::DropColumn { column } => check_unused_column(table, column)?,
             Alteration::RenameColumn { from, to, .. } => {
                 table.require_column(from)?;
@@ -44,20 +45,23 @@ impl State {
                     *default = self.resolve_default(default)?;
                 }
             }
-            Alteration::SetNotNull { column } => {
+            Alteration::SetDomain { column, .. } | Alteration::SetNotNull { column } => {
                 table.require_column(column)?;
             }
             Alteration::SetDurability { .. } => {}
-            Alteration::SetType { column, ty } => check_new_type(table, column, *ty)?,
+            Alteration::SetType { column, ty, .. } => check_new_type(table, column, *ty)?,
             Alteration::Convert { column, .. } => check_convertible(table, column)?,
-            Alteration::AddPrimaryKey { .. } => check_can_add_key(table)?,
+            Alteration::AddPrimaryKey { name, .. } => {
+                check_can_add_key(table)?;
+                *name = name.take().or_else(|| self.numbered_key_name(&table.name));
+            }
+            Alteration::DropPrimaryKey => check_can_drop_key(table)?,
+            Alteration::RenameConstraint { from, to } => self.schema.check_constraint_rename(table, from, to)?,
+            Alteration::AddUniqueUsingIndex { index } => check_index_of_constraint(table, index)?,
             Alteration::RenameIndex { from, to } => check_index_names(table, from, to)?,
             Alteration::SetComment { column, comment } => {
                 column.as_ref().map(|column| table.require_column(column)).transpose()?;
-                if comment.as_ref().is_some_and(|comment| comment.len() > COMMENT_BYTES_MAX) {
-                    let message = format!("a comment has at most {COMMENT_BYTES_MAX} bytes");
-                    return Err(Error::new(Code::LimitExceeded, message));
-                }
+                super::comments::check_length(comment.as_ref())?;
             }
             Alteration::DropNotNull { column } => check_may_be_null(table, column, self.format)?,
             Alteration::AddCheck { check } => {
@@ -66,7 +70,7 @@ impl State {
                     || table.foreign_key(&check.name).is_some();
                 if is_known {
                     let message = format!("table \"{}\" has a constraint \"{}\" already", table.name, check.name);
-                    return Err(Error::new(Code::AlreadyExists, message));
+                    return Err(Error::new(Code::AlreadyExists, message).with_sqlstate(sqlstate::DUPLICATE_OBJECT));
                 }
             }
             Alteration::DropCheck { name } => {
@@ -100,7 +104,7 @@ impl State {
 
 fn validate_new_column(table: &Table, column: &mut Column) -> Result<()> {
     check_new_column(table, &column.name)?;
-    if column.generated.is_some() {
+    if column.generated.is_some() || column.expression.is_some() {
         let message = format!("column \"{}\" with a computed default can not be added", column.name);
         return Err(Error::new(Code::Unsupported, message)
             .with_hint("add it with a constant default or none, UPDATE the rows, then SET DEFAULT"));
@@ -114,12 +118,20 @@ fn validate_new_column(table: &Table, column: &mut Column) -> Result<()> {
     Ok(())
 }
 
+fn check_filled_column(table: &Table, column: &Column) -> Result<()> {
+    if column.generated.as_ref().is_some_and(|default| default.sequence().is_some()) {
+        let message = format!("column \"{}\" cannot be filled from a sequence", column.name);
+        return Err(Error::new(Code::Unsupported, message));
+    }
+    check_new_column(table, &column.name)
+}
+
 fn check_new_column(table: &Table, name: &str) -> Result<()> {
     if table.column_position(name).is_none() {
         return Ok(());
     }
     let message = format!("table \"{}\" has a column \"{name}\" already", table.name);
-    Err(Error::new(Code::AlreadyExists, message))
+    Err(Error::new(Code::AlreadyExists, message).with_sqlstate(sqlstate::DUPLICATE_COLUMN))
 }
 
 fn check_unused_column(table: &Table, name: &str) -> Result<()> {
@@ -129,7 +141,7 @@ fn check_unused_column(table: &Table, name: &str) -> Result<()> {
         let message = format!("column \"{name}\" is part of the primary key");
         return in_use(message, "make another table and INSERT ... SELECT into it");
     }
-    if let Some(index) = table.indexes.iter().find(|index| index.columns.contains(&at)) {
+    if let Some(index) = table.indexes.iter().find(|index| index.depends_on(at)) {
         return in_use(format!("column \"{name}\" is part of index \"{}\"", index.name), "drop the index first");
     }
     check_unconstrained(table, at)?;
@@ -162,20 +174,41 @@ fn check_convertible(table: &Table, name: &str) -> Result<()> {
 }
 
 fn check_can_add_key(table: &Table) -> Result<()> {
-    let message = match table.has_hidden_key() {
-        true if !table.is_global() && table.engine == Engine::Memtx => return Ok(()),
-        true => "only a sharded table on memtx can get its primary key later",
-        false => "the primary key of a table can not be changed: rows are placed by it",
-    };
+    if table.has_hidden_key() {
+        return check_reshardable(table, "only a sharded table on memtx can get its primary key later");
+    }
+    let message = format!("table \"{}\" has a primary key already", table.name);
+    Err(Error::precise(Code::Unsupported, sqlstate::INVALID_TABLE_DEFINITION, message)
+        .with_hint("drop it first, with DROP CONSTRAINT"))
+}
+
+fn check_can_drop_key(table: &Table) -> Result<()> {
+    if table.has_hidden_key() {
+        return Err(Error::new(Code::NoSuchIndex, format!("table \"{}\" has no primary key", table.name)));
+    }
+    check_reshardable(table, "only a sharded table on memtx can lose its primary key")
+}
+
+fn check_reshardable(table: &Table, message: &str) -> Result<()> {
+    if !table.is_global() && table.engine == Engine::Memtx {
+        return Ok(());
+    }
     Err(Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it"))
 }
 
 fn check_unconstrained(table: &Table, at: usize) -> Result<()> {
-    let Some(check) = table.checks.iter().find(|check| check.program.columns().any(|read| read == at)) else {
-        return Ok(());
+    let in_use = |kind: &str, name: &str| {
+        let message = format!("{kind} \"{name}\" reads column \"{}\"", table.columns[at].name);
+        Err(Error::new(Code::InUse, message).with_hint(format!("drop the {kind} first")))
     };
-    let message = format!("constraint \"{}\" reads column \"{}\"", check.name, table.columns[at].name);
-    Err(Error::new(Code::InUse, message).with_hint("drop the constraint first"))
+    let reads = |program: &model::Program| program.columns().any(|read| read == at);
+    if let Some((generated, _)) = table.generated_columns().find(|(_, program)| reads(program)) {
+        return in_use("generated column", &table.columns[generated].name);
+    }
+    if let Some(index) = table.indexes.iter().find(|index| index.programs().any(reads)) {
+        return in_use("index", &index.name);
+    }
+    table.checks.iter().find(|check| reads(&check.program)).map_or(Ok(()), |check| in_use("constraint", &check.name))
 }
 
 fn check_index_names(table: &Table, from: &str, to: &str) -> Result<()> {
@@ -219,7 +252,7 @@ impl Schema {
         };
         let is_gone = |at: usize| table.columns.get(at).is_some_and(|column| column.hidden);
         let is_stale = match change {
-            SchemaChange::CreateIndex { index, .. } => index.columns.iter().copied().any(is_gone),
+            SchemaChange::CreateIndex { index, .. } => index.to_definition().columns().any(is_gone),
             SchemaChange::AlterTable { alteration, .. } => match alteration {
                 Alteration::AddCheck { check } => check.program.columns().any(is_gone),
                 Alteration::SetDefault { column, default: Some(value), .. } => {

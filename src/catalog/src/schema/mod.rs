@@ -5,16 +5,25 @@
 //! abort loses nothing.
 
 pub(crate) mod alter;
+mod alter_sequence;
 pub(crate) mod batch;
+pub(crate) mod comments;
+mod constraint_names;
+pub mod extensions;
 pub(crate) mod foreign_keys;
+pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+pub mod types;
 pub(crate) mod views;
 pub(crate) mod work;
 
 use crate::access::Object;
 use crate::apply::{Change, Changes, conflict};
+use crate::op::FORMAT_WITH_POSTGRES;
 use crate::schema::batch::StagedBatch;
+use crate::schema::comments::ObjectComments;
+use crate::schema::extensions::Extensions;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
@@ -67,6 +76,13 @@ pub struct Schema {
     /// Comments by table: key 0 for the table itself, and the 1-based position for a column.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub comments: BTreeMap<TableId, BTreeMap<usize, String>>,
+    /// All other comments, except those on extensions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub object_comments: BTreeMap<Object, ObjectComments>,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub extensions: Extensions,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub types: BTreeMap<String, Shared<types::OwnedType>>,
     pub pending: Option<PendingChange>,
     /// The last finished changes: the reason of the abort, or None if committed.
     pub finished: BTreeMap<SchemaChangeId, Option<String>>,
@@ -95,6 +111,9 @@ impl Default for Schema {
             views: BTreeMap::new(),
             routines: BTreeMap::new(),
             comments: BTreeMap::new(),
+            object_comments: BTreeMap::new(),
+            extensions: Extensions::default(),
+            types: BTreeMap::new(),
             pending: None,
             finished: BTreeMap::new(),
             prepared: BTreeMap::new(),
@@ -199,6 +218,17 @@ impl Schema {
         Ok(())
     }
 
+    fn check_view_droppable(&self, name: &str, cascade: bool) -> Result<()> {
+        if !self.views.contains_key(name) {
+            return Err(unknown_name_error(Code::NoSuchTable, "view", name, self.views.keys().map(String::as_str)));
+        }
+        if cascade {
+            return Ok(());
+        }
+        let what = format!("view \"{name}\" can not be dropped");
+        self.check_unused(name, &what, "drop the other view first, or both with CASCADE")
+    }
+
     /// Changes a table's definition under a new version.
     pub(crate) fn edit(&mut self, name: &str, version: u64, change: impl FnOnce(&mut Table)) {
         if let Some(table) = self.tables.get_mut(name) {
@@ -287,11 +317,18 @@ impl State {
     /// Checks a change against the schema and fills in the ids.
     pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
         self.schema.check_columns_not_converted(change)?;
+        self.check_owned_sequences_unused(change)?;
+        self.schema.check_extensions(change)?;
+        self.schema.check_type_copies(change)?;
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;
         }
         match change {
             SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "DDL batches cannot be nested")),
+            SchemaChange::CreateExtension { .. } | SchemaChange::DropExtension { .. } => Ok((change.clone(), 0)),
+            SchemaChange::Comment { on, comment } => {
+                self.validate_comment(on, comment.as_ref()).map(|()| (change.clone(), 0))
+            }
             SchemaChange::CreateTable { table } => {
                 let table = self.validate_new_table(table, version)?;
                 let id = table.id;
@@ -303,7 +340,7 @@ impl State {
                     let message = format!("table \"{name}\" has an index \"{}\" already", index.name);
                     return Err(Error::new(Code::AlreadyExists, message));
                 }
-                table.validate_index(index)?;
+                table.validate_new_index(index)?;
                 foreign_keys::check_new_index(table, index)?;
                 let index = Index { id: self.schema.next_index_id(table)?, ..index.clone() };
                 Ok((SchemaChange::CreateIndex { table: name.clone(), index }, table.id))
@@ -347,16 +384,8 @@ impl State {
                 let view = View { version, ..view.clone() };
                 Ok((SchemaChange::CreateView { view, replace: *replace }, 0))
             }
-            SchemaChange::DropView { view: name, cascade } => {
-                let names = self.schema.views.keys().map(String::as_str);
-                if !self.schema.views.contains_key(name) {
-                    return Err(unknown_name_error(Code::NoSuchTable, "view", name, names));
-                }
-                if !cascade {
-                    let what = format!("view \"{name}\" can not be dropped");
-                    self.schema.check_unused(name, &what, "drop the other view first, or both with CASCADE")?;
-                }
-                Ok((change.clone(), 0))
+            SchemaChange::DropView { view, cascade } => {
+                self.schema.check_view_droppable(view, *cascade).map(|()| (change.clone(), 0))
             }
             SchemaChange::CreateSequence { name, sequence } => {
                 self.check_new_name(name)?;
@@ -370,25 +399,23 @@ impl State {
             | SchemaChange::DropRoutine { .. } => Ok((self.schema.validate_routine_change(change, version)?, 0)),
             SchemaChange::DropSequence { name } => {
                 let names = self.sequences.named.keys().map(String::as_str);
-                if self.sequences.by_name(name).is_none() {
+                let Some(sequence) = self.sequences.by_name(name) else {
                     return Err(unknown_name_error(Code::NoSuchTable, "sequence", name, names));
-                }
-                let takes = |column: &model::Column| matches!(&column.generated, Some(Generated::NextOf { name: used, .. }) if used == name);
-                let user = self.schema.tables.values().find(|table| table.columns.iter().any(takes));
-                match user {
-                    None => Ok((change.clone(), 0)),
-                    Some(table) => {
-                        let message = format!("sequence \"{name}\" is used in a default of table \"{}\"", table.name);
-                        Err(Error::new(Code::InUse, message).with_hint("drop the default or the table first"))
-                    }
-                }
+                };
+                self.check_sequence_unused(sequence.id, |_, _| false).map(|()| (change.clone(), 0))
             }
+            SchemaChange::Type(part) => self.validate_type_change(part).map(|()| (change.clone(), 0)),
+            SchemaChange::Sequence(part) => self.clone().change_sequence(part, version).map(|()| (change.clone(), 0)),
         }
     }
 
     /// Checks a name for a new table, view or sequence.
     pub(crate) fn check_new_name(&self, name: &str) -> Result<()> {
         self.schema.check_name(name)?;
+        if self.schema.types.contains_key(name) {
+            return Err(Error::new(Code::InUse, format!("a type has the name \"{name}\""))
+                .with_sqlstate(model::sqlstate::DUPLICATE_OBJECT));
+        }
         if self.sequences.named.contains_key(name) {
             return Err(Error::new(Code::AlreadyExists, format!("sequence \"{name}\" exists already")));
         }
@@ -425,6 +452,9 @@ impl State {
             }
         }
         foreign_keys::check_new_table(&table)?;
+        if table.primary_key_name.is_none() && !table.has_hidden_key() {
+            table.primary_key_name = self.numbered_key_name(&table.name);
+        }
         let mut id_next = self.sequences.peek_next_id();
         for column in &mut table.columns {
             match &mut column.generated {
@@ -470,6 +500,17 @@ impl State {
 
     /// Applies the effects that a pending change has at commit, and returns the change.
     pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
+        if let SchemaChange::Sequence(change) = &pending.change {
+            // Cannot fail: `validate_change` has already tried it.
+            let _ = self.change_sequence(change, version);
+        }
+        if let SchemaChange::Type(change) = &pending.change {
+            // Cannot fail either.
+            let _ = self.change_type(change, version);
+        }
+        if let SchemaChange::Comment { on, comment } = &pending.change {
+            self.set_object_comment(on, comment.as_ref());
+        }
         let schema = self.schema.make_mut();
         schema.version = version;
         let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
@@ -486,14 +527,20 @@ impl State {
                 stopped = schema.remove_table(table);
                 dropped.push(Object::Table(pending.table));
             }
-            SchemaChange::CreateIndex { table, index } => {
-                schema.edit(table, version, |t| t.indexes.push(index.clone()))
-            }
-            SchemaChange::DropIndex { table, index } => schema.edit(table, version, |t| t.remove_index(index)),
+            SchemaChange::CreateIndex { table, index } => schema.edit(table, version, |t| t.add_index(index.clone())),
+            SchemaChange::DropIndex { table, index } => schema.edit(table, version, |t| {
+                // Older plans may read the key columns, which are not maintained any more.
+                if t.remove_index(index) {
+                    t.rewrites.version_min = version;
+                }
+            }),
             SchemaChange::Truncate { .. } => {
                 schema.truncated.insert(pending.table, pending.id);
             }
             SchemaChange::AlterTable { table, alteration } => {
+                if matches!(alteration, Alteration::RenameTable { .. }) && self.format >= FORMAT_WITH_POSTGRES {
+                    schema.keep_key_name(table, version);
+                }
                 stopped = schema.commit_alteration(table, alteration, version);
                 if let Alteration::SetType { column, .. } = alteration
                     && let Some(table) = schema.tables.get(table)
@@ -522,16 +569,28 @@ impl State {
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }
             | SchemaChange::DropRoutine { .. } => dropped.extend(schema.commit_routine(&pending.change, version)),
-            SchemaChange::Batch { .. } => {}
+            SchemaChange::DropExtension { extension } => _ = schema.extensions.installed.remove(extension),
+            // `set_creator_as_owner` has installed the extension.
+            SchemaChange::CreateExtension { .. }
+            | SchemaChange::Comment { .. }
+            | SchemaChange::Batch { .. }
+            | SchemaChange::Type(_)
+            | SchemaChange::Sequence(_) => {}
         }
         if let Some(before) = before {
+            schema.update_comments_of_parts(&before);
             schema.update_related_tables(&before, version);
+            self.follow_table_with_sequences(&before, &pending.change, &mut stopped, version);
         }
         if !stopped.is_empty() {
             let sequences = self.sequences.make_mut();
             stopped.iter().for_each(|id| sequences.remove(*id));
         }
-        self.remove_object_access(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
+        dropped.extend(stopped.into_iter().map(Object::Sequence));
+        for object in &dropped {
+            self.schema.make_mut().object_comments.remove(object);
+        }
+        self.remove_object_access(dropped);
         pending
     }
 

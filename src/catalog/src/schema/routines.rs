@@ -5,7 +5,7 @@ use crate::schema::Schema;
 use crate::shared::Shared;
 use model::error::unknown_name_error;
 use model::routine::Parameter;
-use model::{Code, Error, Result, Routine, RoutineId, SchemaChange};
+use model::{Code, Error, Result, Routine, RoutineId, SchemaChange, sqlstate};
 
 pub const ROUTINES_MAX: usize = 10_000;
 /// Maximum total size of all routine bodies.
@@ -126,4 +126,5 @@ fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
 
 fn exists(known: &Routine) -> Error {
     Error::new(Code::AlreadyExists, format!("{} \"{}\" exists already", known.kind, known.name))
+        .with_sqlstate(sqlstate::DUPLICATE_FUNCTION)
 }

@@ -14,6 +14,8 @@ pub enum ExistingRowsAction {
     Check,
     /// Fills in the missing columns of the existing rows, and validates the rows.
     Backfill,
+    /// Copy the rows of the table that this one replaces to their new buckets, and validate them.
+    Reshard,
 }
 
 /// The work on one table.
@@ -24,11 +26,14 @@ pub struct PendingTableWork {
     pub rows: ExistingRowsAction,
     /// Whether a unique index is built on existing rows.
     pub adds_unique: bool,
+    /// The table whose place this one takes at the commit, with a new primary key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<TableId>,
 }
 
 impl PendingTableWork {
     pub(crate) fn new(table: Table) -> Self {
-        Self { table, rows: ExistingRowsAction::None, adds_unique: false }
+        Self { table, rows: ExistingRowsAction::None, adds_unique: false, replaces: None }
     }
 
     pub(crate) fn add_index(&mut self, index: Index) {

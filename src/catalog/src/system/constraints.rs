@@ -139,7 +139,8 @@ fn foreign_keys(state: &State) -> impl Iterator<Item = (&ForeignKey, &Table, &Ta
 /// The unique keys of a table: name, kind, columns.
 fn keys(table: &Table) -> Vec<(String, &'static str, &[usize])> {
     let mut keys = Vec::from_iter(table.key_name().map(|name| (name, "PRIMARY KEY", &table.primary_key[..])));
-    keys.extend(table.unique_indexes().map(|index| (index.name.clone(), "UNIQUE", &index.columns[..])));
+    let on_columns = table.unique_indexes().filter(|index| index.is_on_visible_columns());
+    keys.extend(on_columns.map(|index| (index.name.clone(), "UNIQUE", &index.columns[..])));
     keys
 }
 

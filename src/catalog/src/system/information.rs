@@ -72,7 +72,8 @@ pub const TABLES: &[SystemTable] = &[
             ("increment", TEXT),
         ],
         |state, _| {
-            let known = state.sequences.named.keys().filter_map(|name| Some((name, state.sequences.by_name(name)?)));
+            let known =
+                state.standalone_sequences().filter_map(|(name, _)| Some((name, state.sequences.by_name(name)?)));
             let row = |(name, sequence): (&String, &model::Sequence)| {
                 let numbers = [sequence.start, sequence.min, sequence.max, sequence.increment].map(text);
                 in_public(
@@ -247,5 +248,10 @@ fn standard_type(ty: ColumnType) -> &'static str {
         ColumnType::Timestamp => "timestamp without time zone",
         ColumnType::TimestampTz => "timestamp with time zone",
         ColumnType::Json => "json",
+        ColumnType::Jsonb => "jsonb",
+        ColumnType::Interval => "interval",
+        ColumnType::Inet => "inet",
+        ColumnType::Enum(_) => "USER-DEFINED",
+        ColumnType::Array(_) => "ARRAY",
     }
 }

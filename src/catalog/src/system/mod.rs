@@ -12,6 +12,7 @@ mod tests;
 
 use crate::access::Identity;
 use crate::state::State;
+use model::sequence_change::{IdentityChange, SequenceChange};
 use model::{Alteration, Code, ColumnType, Error, Result, SchemaChange, Value};
 pub use programs::{SCHEDULES, schedule_row};
 
@@ -140,6 +141,10 @@ pub fn check_names(change: &SchemaChange) -> Result<()> {
         | SchemaChange::CreateSequence { .. }
         | SchemaChange::CreateRoutine { .. } => change.object_name(),
         SchemaChange::AlterTable { alteration: Alteration::RenameTable { to }, .. }
+        | SchemaChange::Sequence(
+            SequenceChange::Rename { to, .. }
+            | SequenceChange::Identity { change: IdentityChange::Add { name: Some(to), .. }, .. },
+        )
         | SchemaChange::RenameRoutine { to, .. } => to,
         _ => return Ok(()),
     };

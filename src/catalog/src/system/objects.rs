@@ -3,6 +3,7 @@
 use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::access::{Identity, Object};
 use crate::state::State;
+use model::index::{IndexDefinition, KeyValue};
 use model::routine::{Parameter, Returns, Routine};
 use model::{Column, ColumnType, Distribution, Generated, Rights, Table, TableState, Value};
 
@@ -101,11 +102,15 @@ pub const TABLES: &[SystemTable] = &[
             ("is_valid", BOOLEAN),
         ],
         |state, _| {
-            let row = |table: &Table, name: &str, columns: &[usize], unique, primary, valid| {
+            let row = |table: &Table, name: &str, definition: IndexDefinition, unique, primary, valid| {
+                let keys = definition.keys.iter().map(|key| match &key.value {
+                    KeyValue::Column(at) => table.columns[*at].name.as_str(),
+                    KeyValue::Expression(program, _) => program.text.as_str(),
+                });
                 vec![
                     text(&table.name),
                     text(name),
-                    list(column_names(table, columns)),
+                    list(keys),
                     Value::Boolean(unique),
                     Value::Boolean(primary),
                     Value::Boolean(valid),
@@ -114,13 +119,13 @@ pub const TABLES: &[SystemTable] = &[
             let mut rows = Vec::new();
             for table in tables(state) {
                 if !table.has_hidden_key() {
-                    rows.push(row(table, "primary", &table.primary_key, true, true, true));
+                    rows.push(row(table, "primary", IndexDefinition::on_columns(&table.primary_key), true, true, true));
                 }
                 for index in &table.indexes {
                     let global = table.global_unique(index);
                     let (unique, valid) =
                         (index.unique || global.is_some(), global.is_none_or(|global| global.is_valid));
-                    rows.push(row(table, &index.name, &index.columns, unique, false, valid));
+                    rows.push(row(table, &index.name, index.to_definition(), unique, false, valid));
                 }
             }
             rows
@@ -154,7 +159,7 @@ pub const TABLES: &[SystemTable] = &[
                     owner(state, &Object::Sequence(*id)),
                 ])
             };
-            state.sequences.named.iter().filter_map(row).collect()
+            state.standalone_sequences().filter_map(row).collect()
         },
     ),
     SystemTable::own(

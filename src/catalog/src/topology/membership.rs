@@ -7,7 +7,7 @@ use crate::topology::{
     INSTANCES_MAX, Instance, InstanceState, JoiningInstance, REPLICATION_FACTOR_MAX, Replicaset, ReplicasetState,
     TIERS_MAX, Tier, TierSpec, Topology, WEIGHT_DEFAULT, WEIGHT_MAX,
 };
-use model::{Code, Error, InstanceName, RaftId, ReplicasetName, Result, TierName, Value, value};
+use model::{Code, Error, InstanceName, RaftId, ReplicasetName, Result, TierName, Value, sqlstate, value};
 use replication::History;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_128;
@@ -152,6 +152,7 @@ impl State {
         }
         if joining.lost_power {
             changes.extend(self.remove_from_in_sync(name, &known.replicaset, version));
+            changes.extend(self.abort_resharding(&format!("instance \"{name}\" has lost power"), version));
         }
         Ok(changes)
     }
@@ -413,7 +414,8 @@ impl State {
         }
         check_tier(tier)?;
         if self.topology.tiers.contains_key(&tier.name) {
-            return Err(Error::new(Code::AlreadyExists, format!("tier \"{}\" exists already", tier.name)));
+            return Err(Error::new(Code::AlreadyExists, format!("tier \"{}\" exists already", tier.name))
+                .with_sqlstate(sqlstate::DUPLICATE_OBJECT));
         }
         if self.topology.tiers.len() >= TIERS_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TIERS_MAX} tiers at most")));

@@ -77,6 +77,7 @@ impl State {
         changes.extend(touched.into_iter().filter_map(|name| self.remove_lost_members(&name, lost, version)));
         // Copied rows may be lost, and buckets have changed owners.
         self.abandon_relocation(version);
+        changes.extend(self.abort_resharding("instances were lost", version));
         self.remove_dropped_tiers();
         Ok(changes)
     }
@@ -220,6 +221,35 @@ mod tests {
 
     fn lose(state: &mut State, names: &[&str]) -> Outcome {
         apply(state, Op::Recover { lost: names.iter().map(|name| InstanceName::from(*name)).collect() })
+    }
+
+    /// A cluster in which the rows of table `t` are being copied for its primary key.
+    fn resharding_cluster() -> State {
+        let mut state = State { format: model::Format::NEWEST, ..cluster() };
+        let prepare = |change| Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN };
+        let mut table = crate::tests::table("t", false);
+        table.columns[0].hidden = true;
+        apply(&mut state, prepare(model::SchemaChange::CreateTable { table })).into_result().unwrap();
+        apply(&mut state, Op::SchemaCommit { id: 1 }).into_result().unwrap();
+        let alteration = model::Alteration::AddPrimaryKey { columns: vec!["note".into()], name: None };
+        let changes = vec![model::SchemaChange::AlterTable { table: "t".into(), alteration }];
+        apply(&mut state, prepare(model::SchemaChange::Batch { changes, based_on: vec![] })).into_result().unwrap();
+        state
+    }
+
+    #[test]
+    fn a_possible_loss_of_copied_rows_aborts_the_new_primary_key() {
+        let restart = |lost_power| {
+            let instance = crate::JoiningInstance { lost_power, ..joining_instance(3, 0, "3") };
+            Op::Join { instance, tier: "default".into(), replaces: None }
+        };
+        let recovery = Op::Recover { lost: BTreeSet::from(["i3".into(), "i4".into()]) };
+        for (op, is_aborted) in [(recovery, true), (restart(true), true), (restart(false), false)] {
+            let mut state = resharding_cluster();
+            apply(&mut state, op).into_result().unwrap();
+            assert_eq!(state.schema.finished.get(&2).is_some_and(Option::is_some), is_aborted);
+            assert_eq!(state.schema.tables["t"].location.is_frozen, !is_aborted);
+        }
     }
 
     #[test]

@@ -32,7 +32,14 @@ pub fn users() -> Layout {
         column("name", ColumnType::Varchar { length: 8 }, true),
         column("age", ColumnType::SmallInt, true),
     ]);
-    users.indexes.push(Index { id: 1, name: "by_age".into(), columns: vec![2], unique: false });
+    users.indexes.push(Index {
+        id: 1,
+        name: "by_age".into(),
+        columns: vec![2],
+        unique: false,
+        is_standalone: false,
+        definition: None,
+    });
     Layout::new(Arc::new(users))
 }
 
@@ -276,8 +283,14 @@ impl Store for MemoryStore<'_> {
     /// Supports only '=' and integer '+', with fields counted from 1.
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let Some(at) = self.position(space, key) else { return Ok(false) };
-        let tuple = self.spaces.borrow().tuples[&space][at].clone();
-        let mut fields = Reader::new(&tuple);
+        let new = self.updated(&self.spaces.borrow().tuples[&space][at], operations)?;
+        out.extend_from_slice(&new);
+        self.spaces.borrow_mut().tuples.get_mut(&space).unwrap()[at] = new;
+        Ok(true)
+    }
+
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+        let mut fields = Reader::new(tuple);
         let len = fields.array_len().unwrap();
         let mut fields: Vec<Vec<u8>> = (0..len).map(|_| fields.raw().unwrap().to_vec()).collect();
         let mut operations = Reader::new(operations);
@@ -297,9 +310,7 @@ impl Store for MemoryStore<'_> {
         let mut new = Vec::new();
         msgpack::write_array_len(&mut new, fields.len());
         new.extend(fields.concat());
-        out.extend_from_slice(&new);
-        self.spaces.borrow_mut().tuples.get_mut(&space).unwrap()[at] = new;
-        Ok(true)
+        Ok(new)
     }
 }
 

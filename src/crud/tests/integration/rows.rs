@@ -173,7 +173,14 @@ fn nan_is_rejected_in_indexed_columns() {
         Code::ValueOutOfRange
     );
     assert_eq!(writer.key(&mut Reader::new(&pack(std::slice::from_ref(&nan))), &mut Vec::new()), Ok(None));
-    measures.indexes.push(Index { id: 1, name: "by_value".into(), columns: vec![1], unique: false });
+    measures.indexes.push(Index {
+        id: 1,
+        name: "by_value".into(),
+        columns: vec![1],
+        unique: false,
+        is_standalone: false,
+        definition: None,
+    });
     let indexed = Layout::new(Arc::new(measures));
     assert_eq!(row(&indexed, &[one, nan]).unwrap_err().code, Code::ValueOutOfRange);
 }

@@ -247,7 +247,14 @@ fn values_after_an_inexact_key_part_are_ignored() {
         column("a", ColumnType::Integer, true),
         column("b", ColumnType::Integer, true),
     ]);
-    table.indexes.push(Index { id: 1, name: "both".into(), columns: vec![1, 2], unique: false });
+    table.indexes.push(Index {
+        id: 1,
+        name: "both".into(),
+        columns: vec![1, 2],
+        unique: false,
+        is_standalone: false,
+        definition: None,
+    });
     let layout = Layout::new(Arc::new(table));
     let pair = |operator| (operator, "both", Value::Array(vec![Value::Double(3.4), int(7)]));
     let found = selection(&layout, &[pair(">=")]).unwrap().lower.unwrap();

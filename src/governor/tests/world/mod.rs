@@ -77,6 +77,7 @@ impl World {
     pub fn bootstrap(&mut self, name: &str, dc: &str, replication_factor: u32) -> TestResult {
         self.propose(Op::Bootstrap {
             cluster: "scene".into(),
+            format: model::Format::FIRST,
             id: "b1a5e5c0-0000-4000-8000-000000000001".into(),
             instance: joining_instance(name, dc),
             tier: TierSpec {

@@ -61,7 +61,7 @@ pub(super) fn scan(table: &Arc<Table>, columns: &[(usize, Slot)], needs: Needs) 
         let found = restricted.restrictions_of(condition, number);
         restricted.restrictions.extend(found);
     }
-    let secondary = table.indexes.iter().map(|index| restricted.access_path(index.id, &index.columns, index.unique));
+    let secondary = table.built_indexes().map(|index| restricted.access_path(index.id, &index.columns, index.unique));
     let cheaper = |best: AccessPath, other: AccessPath| if other.cost < best.cost { other } else { best };
     let path = secondary.fold(restricted.access_path(0, &table.primary_key, true), cheaper);
     let (location, sharding_key) = restricted.location()?;

@@ -20,6 +20,7 @@ use std::ffi::c_int;
 use std::net::SocketAddr;
 use tlua::ffi::lua_State;
 use wire::message::{decode, encode};
+use wire::verifier::{self, ScramVerifier};
 
 static LUA: Script = Script { name: c"=picodata.internal.logins", source: include_str!("logins.lua"), uses: &[] };
 
@@ -34,6 +35,8 @@ thread_local! {
     static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };
     /// The catalog's `logins_version` at which Tarantool's users were last seen to match the catalog.
     static SEEN: Cell<u64> = const { Cell::new(0) };
+    /// The result of `configured_verifier`, which takes milliseconds.
+    static CONFIGURED: OnceCell<Option<ScramVerifier>> = const { OnceCell::new() };
 }
 
 /// Starts the fiber that writes Tarantool's users on a master.
@@ -220,6 +223,69 @@ pub fn log_in(name: &str, hash: &str, peer: SocketAddr) -> Result<RoleId> {
     }
 }
 
+/// Returns the verifier against which a SCRAM login is checked. It is a mock one if the user cannot log in with SCRAM.
+/// Yields.
+///
+/// Errors: `NotReady` before this instance is a member.
+pub fn scram_verifier(name: &str) -> Result<ScramVerifier> {
+    let mock = mock_verifier(node::get()?, name)?;
+    Ok(login_role(&latest::access_view()?.state, name).and_then(scram_of).unwrap_or(mock))
+}
+
+/// Like `log_in`, after a SCRAM exchange. `proven` is the verifier for which the client's proof was right. Returns None
+/// if the user or the password is wrong. Yields.
+///
+/// Errors: `LimitExceeded` while too many logins are delayed; `AccessDenied` without the CONNECT privilege.
+pub fn log_in_with_scram(name: &str, proven: Option<&ScramVerifier>, peer: SocketAddr) -> Result<Option<RoleId>> {
+    let peer = peer.to_string();
+    let decide = || {
+        let exists = login_role(&node::get()?.state(), name).is_some();
+        let args = encode(&(name, exists, proven.is_some(), &peer))?;
+        let refusal: Vec<String> = decode(&internal::AUTHENTICATION.call_msgpack("throttle", &args)?)?;
+        if let Some(reason) = refusal.into_iter().next() {
+            return Err(Error::new(Code::LimitExceeded, reason));
+        }
+        // The user may have changed during the exchange or the delay.
+        let state = latest::access_view()?.state;
+        match login_role(&state, name).filter(|role| proven.is_some() && scram_of(role).as_ref() == proven) {
+            Some(role) => check_connect(&state, role).map(|()| Some(role.id)),
+            None => Ok(None),
+        }
+    };
+    let outcome = decide();
+    record_login(name, &peer, matches!(outcome, Ok(Some(_))));
+    outcome
+}
+
+fn login_role<'a>(state: &'a State, name: &str) -> Option<&'a catalog::access::Role> {
+    state.access.find_role(name).map(|role| &**role).filter(|role| role.can_log_in)
+}
+
+fn mock_verifier(node: &Node, name: &str) -> Result<ScramVerifier> {
+    // The cluster's id is random, the same on all instances, and unknown to clients that have not logged in.
+    ScramVerifier::mock(name, &node.me.cluster_id)
+}
+
+fn scram_of(role: &catalog::access::Role) -> Option<ScramVerifier> {
+    if !is_managed(role) {
+        let node = node::get().ok()?;
+        return CONFIGURED.with(|cell| cell.get_or_init(|| configured_verifier(node, &role.name)).clone());
+    }
+    ScramVerifier::parse(role.verifier.as_ref()?.scram_sha_256.as_ref()?)
+}
+
+/// Computes the verifier of the option `admin_password`, which applies until the catalog has a password for `admin`.
+fn configured_verifier(node: &Node, name: &str) -> Option<ScramVerifier> {
+    let (password, salt) = (node.config.admin_password.as_ref()?, mock_verifier(node, name).ok()?.salt);
+    let made = verifier::from_password(password.as_bytes(), &salt.try_into().ok()?).ok()?;
+    ScramVerifier::parse(&made.scram_sha_256?)
+}
+
+fn record_login(name: &str, peer: &str, is_accepted: bool) {
+    let event = if is_accepted { "login" } else { "login refused" };
+    audit::record(event, &[("user", name.into()), ("address", peer.into())]);
+}
+
 /// Whether a user whom `log_in` has accepted with this hash could still log in with it.
 pub fn is_still_valid(state: &State, user: RoleId, hash: &str) -> bool {
     state.access.roles.get(&user).is_some_and(|role| !is_managed(role) || check_role(state, role, hash).is_ok())
@@ -252,8 +318,7 @@ pub unsafe extern "C-unwind" fn note_login(l: *mut lua_State) -> c_int {
     unsafe {
         crate::host::lua::return_bytes(l, || {
             let text = |index| bytes_arg(l, index).map(String::from_utf8_lossy).unwrap_or_default().into_owned();
-            let event = if text(3) == "yes" { "login" } else { "login refused" };
-            audit::record(event, &[("user", text(1).into()), ("address", text(2).into())]);
+            record_login(&text(1), &text(2), text(3) == "yes");
             Ok(Vec::new())
         })
     }
@@ -275,10 +340,15 @@ fn is_managed(role: &catalog::access::Role) -> bool {
 }
 
 fn check_role(state: &State, role: &catalog::access::Role, hash: &str) -> Result<()> {
-    let refusal = match role.can_log_in && hash_of(role).is_some_and(|known| known == hash) {
-        true if state.access.may_connect(role.id) => return Ok(()),
-        true => format!("user \"{}\" has no CONNECT privilege on the database", role.name),
-        false => "the password was changed, or the user may not log in any more".into(),
-    };
-    Err(Error::new(Code::AccessDenied, refusal))
+    match role.can_log_in && hash_of(role).is_some_and(|known| known == hash) {
+        true => check_connect(state, role),
+        false => Err(Error::new(Code::AccessDenied, "the password was changed, or the user may not log in any more")),
+    }
+}
+
+fn check_connect(state: &State, role: &catalog::access::Role) -> Result<()> {
+    if state.access.may_connect(role.id) {
+        return Ok(());
+    }
+    Err(Error::new(Code::AccessDenied, format!("user \"{}\" has no CONNECT privilege on the database", role.name)))
 }

@@ -142,7 +142,8 @@ pub fn serve_create_index(call: &mut Call<'_>) -> Result<()> {
         let result = query::execute(&call.session().with_settings(settings), &text, &[]);
         return reply(call, result.map(drop), ignored);
     }
-    let index = Index { id: 0, name: options.name, columns, unique: options.unique };
+    let index =
+        Index { id: 0, name: options.name, columns, unique: options.unique, is_standalone: false, definition: None };
     change(call, SchemaChange::CreateIndex { table, index }, ignored, options.timeout)
 }
 

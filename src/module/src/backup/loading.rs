@@ -5,13 +5,15 @@
 
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
-use crate::node;
+use crate::node::{self, raft::disk::ENTRY_BYTES_MAX};
 use crate::router::{self, RoutingSnapshot, TableRoute};
 use crate::storage::transactions::messages;
 use crate::storage::{self, spaces};
 use catalog::State;
+use catalog::op::FORMAT_WITH_POSTGRES;
 use crud::Layout;
 use crud::batch::no_such_table;
+use crud::oversized::split_row;
 use crud::portable::write_stored;
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::wire::{self, OpKind, OpResponse};
@@ -27,6 +29,8 @@ const SLICE_ROWS: usize = 512;
 const SLICE_BYTES: usize = 256 << 10;
 /// The slices of one call that are under way at a time, so that masters write while replicas confirm.
 const SLICES_MAX: usize = 8;
+/// The largest row that surely fits in a log entry, beside the entry's other fields.
+const GLOBAL_ROW_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);
 
 /// A portable row with its bucket.
 type Row<'a> = (BucketId, &'a [u8]);
@@ -51,12 +55,24 @@ pub(super) fn load(id: u64, table: TableId, rows: &[u8], deadline: Deadline) -> 
     if route.layout.is_sharded() {
         return router.with_retries(deadline, false, || send(id, &route.layout, &mut left, deadline));
     }
-    slices(&left).try_for_each(|slice| {
-        // A call that was held up must not overwrite a row after the restore.
-        node::get()?.state().restores.running(id)?;
-        router::global::write_rows(&route.layout, OpKind::Restore, slice.iter().map(|(_, row)| *row), deadline)
-            .map(drop)
-    })
+    slices(&left).try_for_each(|slice| load_global(id, &route.layout, slice, deadline))
+}
+
+fn load_global(id: u64, layout: &Layout, slice: &[Row<'_>], deadline: Deadline) -> Result<()> {
+    let node = node::get()?;
+    // A call that was held up must not overwrite a row after the restore.
+    let check_running = || node.state().restores.running(id).map(drop);
+    if let [(_, row)] = slice
+        && row.len() > GLOBAL_ROW_BYTES_MAX
+        && node.state().format >= FORMAT_WITH_POSTGRES
+    {
+        return split_row(layout, row, GLOBAL_ROW_BYTES_MAX)?.into_iter().try_for_each(|changes| {
+            check_running()?;
+            router::global::write(&layout.table, changes, deadline).map(drop)
+        });
+    }
+    check_running()?;
+    router::global::write_rows(layout, OpKind::Restore, slice.iter().map(|(_, row)| *row), deadline).map(drop)
 }
 
 fn check_restoring(state: &State, id: u64, table: &Table) -> Result<()> {

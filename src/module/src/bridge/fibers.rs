@@ -1,18 +1,25 @@
-//! A pool of fibers that run the worker threads' requests that may yield. Fibers are reused while there is work.
+//! Pools of fibers that run other threads' requests that may yield. Fibers are reused while there is work.
 
 use crate::host::clock::Deadline;
-use crate::host::fiber::{self, Event};
+use crate::host::fiber::{self, Event, WaitOutcome};
 use model::Result;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The maximum number of fibers that run jobs for worker threads. Further jobs wait for a free fiber.
-const FIBERS_MAX: usize = 512;
 /// An idle fiber exits after this time.
 const IDLE_MS: u64 = 5_000;
 
 pub type Job = Box<dyn FnOnce()>;
+
+#[derive(Clone, Copy)]
+pub enum Pool {
+    /// For the requests of worker threads.
+    Workers,
+    /// For the statements of clients. They wait for worker threads and for each other's locks, so they must neither take
+    /// the fibers that those need, nor queue behind each other. The limit on connections bounds their number.
+    Clients,
+}
 
 struct Fibers {
     jobs: RefCell<VecDeque<Job>>,
@@ -22,45 +29,57 @@ struct Fibers {
 }
 
 thread_local! {
-    static FIBERS: RefCell<Option<Rc<Fibers>>> = const { RefCell::new(None) };
+    static POOLS: RefCell<[Option<Rc<Fibers>>; 2]> = const { RefCell::new([None, None]) };
 }
 
-fn fibers() -> Result<Rc<Fibers>> {
-    FIBERS.with_borrow_mut(|slot| {
-        if let Some(fibers) = slot {
-            return Ok(Rc::clone(fibers));
+impl Pool {
+    /// The name of the pool's fibers, and their maximum number. Further jobs wait for a free fiber.
+    fn name_and_fibers_max(self) -> (&'static str, usize) {
+        match self {
+            Self::Workers => ("pico_bridge", 512),
+            Self::Clients => ("pico_statement", usize::MAX),
         }
-        let fibers = Rc::new(Fibers {
-            jobs: RefCell::default(),
-            work: Event::new()?,
-            running: Cell::new(0),
-            idle: Cell::new(0),
-        });
-        Ok(Rc::clone(slot.insert(fibers)))
-    })
-}
-
-/// Queues `job` to run in a fiber. The permits in `tx` limit the number of jobs. If no fiber can be allocated, the job
-/// is dropped, which its sender notices.
-pub fn submit(job: Job) {
-    let fibers = match fibers() {
-        Ok(fibers) => fibers,
-        Err(error) => return log::error!("no fiber for a worker thread's request: {error}"),
-    };
-    fibers.jobs.borrow_mut().push_back(job);
-    if fibers.jobs.borrow().len() <= fibers.idle.get() {
-        return fibers.work.notify_one();
     }
-    if fibers.running.get() < FIBERS_MAX {
-        let worker = Rc::clone(&fibers);
-        match fiber::spawn("pico_bridge", move || worker.work()) {
-            Ok(_) => fibers.running.set(fibers.running.get() + 1),
-            Err(error) if fibers.running.get() == 0 => {
-                log::error!("no fiber for a worker thread's request: {error}");
-                fibers.jobs.borrow_mut().clear();
+
+    fn fibers(self) -> Result<Rc<Fibers>> {
+        POOLS.with_borrow_mut(|pools| {
+            let slot = &mut pools[self as usize];
+            if let Some(fibers) = slot {
+                return Ok(Rc::clone(fibers));
             }
-            // No fiber could be started, but a running one will pick the job up.
-            Err(_) => {}
+            let fibers = Rc::new(Fibers {
+                jobs: RefCell::default(),
+                work: Event::new()?,
+                running: Cell::new(0),
+                idle: Cell::new(0),
+            });
+            Ok(Rc::clone(slot.insert(fibers)))
+        })
+    }
+
+    /// Queues `job` to run in a fiber. The callers limit the number of jobs. If no fiber can be allocated, the job is
+    /// dropped, which its sender notices.
+    pub fn submit(self, job: Job) {
+        let (name, fibers_max) = self.name_and_fibers_max();
+        let fibers = match self.fibers() {
+            Ok(fibers) => fibers,
+            Err(error) => return log::error!("no fiber for another thread's request: {error}"),
+        };
+        fibers.jobs.borrow_mut().push_back(job);
+        if fibers.jobs.borrow().len() <= fibers.idle.get() {
+            return fibers.work.notify_one();
+        }
+        if fibers.running.get() < fibers_max {
+            let worker = Rc::clone(&fibers);
+            match fiber::spawn(name, move || worker.work()) {
+                Ok(_) => fibers.running.set(fibers.running.get() + 1),
+                Err(error) if fibers.running.get() == 0 => {
+                    log::error!("no fiber for another thread's request: {error}");
+                    fibers.jobs.borrow_mut().clear();
+                }
+                // No fiber could be started, but a running one will pick the job up.
+                Err(_) => {}
+            }
         }
     }
 }
@@ -70,10 +89,10 @@ impl Fibers {
         loop {
             self.run_jobs();
             self.idle.set(self.idle.get() + 1);
-            self.work.wait(Deadline::after_ms(IDLE_MS));
+            let outcome = self.work.wait(Deadline::after_ms(IDLE_MS));
             self.idle.set(self.idle.get() - 1);
-            let is_wanted = !self.jobs.borrow().is_empty();
-            if !is_wanted {
+            // A fiber stays even if another one has taken the job for which it was woken.
+            if outcome != WaitOutcome::Woken && self.jobs.borrow().is_empty() {
                 break;
             }
         }

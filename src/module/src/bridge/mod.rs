@@ -5,15 +5,19 @@
 //! needs Tarantool awaits `on_tx` for work that takes microseconds, or `on_tx_fiber` for work that may yield. Worker
 //! threads never call Tarantool themselves: everything goes through `host::inbox`.
 
+mod fiber_limit;
 mod fibers;
+mod own_fiber;
 mod run;
 pub mod threads;
 mod tx;
 
+pub use fiber_limit::FiberLimit;
 use model::Result;
+pub use own_fiber::on_own_fiber;
 pub use run::run;
 pub use threads::configure;
-pub use tx::{on_tx, on_tx_fiber};
+pub use tx::{on_tx, on_tx_fiber, submit_for_client};
 
 /// Runs `future` on the worker threads; no fiber waits for it.
 ///

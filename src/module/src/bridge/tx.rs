@@ -1,9 +1,10 @@
 //! Runs a closure on the tx thread for a worker thread, which awaits its result.
 
-use super::{fibers, threads};
+use super::fibers::{Job, Pool};
+use super::threads;
 use crate::host::cpu_yield;
 use crate::host::{guard, inbox};
-use model::Result;
+use model::{Code, Error, Result};
 use tokio::sync::{Semaphore, oneshot};
 
 /// The most concurrent requests to the tx thread; further ones wait for a permit. Together with `run::RUNNING_MAX`
@@ -26,13 +27,23 @@ pub async fn on_tx<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'st
 ///
 /// Errors: as `on_tx`.
 pub async fn on_tx_fiber<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    send_to_tx(f, fibers::submit).await
+    send_to_tx(f, |job| Pool::Workers.submit(job)).await
+}
+
+/// Starts a client's statement on a fiber that worker threads do not need. The job must catch its panics.
+///
+/// Errors: `NotReady` during shutdown, or when the tx thread is far behind.
+pub fn submit_for_client(job: impl FnOnce() + Send + 'static) -> Result<()> {
+    match inbox::post_droppable(move || Pool::Clients.submit(Box::new(job))) {
+        true => Ok(()),
+        false => Err(Error::new(Code::NotReady, "the instance is overloaded or shutting down")),
+    }
 }
 
 /// Sends `f` to the tx thread and awaits its result. `start` is called there, and either runs the job or queues it.
 async fn send_to_tx<T: Send + 'static>(
     f: impl FnOnce() -> Result<T> + Send + 'static,
-    start: impl FnOnce(fibers::Job) + Send + 'static,
+    start: impl FnOnce(Job) + Send + 'static,
 ) -> Result<T> {
     let permit = PERMITS.acquire().await.map_err(|_| threads::stopped_error())?;
     let (sender, receiver) = oneshot::channel();

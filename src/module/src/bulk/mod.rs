@@ -28,12 +28,12 @@ fn deadline_of(options: &Options<'_>) -> Result<Deadline> {
     Ok(Deadline::after_ms(options.duration_ms("timeout", 0.001..=86_400.0)?.unwrap_or(TIMEOUT_DEFAULT_MS)))
 }
 
-/// Returns the positions of the columns that the option `columns` names; by default all.
+/// Returns the positions of the columns that the option `columns` names; by default all but the generated ones.
 ///
 /// Errors: `Argument`, `NoSuchColumn`.
 fn chosen_columns(options: &Options<'_>, layout: &Layout) -> Result<Vec<usize>> {
     if options.raw("columns").is_none() {
-        return Ok(layout.visible.clone());
+        return Ok(layout.table.assignable_positions().collect());
     }
     let mut columns = Vec::new();
     for name in options::items(options.array("columns")?)? {

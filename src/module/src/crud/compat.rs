@@ -52,11 +52,11 @@ fn describe(route: &TableRoute) -> Result<Vec<u8>> {
     };
     let columns = route.layout.visible.iter().map(|at| &table.columns[*at]).map(|column| ColumnDescription {
         name: &column.name,
-        sql_type: column.ty.to_string(),
+        sql_type: column.ty.with_jsonb_as_json().with_enum_as_text().to_string(),
         is_nullable: column.nullable,
-        has_default: column.default.is_some(),
+        has_default: column.default.is_some() || column.expression.is_some(),
     });
-    let indexes = table.indexes.iter().map(|index| IndexDescription {
+    let indexes = table.indexes.iter().filter(|index| index.is_on_visible_columns()).map(|index| IndexDescription {
         name: &index.name,
         columns: names(&index.columns),
         is_unique: index.unique || table.constraints.global_unique.iter().any(|unique| unique.index == index.id),

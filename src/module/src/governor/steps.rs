@@ -104,7 +104,7 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
         Ok(()) => None,
         // A transient error does not reject the change: the leader retries.
         Err(error) if error.code.is_retryable() => return Err(error),
-        Err(error) => Some(error.to_string()),
+        Err(error) => Some(model::abort_reason::from_error(&error)),
     };
     failpoint::trigger("schema.built");
     *node.status.schema.borrow_mut() = Some((id, outcome));

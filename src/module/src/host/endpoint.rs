@@ -28,6 +28,9 @@ pub type AccessCheck = fn(&Session, &str) -> Result<()>;
 /// Checks that the named function may be called in the transaction that the running fiber has open.
 pub type TransactionCheck = fn(&str) -> Result<()>;
 
+/// Tells whether all callers of the named RPC can read an error in the form of `wire::failure`.
+pub type DetailsCheck = fn(&str) -> bool;
+
 /// A callback that receives the session, name and arguments of each call of a user-facing function.
 pub type CallObserver = fn(&Session, &'static str, &[u8]);
 
@@ -85,11 +88,16 @@ impl Endpoint {
 impl Endpoint {
     #[inline]
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
-        let measured = self.operation.get().map(|operation| (operation, time_s(operation)));
-        let result = match WRAPPER.get().filter(|_| self.access_check.is_some()) {
+        self.measure(|| match WRAPPER.get().filter(|_| self.access_check.is_some()) {
             Some(wrapper) => wrapper(call, &|call| self.check_and_run(handler, call)),
             None => self.check_and_run(handler, call),
-        };
+        })
+    }
+
+    #[inline]
+    fn measure<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let measured = self.operation.get().map(|operation| (operation, time_s(operation)));
+        let result = work();
         if let Some((operation, began_s)) = measured {
             operation.record(time_s(operation) - began_s, result.as_ref().err().map(|error| error.code));
         }
@@ -106,12 +114,31 @@ impl Endpoint {
             access_check(call.session, self.name)?;
             RESTRICTION.get().unwrap_or(check_no_transaction)(self.name)
         });
-        checked.and_then(|()| handler(call)).inspect_err(|error| {
-            // A denied RPC is audited on the calling instance, which knows the user.
-            if error.code == Code::AccessDenied && !self.is_for_peers {
-                let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
-                audit::record_for_session(call.session, "denied", &about);
+        checked.and_then(|()| handler(call)).inspect_err(|error| self.audit_denial(call.session, error))
+    }
+
+    /// Audits the error of a call, if it is a denial of access.
+    pub fn audit_denial(&self, session: &Session, error: &Error) {
+        // A denied RPC is audited on the calling instance, which knows the user.
+        if error.code == Code::AccessDenied && !self.is_for_peers {
+            let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
+            audit::record_for_session(session, "denied", &about);
+        }
+    }
+
+    /// Measures and audits work as a call of this function, for a protocol that has its own messages. The work must
+    /// check access itself. `args` encodes the arguments of that call, if the audit needs them.
+    pub fn observe<T>(
+        &self,
+        session: &Session,
+        args: impl FnOnce() -> Vec<u8>,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        self.measure(|| {
+            if let Some(observer) = OBSERVER.get() {
+                observer(session, self.name, &args());
             }
+            work().inspect_err(|error| self.audit_denial(session, error))
         })
     }
 }
@@ -137,6 +164,12 @@ thread_local! {
     static WRAPPER: Cell<Option<CallWrapper>> = const { Cell::new(None) };
     static RESTRICTION: Cell<Option<TransactionCheck>> = const { Cell::new(None) };
     static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
+    static DETAILS_CHECK: Cell<Option<DetailsCheck>> = const { Cell::new(None) };
+}
+
+/// Sets the check that decides whether an RPC sends the details of its error.
+pub fn set_details_check(check: DetailsCheck) {
+    DETAILS_CHECK.set(Some(check));
 }
 
 /// Sets a check that runs before each RPC from another instance.
@@ -280,9 +313,24 @@ unsafe extern "C" fn enter_from_iproto(
         if matches!(arrived, Reassembly::Incomplete) {
             return call.reply(&[NIL]);
         }
-        endpoint.enter(endpoint.handler.get(), &mut call)?;
-        if call.replied { Ok(()) } else { call.reply(&[NIL]) }
+        match endpoint.enter(endpoint.handler.get(), &mut call) {
+            Ok(()) if call.replied => Ok(()),
+            Ok(()) => call.reply(&[NIL]),
+            Err(error) if endpoint.is_for_peers => fail_rpc(&mut call, error),
+            Err(error) => Err(error),
+        }
     })
+}
+
+/// Replies with an error if it has details, which Tarantool would drop. Returns any other error, to be raised.
+#[cold]
+fn fail_rpc(call: &mut Call<'_>, error: Error) -> Result<()> {
+    // An application's own number is only in Tarantool's form.
+    let has_details = error.details.is_some() && error.own_number.is_none();
+    if !has_details || call.replied || !DETAILS_CHECK.get().is_some_and(|check| check(call.name)) {
+        return Err(error);
+    }
+    wire::failure::encode(&error).and_then(|reply| call.reply(&reply)).map_err(|_| error)
 }
 
 enum Sink {

@@ -1,14 +1,11 @@
 //! Passes the HTTP server's requests to the tx thread.
-//!
-//! Logins and calls get fibers of their own. They may wait for long, and in the pool of `bridge` they would hold fibers
-//! that queries need in order to finish.
 
 use super::process::Process;
 use super::{collect, health};
 use crate::access::logins;
-use crate::bridge;
+use crate::bridge::{self, FiberLimit};
 use crate::host::audit::{self, Client};
-use crate::host::{endpoint, fiber, guard, session};
+use crate::host::{endpoint, session};
 use crate::node;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -19,14 +16,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::{Semaphore, oneshot};
 use web::backend::logged_out_error;
 use web::health::{Problem, TX_TIMEOUT};
 use web::{Backend, User};
 
 /// Both are far below the limit on connections, so that some are always left for health checks.
-static LOGINS: FiberLimit = FiberLimit::new(256, "logins");
-static CALLS: FiberLimit = FiberLimit::new(128, "calls");
+static LOGINS: FiberLimit = FiberLimit::new("pico_http", 256, "logins over HTTP");
+static CALLS: FiberLimit = FiberLimit::new("pico_http", 128, "calls over HTTP");
 /// Starts above the ids that Tarantool's sessions can reach.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
 
@@ -51,7 +47,7 @@ impl Backend for InstanceBackend {
             let id = logins::log_in(&name, &password_hash, peer)?;
             Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(1 << u16::BITS, Ordering::Relaxed) })
         };
-        LOGINS.run(log_in).boxed()
+        run(&LOGINS, log_in).boxed()
     }
 
     fn call(
@@ -68,7 +64,7 @@ impl Backend for InstanceBackend {
                 endpoint.ok_or_else(|| Error::internal(format!("{function} is not a function for users")))?;
             as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(user.session, &args)))
         };
-        CALLS.run(call).boxed()
+        run(&CALLS, call).boxed()
     }
 
     fn check_monitor(&self, user: User, peer: SocketAddr) -> BoxFuture<'static, Result<()>> {
@@ -90,6 +86,7 @@ impl Backend for InstanceBackend {
         let process = Arc::clone(&self.process);
         async move {
             process.collect(&mut snapshot);
+            crate::pg::collect(&mut snapshot);
             metrics::requests::collect(&mut snapshot);
             metrics::events::collect(&mut snapshot);
             let mut extended = snapshot.clone();
@@ -120,34 +117,11 @@ fn as_client<T>(user: &User, peer: SocketAddr, work: impl FnOnce() -> T) -> T {
     audit::with_client(audit::is_open().then(|| Client::new(&user.name, &peer.to_string())), work)
 }
 
-/// A limit on the fibers that do one kind of work.
-struct FiberLimit {
-    permits: Semaphore,
-    count: usize,
-    work: &'static str,
-}
-
-impl FiberLimit {
-    const fn new(count: usize, work: &'static str) -> Self {
-        Self { permits: Semaphore::const_new(count), count, work }
-    }
-
-    /// Runs `work` on a new fiber.
-    ///
-    /// Errors: `LimitExceeded`, `NotReady`; those of `work`.
-    async fn run<T: Send + 'static>(&'static self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-        health::check_responsive().await?;
-        let permit = self.permits.try_acquire().map_err(|_| {
-            let message = format!("{} {} over HTTP are already in progress", self.count, self.work);
-            Error::new(Code::LimitExceeded, message).with_hint("try again later")
-        })?;
-        let (sender, receiver) = oneshot::channel();
-        let body = move || {
-            // This fails only if the client has gone.
-            let _ = sender.send(guard::catch_panic(work));
-            drop(permit);
-        };
-        bridge::on_tx(|| fiber::spawn("pico_http", body).map(drop)).await?;
-        receiver.await.unwrap_or_else(|_| Err(Problem::Stopping.into()))
-    }
+/// Runs `work` on a new fiber, unless the tx thread is unresponsive.
+async fn run<T: Send + 'static>(
+    limit: &'static FiberLimit,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    health::check_responsive().await?;
+    limit.run(work).await
 }

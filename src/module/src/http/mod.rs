@@ -13,17 +13,16 @@ mod process;
 
 use crate::bridge::threads;
 use crate::host::{endpoint, process::open_files_limit};
+use crate::net::listen_address;
 use backend::InstanceBackend;
 use boot::Config;
 use boot::http::HttpConfig;
 use model::{Code, Error, Result};
 use std::cell::RefCell;
-use std::io;
 use std::mem::ManuallyDrop;
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
-use web::tls::Certificate;
+use tls::Certificate;
 use web::{Server, ServerOptions};
 
 const CONNECTIONS_MAX: usize = 1_024;
@@ -42,7 +41,7 @@ pub fn start(config: &Config, data_folder: &Path) -> Result<()> {
     let Some(http) = &config.http else { return Ok(()) };
     let certificate = load_certificate(http)?;
     let backend = Arc::new(InstanceBackend::new(data_folder));
-    let server = resolve(&http.listen).and_then(|address| {
+    let server = listen_address(&http.listen).and_then(|address| {
         let options = ServerOptions {
             address,
             certificate,
@@ -72,15 +71,6 @@ pub fn on_started(has_succeeded: bool) {
 
 /// Errors: `Config`.
 pub fn load_certificate(http: &HttpConfig) -> Result<Option<Certificate>> {
-    let loaded = http.tls.as_ref().map(|files| Certificate::load(files.certificate.as_ref(), files.key.as_ref()));
+    let loaded = http.tls.as_ref().map(|files| Certificate::load(files.certificate.as_ref(), files.key.as_ref(), None));
     loaded.transpose().map_err(|error| error.with_subject("picodata.start: http"))
-}
-
-/// Resolves a host name. IPv4 is preferred, because clients of `localhost` often try nothing else.
-fn resolve(address: &boot::Address) -> io::Result<SocketAddr> {
-    if address.host == "*" {
-        return Ok((Ipv4Addr::UNSPECIFIED, address.port).into());
-    }
-    let found = (address.host.as_str(), address.port).to_socket_addrs()?;
-    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }

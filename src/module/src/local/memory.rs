@@ -8,7 +8,7 @@ use super::notes;
 use crate::host::clock;
 use crate::host::lua::internal;
 use boot::memtx::{FreeSlots, MemtxStats, TUPLE_OVERHEAD_BYTES, slab_bytes_for_tuple};
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 use serde::Deserialize;
 use std::cell::{Cell, RefCell};
 
@@ -51,7 +51,8 @@ fn take_slot(bytes: i64) -> bool {
 }
 
 fn full_error() -> Error {
-    let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log");
+    let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log")
+        .with_sqlstate(sqlstate::OUT_OF_MEMORY);
     error.with_hint("delete rows, add instances, or start this instance with more memtx_memory")
 }
 

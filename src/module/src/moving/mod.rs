@@ -12,7 +12,7 @@ pub mod relocation;
 pub mod size_sampler;
 mod source;
 pub mod stalls;
-mod sweep;
+pub mod sweep;
 mod throttle;
 
 use crate::host::{Call, fiber};

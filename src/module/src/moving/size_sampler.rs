@@ -135,7 +135,7 @@ fn encode_compact(value: &impl serde::Serialize) -> Result<Vec<u8>> {
 
 /// The memory that a row of this table uses in addition to its fields.
 pub(super) fn row_overhead(layout: &Layout) -> u64 {
-    TUPLE_BYTES + ENTRY_BYTES * (1 + layout.table.indexes.len() as u64)
+    TUPLE_BYTES + ENTRY_BYTES * (1 + layout.table.built_indexes().count() as u64)
 }
 
 fn is_on_disk(layout: &Layout) -> bool {

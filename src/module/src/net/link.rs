@@ -475,13 +475,13 @@ impl Link {
 
     /// Delivers a response to the fibers that wait for it.
     fn deliver(&self, content: Content, answer: ResponseBody<'_>) {
-        match (content, answer) {
-            (Content::Call(key), answer) => {
+        match (content, self.result_of(answer)) {
+            (Content::Call(key), result) => {
                 if let Some(wait) = self.waits.borrow_mut().get_mut(key) {
-                    settle(wait, outcome_of(answer));
+                    settle(wait, result.map(<[u8]>::to_vec));
                 }
             }
-            (Content::Batch(keys), ResponseBody::Values(value)) => match batch::split_results(value) {
+            (Content::Batch(keys), Ok(value)) => match batch::split_results(value) {
                 Ok(answers) if (keys.len()..=keys.len() + 1).contains(&answers.len()) => {
                     answers
                         .get(keys.len())
@@ -499,9 +499,19 @@ impl Link {
                     self.settle_all(&keys, &CallError::after_send(self.malformed_batch_error()));
                 }
             },
-            (Content::Batch(keys), ResponseBody::Error(number, text)) => {
-                self.settle_all(&keys, &CallError::from_response(from_wire(number, &text)));
-            }
+            (Content::Batch(keys), Err(failure)) => self.settle_all(&keys, &failure),
+        }
+    }
+
+    /// Returns the values of a response, or its error in either form.
+    fn result_of<'a>(&self, answer: ResponseBody<'a>) -> Result<&'a [u8], CallError> {
+        match answer {
+            ResponseBody::Values(values) => match wire::failure::decode(values) {
+                Ok(None) => Ok(values),
+                Ok(Some(error)) => Err(CallError::from_response(error)),
+                Err(cause) => Err(CallError::after_send(self.unreadable(&cause))),
+            },
+            ResponseBody::Error(number, text) => Err(CallError::from_response(from_wire(number, &text))),
         }
     }
 }
@@ -512,13 +522,6 @@ impl Content {
             Content::Call(key) => std::slice::from_ref(key),
             Content::Batch(keys) => keys,
         }
-    }
-}
-
-fn outcome_of(answer: ResponseBody<'_>) -> Outcome {
-    match answer {
-        ResponseBody::Values(values) => Ok(values.to_vec()),
-        ResponseBody::Error(number, text) => Err(CallError::from_response(from_wire(number, &text))),
     }
 }
 

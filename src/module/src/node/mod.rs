@@ -11,7 +11,7 @@ pub mod progress;
 pub mod propose;
 pub mod raft;
 pub mod schema_change;
-pub mod sequences;
+pub mod stopping_peers;
 pub mod table_exists;
 
 use crate::host::concurrently::{self, Task};

@@ -31,9 +31,9 @@ pub fn check_schema_change(change: &SchemaChange, state: &State) -> Result<()> {
         SchemaChange::CreateIndex { index, .. } => check_index(&index.name),
         SchemaChange::AlterTable { alteration, .. } => match alteration {
             Alteration::RenameTable { to } => check_table(to, state),
-            Alteration::AddColumn { column } => check_column(&column.name),
+            Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. } => check_column(&column.name),
             Alteration::RenameColumn { to, .. } => check_column(to),
-            Alteration::RenameIndex { to, .. } => check_index(to),
+            Alteration::RenameIndex { to, .. } | Alteration::RenameConstraint { to, .. } => check_index(to),
             _ => Ok(()),
         },
         _ => Ok(()),

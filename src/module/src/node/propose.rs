@@ -5,7 +5,7 @@
 use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::catch_panic};
 use crate::net::RequestStatus;
 use crate::node::raft::disk::check_size;
-use crate::node::{self, Node, progress};
+use crate::node::{self, Node, progress, stopping_peers};
 use boot::Address;
 use catalog::{CasGuard, Entry, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
@@ -158,6 +158,11 @@ fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<ProposalResu
     };
     if leader == node.me.raft_id {
         return propose_as_leader(node, entry.to_vec(), deadline);
+    }
+    // A stopping instance has handed its leadership over, even if this one has not heard of the successor yet. If it
+    // exited with a proposal in flight, the outcome would be unknown.
+    if let Some(instance) = node.state().topology.instance_by_raft_id(leader) {
+        stopping_peers::check_accepts_requests(&instance.uuid).map_err(|_| no_leader())?;
     }
     forward(node, &node.address_of(leader)?, entry, deadline)
 }

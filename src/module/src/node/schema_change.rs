@@ -65,7 +65,7 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
     let everywhere = wait_everywhere(node, &everywhere, finished_at.max(index), deadline);
     match reason {
         // Wait in this case too: an instance that has not seen the rollback still enforces the change's constraints.
-        Some(reason) => Err(Error::new(Code::SchemaAborted, format!("the schema change was undone: {reason}"))),
+        Some(reason) => Err(model::abort_reason::to_error(&reason)),
         None => everywhere,
     }
 }

@@ -8,6 +8,7 @@ use super::schema::{self, CatalogSchema};
 use crate::access::Caller;
 use catalog::access::{AuthorizedTables, Identity};
 use model::{Code, Error, RequiredRights, Result, Rights, TableId};
+use postgres::session::ClientSession;
 use sql::cluster::RequiredPrivilegesFn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,6 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Default)]
 pub struct StatementAuthorization {
     user: Option<Caller>,
+    /// A PostgreSQL client sees other system tables.
+    client: Option<Arc<ClientSession>>,
     admitted: Mutex<Option<Admitted>>,
 }
 
@@ -49,7 +52,11 @@ fn check_owners(needs: RequiredPrivilegesFn<'_>) -> Result<()> {
 impl StatementAuthorization {
     /// `user` is None for callers that may do everything.
     pub fn of(user: Option<Caller>) -> Self {
-        Self { user, admitted: Mutex::default() }
+        Self { user, ..Self::default() }
+    }
+
+    pub fn with_client(self, client: Option<Arc<ClientSession>>) -> Self {
+        Self { client, ..self }
     }
 
     pub fn user(&self) -> Option<&Caller> {
@@ -75,9 +82,9 @@ impl StatementAuthorization {
             return Arc::clone(&admitted.schema);
         }
         let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
-        match self.restricted() {
-            Some(user) => Arc::new(schema.visible_to(&user.identity)),
-            None => schema,
+        match (self.restricted(), self.client.as_ref()) {
+            (None, None) => schema,
+            (user, client) => Arc::new(schema.visible_to(user.map(|user| &user.identity), client)),
         }
     }
 
@@ -87,7 +94,7 @@ impl StatementAuthorization {
     pub fn authorize(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
-        let schema = Arc::new(current()?.visible_to(&user.identity));
+        let schema = Arc::new(current()?.visible_to(Some(&user.identity), self.client.as_ref()));
         let needs = needs(&*schema)?;
         let permits = user.authorize(&schema.state, &needs)?;
         *self.admitted() = Some(Admitted { schema, needs, permits });
@@ -138,6 +145,6 @@ impl StatementAuthorization {
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(&self, role: &str) -> Result<Self> {
-        Caller::acting_as(&current()?.state, role).map(Self::of)
+        Ok(Self::of(Caller::acting_as(&current()?.state, role)?).with_client(self.client.clone()))
     }
 }

@@ -44,7 +44,7 @@ pub fn serve_routed_function_call(call: &mut Call<'_>) -> Result<()> {
     let params = if count == 0 { &[][..] } else { &params };
     let (sql, deadline) = (Sql::get()?, Deadline::after(timeout));
     let run = |statement: &_| {
-        run_on_threads(sql, session, &text, params, ClusterAdapter::for_session(session, statement)?, deadline)
+        run_on_threads(sql, session, &text, params, ClusterAdapter::for_session(session, statement)?, None, deadline)
     };
     let result = transaction.map_or_else(|| run_alone(session, deadline, run), |it| it.run(session, deadline, run))?;
     call.reply(&result.into_map())

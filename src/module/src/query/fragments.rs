@@ -1,12 +1,13 @@
 //! Runs query fragments on other instances: a router sends an encoded plan to a replicaset's master, and pulls the
 //! result frames, as many per call as fit.
 //!
-//! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline.
+//! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline. If that is far
+//! away, as it is for cursors, the fragment also ends with its router's connection.
 
 use super::cluster::{ClusterAdapter, UnreplicatedReads};
 use super::{Sql, read_views, schema};
 use crate::bridge;
-use crate::host::{Call, Deadline, fiber, inbox};
+use crate::host::{Call, Deadline, fiber, inbox, session};
 use crate::net::CallError;
 use crate::node::{self, Recipient};
 use crate::router;
@@ -31,6 +32,8 @@ const RESPONSE_BYTES: usize = 1 << 20;
 const _: () = assert!(RESPONSE_BYTES + FRAME_BYTES_MAX < wire::FRAME_BYTES_MAX - (64 << 10));
 /// The timeout for telling a storage to cancel a fragment.
 const CANCEL_TIMEOUT_MS: u64 = 1_000;
+/// The longest that a fragment is kept for a router that has lost its connection, and may have died.
+const ORPHAN_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Identifies a fragment: the name of the calling instance, and a number that is unique there.
 type Key = QueryKey;
@@ -40,6 +43,9 @@ struct Fragment {
     state: State,
     /// The task that ends the fragment at its deadline.
     expiry: tokio::task::AbortHandle,
+    deadline: Instant,
+    /// The session in which it was started.
+    connection: u64,
     has_read: UnreplicatedReads,
     stop: StopFlag,
 }
@@ -86,6 +92,14 @@ pub fn is_fragment_running(key: &Key) -> bool {
 fn end(key: &Key) {
     // Dropped after the lock is released, because closing its scans does further work.
     drop(fragments(|fragments| fragments.remove(key)));
+}
+
+/// Ends the long fragments of a connection that was closed, and their read views.
+pub fn on_disconnect(connection: u64) {
+    let latest = Instant::now() + ORPHAN_TIME_MAX;
+    let is_orphan = |_: &Key, it: &mut Fragment| it.connection == connection && it.deadline > latest;
+    let orphans: Vec<_> = fragments(|fragments| fragments.extract_if(is_orphan).collect());
+    orphans.iter().for_each(|(key, _)| read_views::end_of_fragment(key));
 }
 
 /// Starts a fragment at the master of a replicaset. Called on a worker thread.
@@ -213,7 +227,7 @@ pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 86_400.0)));
     let context = (!reader.is_empty()).then(|| protocol::decode(reader.rest())).transpose()?;
     let sql = Sql::get()?;
-    let (ending, until) = (key.clone(), deadline.instant());
+    let (ending, until, connection) = (key.clone(), deadline.instant(), session::id());
     let expiry = bridge::spawn(async move {
         tokio::time::sleep_until(until.into()).await;
         end(&ending);
@@ -229,7 +243,8 @@ pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let (abort, registration) = AbortHandle::new_pair();
     fragments(|fragments| {
         let state = State::Working(abort);
-        fragments.insert(key.clone(), Fragment { state, expiry, has_read: has_read.clone(), stop })
+        let has_read = has_read.clone();
+        fragments.insert(key.clone(), Fragment { state, expiry, deadline: until, connection, has_read, stop })
     });
     respond(call, key, registration, has_read, first)
 }

@@ -127,7 +127,8 @@ fn target_bucket(routine: &Routine, values: &[Value]) -> Result<Option<(TableId,
         let at = routine.parameters.iter().position(|parameter| parameter.name == *name);
         let value = at.and_then(|at| values.get(at)).cloned().unwrap_or(Value::Null);
         let mut bytes = Vec::new();
-        value.coerce(table.columns[*column].ty)?.write_stored(&mut bytes);
+        let column = &table.columns[*column];
+        model::precision::fit(value.coerce(column.ty)?, column.spelling)?.write_stored(&mut bytes);
         stored.push(bytes);
     }
     let stored: Vec<&[u8]> = stored.iter().map(Vec::as_slice).collect();

@@ -6,10 +6,14 @@
 //! operations on keys (`point`). Every other statement runs on worker threads, which access the cluster through
 //! `cluster`, `scans` and `fragments`.
 
+pub mod activity;
 mod admission;
+pub mod advisory;
 mod arguments;
 pub mod call;
+pub mod channel;
 mod cluster;
+mod descriptions;
 pub mod estimates;
 pub mod fragments;
 pub mod handlers;
@@ -40,20 +44,23 @@ use crate::router::{self, coordinator::Statement};
 use crate::sessions;
 use arguments::Arguments;
 use catalog::{Setting, State};
+use channel::{ChannelSink, ResultChannel};
 use cluster::ClusterAdapter;
 pub use cluster::MigrationStatementGuard;
+pub use descriptions::describe;
 use model::msgpack::Reader;
 use model::{Code, Error, ExecutorChoice, Result, Value};
+use postgres::control::{self, Control};
 use prepared::Attempt;
 use running::{RunningQuery, interrupted_statement_error};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
 use sql::front::bridge::{EngineWithLimits, QueryLimits};
-use sql::front::control::{self, Control};
+use sql::front::locking::may_have_locks;
 use sql::front::parse::secrets;
 use sql::front::prepared::{NormalizedText, is_dml_or_query, refusal};
 use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, can_parse_on_small_stack, parse};
-use sql::result::StatementResult;
+use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
@@ -93,6 +100,11 @@ impl Sql {
             let executor = Executor::new(Arc::new(queries), limits);
             Sql { engine, executor, bounds }
         }))
+    }
+
+    /// Like `get`, for a worker thread that runs a statement.
+    fn running() -> Result<&'static Sql> {
+        SQL.get().ok_or_else(|| Error::internal("a statement runs without the query engine"))
     }
 }
 
@@ -140,17 +152,31 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
 ///
 /// Errors: any statement error; see docs/sql.md.
 pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<StatementResult> {
-    let normalized = NormalizedText::new(text);
-    statistics::measure(session, text, normalized.as_ref().ok(), || dispatch(session, (text, &normalized), params))
+    execute_into(session, text, params, None)
 }
+
+/// Like `execute`. With a channel, a large query sends its rows there while it runs, and returns only the last ones.
+pub fn execute_into(session: &Session, text: &str, params: &[u8], channel: Channel<'_>) -> Result<StatementResult> {
+    let normalized = NormalizedText::new(text);
+    let run = || activity::track(session, || dispatch(session, (text, &normalized), params, channel));
+    statistics::measure(session, text, normalized.as_ref().ok(), channel.map(Arc::as_ref), run)
+}
+
+type Channel<'c> = Option<&'c Arc<ResultChannel>>;
 
 /// SQL text and its normalized form, which both the plan cache and the statistics need.
 type Text<'t> = (&'t str, &'t Result<NormalizedText<'t>>);
 
 /// Runs a statement in the session's transaction or by itself, or a statement that controls transactions.
-fn dispatch(session: &Session, (text, normalized): Text<'_>, params: &[u8]) -> Result<StatementResult> {
+fn dispatch(
+    session: &Session,
+    (text, normalized): Text<'_>,
+    params: &[u8],
+    channel: Channel<'_>,
+) -> Result<StatementResult> {
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
-    let run = |statement: &Statement| run_statement(sql, (session, statement), (text, normalized), params, deadline);
+    let run =
+        |statement: &Statement| run_statement(sql, (session, statement), (text, normalized), params, channel, deadline);
     let control = control::parse(text).map(|control| match read_params(params)?.len() {
         0 => control,
         count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
@@ -193,19 +219,22 @@ fn run_statement(
     (session, statement): (&Session, &Statement),
     text: Text<'_>,
     params: &[u8],
+    channel: Channel<'_>,
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    let run = |text: Text<'_>, params: &[u8]| match run_on_fiber(sql, (session, statement), text, params, deadline)? {
-        Some(result) => Ok(result),
-        None => {
-            run_on_threads(sql, session, text.0, params, ClusterAdapter::for_session(session, statement)?, deadline)
+    activity::attach(session, statement)?;
+    let run = |text: Text<'_>, params: &[u8], channel: Channel<'_>| {
+        if let Some(result) = run_on_fiber(sql, (session, statement), text, params, deadline)? {
+            return Ok(result);
         }
+        let cluster = ClusterAdapter::for_session(session, statement)?;
+        run_on_threads(sql, session, text.0, params, cluster, channel, deadline)
     };
-    let run_rewritten = |text: &str, params: &[u8]| run((text, &NormalizedText::new(text)), params);
+    let run_rewritten = |text: &str, params: &[u8]| run((text, &NormalizedText::new(text)), params, None);
     let lock = |request| statement.lock_rows(&request, deadline);
     match locking::execute(sql, session, text.0, params, deadline, &run_rewritten, &lock)? {
         Some(result) => Ok(result),
-        None => run(text, params),
+        None => run(text, params, channel),
     }
 }
 
@@ -262,7 +291,7 @@ pub fn run_internal(
 ) -> Result<StatementResult> {
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
     run_alone(session, deadline, |statement| {
-        run_on_threads(sql, session, text, params, ClusterAdapter::internal(statement, once.clone()), deadline)
+        run_on_threads(sql, session, text, params, ClusterAdapter::internal(statement, once.clone()), None, deadline)
     })
 }
 
@@ -289,8 +318,9 @@ fn run_as_point(
 ) -> Result<Option<StatementResult>> {
     let snapshot = router::get()?.snapshot();
     let Some(plan) = point_plan(text, snapshot.schema_version) else { return Ok(None) };
+    let zone = session.client_session().map(|client| client.variables().current().time_zone).unwrap_or_default();
     match &*plan {
-        Some(plan) => {
+        Some(plan) if plan.suits(zone) => {
             access::check(session, &plan.layout.table, point::rights(plan))?;
             match point::execute(plan, &snapshot, params, statement, deadline) {
                 // Nothing is committed, so the worker threads can compile the statement for the new schema.
@@ -298,7 +328,7 @@ fn run_as_point(
                 result => result,
             }
         }
-        None => Ok(None),
+        _ => Ok(None),
     }
 }
 
@@ -328,9 +358,19 @@ fn run_on_threads(
     text: &str,
     params: &[u8],
     cluster: ClusterAdapter,
+    channel: Channel<'_>,
     deadline: Deadline,
 ) -> Result<StatementResult> {
+    if channel.is_some_and(|channel| channel.rows_sent() > 0) {
+        return Err(Error::new(Code::Conflict, "the query cannot be restarted, because it has sent rows"));
+    }
     estimates::refresh(deadline)?;
+    let can_pause =
+        channel.is_some_and(|it| it.is_resumable) && is_dml_or_query(text) == Some(false) && !may_have_locks(text);
+    let (first_rows_by, deadline) =
+        if can_pause { (Some(deadline.instant()), Deadline::NEVER) } else { (None, deadline) };
+    let channel = channel.cloned();
+    let sink = |channel| Arc::new(ChannelSink { channel, has_read: cluster.unreplicated_reads() }) as Arc<dyn RowSink>;
     let (shared_text, params): (Arc<str>, Arc<[Value]>) = (text.into(), read_params(params)?.into());
     let context = StatementContext {
         deadline: deadline.instant(),
@@ -340,14 +380,18 @@ fn run_on_threads(
         retry_cause: Arc::default(),
         stop: StopFlag::default(),
         executor: session.settings().executor,
+        row_sink: channel.clone().map(sink),
     };
-    let stop = context.stop.clone();
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
-    let (_running, work) = RunningQuery::register(session, text, context.deadline, stop, async move {
-        sql.executor.execute(&cluster, &shared_text, &params, &context).await
+    let (_running, work) = RunningQuery::register(session, text, &context.clone(), async move {
+        let statement = sql.executor.execute(&cluster, &shared_text, &params, &context);
+        match channel {
+            Some(channel) => channel.run(first_rows_by, statement).await,
+            None => statement.await,
+        }
     });
     let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
     result.map_err(|error| {

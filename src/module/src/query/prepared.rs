@@ -17,6 +17,7 @@ use light::Abort;
 use light::planner::unsupported;
 use model::access::ADMIN;
 use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
+use postgres::dialect::Dialect;
 use sql::cluster::Cluster;
 use sql::front::prepared::{Attempts, Authorization, Lookup, NormalizedText, PlanCache, Prepared, too_large};
 use sql::front::{StatementContext, may_be_stale_catalog};
@@ -57,6 +58,7 @@ struct Invocation<'i> {
     session: &'i Session,
     statement: &'i Statement,
     text: &'i NormalizedText<'i>,
+    dialect: Option<Dialect>,
     attempts: RefCell<Attempts>,
     arguments: Vec<Value>,
     is_forced: bool,
@@ -79,8 +81,12 @@ pub fn execute(
     if settings.memory_bytes_max.min(sql.bounds.memory_bytes_max.load(Ordering::Relaxed)) < light::BYTES_MAX {
         return Ok(Attempt::Declined(unsupported("its memory limit is below the light executor's own")));
     }
+    let (dialect, now_us) = match session.client_session().map(|client| client.variables()) {
+        Some(mut variables) => (Some(variables.current().dialect()), variables.transaction_start_us()),
+        None => (None, clock::wall_us()),
+    };
     let arguments = match read_params(params) {
-        Ok(params) => text.arguments(params, clock::wall_us()),
+        Ok(params) => text.arguments(params, now_us),
         Err(error) => return Ok(Attempt::Declined(error)),
     };
     let is_forced = settings.executor == ExecutorChoice::Light;
@@ -94,6 +100,7 @@ pub fn execute(
         statement,
         attempts: RefCell::default(),
         text,
+        dialect,
         arguments,
         is_forced,
         wait_deadline,
@@ -112,7 +119,8 @@ impl Invocation<'_> {
     fn attempt(&self, snapshot: &RoutingSnapshot) -> Result<Attempt, AttemptFailure> {
         let refused = |error| AttemptFailure::Refused(error, 0);
         let version = snapshot.schema_version;
-        let lookup = PLANS.with_borrow_mut(|plans| plans.get(self.text, &self.arguments, version, !self.is_forced));
+        let lookup = PLANS
+            .with_borrow_mut(|plans| plans.get(self.text, self.dialect, &self.arguments, version, !self.is_forced));
         let prepared = match lookup {
             Lookup::Hit(prepared) => Ok(prepared),
             // The reason may quote the text of another user. It is reported only if the executor is forced.
@@ -147,6 +155,7 @@ impl Invocation<'_> {
             options,
             targets: RefCell::default(),
             statement: self.statement,
+            client: self.session.client_session().map(Arc::as_ref),
             reads: Reads::at(None).into(),
         };
         self.run(&prepared, &host)
@@ -225,7 +234,7 @@ impl Invocation<'_> {
             return Err(Error::new(Code::SchemaChanged, "the schema was changed while the statement was planned"));
         }
         let statement = compiled.statement.clone();
-        PLANS.with_borrow_mut(|plans| plans.insert(self.text, &self.arguments, compiled));
+        PLANS.with_borrow_mut(|plans| plans.insert(self.text, self.dialect, &self.arguments, compiled));
         statement
     }
 

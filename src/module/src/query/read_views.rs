@@ -26,6 +26,8 @@ static LAST_QUERY: AtomicU64 = AtomicU64::new(0);
 struct QueryReadView {
     view: Arc<ReadView>,
     expiry: AbortHandle,
+    /// The fragments that have used it.
+    fragments: Vec<QueryKey>,
 }
 
 fn shared<T>(f: impl FnOnce(&mut HashMap<QueryKey, QueryReadView>) -> T) -> T {
@@ -50,13 +52,13 @@ pub fn next_query_number() -> u64 {
 
 /// Returns the query's existing read view on this instance, or a new one. Called on a worker thread.
 ///
-/// A router cancels the fragments of a query before it reports the end of the query. A cancelled fragment (`is_wanted`
-/// is false) may get here after that report. Its read view is not kept, because nothing would end it.
+/// A router cancels the fragments of a query before it reports the end of the query. A cancelled fragment may get
+/// here after that report. Its read view is not kept, because nothing would end it.
 pub fn begin(
     tables: Vec<TableId>,
     scans: usize,
     query: Option<(QueryKey, Instant)>,
-    is_wanted: impl FnOnce() -> bool,
+    fragment: Option<&QueryKey>,
 ) -> Arc<ReadView> {
     let fresh = |scans| {
         let number = LAST_READ_VIEW.fetch_add(1, Ordering::Relaxed) + 1;
@@ -64,13 +66,14 @@ pub fn begin(
     };
     let Some((key, deadline)) = query else { return fresh(scans) };
     shared(|views| {
-        if let Some(kept) = views.get(&key) {
+        if let Some(kept) = views.get_mut(&key) {
+            kept.fragments.extend(fragment.cloned());
             return Arc::clone(&kept.view);
         }
         // Pass the maximum scan count: later fragments of the query may add any number of scans to this read view.
         let view = fresh(usize::MAX);
         // Checked under the lock, so that a concurrent `end` runs entirely before or after this.
-        if !is_wanted() {
+        if !fragment.is_none_or(super::fragments::is_fragment_running) {
             return view;
         }
         let ending = key.clone();
@@ -78,7 +81,8 @@ pub fn begin(
             tokio::time::sleep_until(deadline.into()).await;
             end(&ending);
         });
-        views.insert(key, QueryReadView { view: Arc::clone(&view), expiry: expiry.abort_handle() });
+        let fragments = fragment.into_iter().cloned().collect();
+        views.insert(key, QueryReadView { view: Arc::clone(&view), expiry: expiry.abort_handle(), fragments });
         view
     })
 }
@@ -87,6 +91,13 @@ fn end(key: &QueryKey) {
     if let Some(kept) = shared(|views| views.remove(key)) {
         kept.expiry.abort();
     }
+}
+
+/// Ends the read view of a query that cannot finish, because this fragment was ended without its router's request.
+pub fn end_of_fragment(fragment: &QueryKey) {
+    let query =
+        shared(|views| views.iter().find(|(_, it)| it.fragments.contains(fragment)).map(|(key, _)| key.clone()));
+    query.iter().for_each(end);
 }
 
 /// Ends the read views of a finished query, on this instance and on the masters of these replicasets.

@@ -7,7 +7,7 @@ use super::{Sql, fragments, read_views, scans};
 use crate::access;
 use crate::bridge::threads;
 use crate::host::concurrently::{self, Task};
-use crate::host::{Call, Deadline, Session};
+use crate::host::{Call, Deadline, Session, fiber};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
 use crate::storage::columns;
@@ -15,11 +15,12 @@ use catalog::InstanceState;
 use futures::future::{AbortHandle, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bool, write_double, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result};
+use sql::front::StatementContext;
 use sql::stop::StopFlag;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 pub const LIST_RPC: &str = "picodata.peer.queries";
@@ -30,6 +31,8 @@ const SHOWN_CHARS_MAX: usize = 1_000;
 /// The timeout for another instance's list of statements.
 const LIST_TIMEOUT_MS: u64 = 1_000;
 const CANCEL_TIMEOUT_MS: u64 = 5_000;
+/// How long a cancelled statement that has begun to write may take to end by itself.
+const WRITE_GRACE_S: f64 = 1.0;
 /// Maximum number of instances queried concurrently.
 const FIBERS_MAX: usize = 16;
 
@@ -46,6 +49,9 @@ struct Entry {
     abort: AbortHandle,
     /// The flag that cancels the query in the middle of a long computation.
     stop: StopFlag,
+    /// Its session of the PostgreSQL protocol, if it has one.
+    pid: Option<i32>,
+    began_writing: Arc<AtomicBool>,
 }
 
 fn running() -> MutexGuard<'static, BTreeMap<u64, Entry>> {
@@ -61,8 +67,7 @@ impl RunningQuery {
     pub fn register<T, F: Future<Output = Result<T>>>(
         session: &Session,
         text: &str,
-        deadline: Instant,
-        stop: StopFlag,
+        context: &StatementContext,
         work: F,
     ) -> (Self, impl Future<Output = Result<T>> + use<T, F>) {
         let (abort, registration) = AbortHandle::new_pair();
@@ -73,9 +78,11 @@ impl RunningQuery {
             session: session.origin().id,
             user: session.user(),
             began: Instant::now(),
-            deadline,
+            deadline: context.deadline,
             abort,
-            stop,
+            stop: context.stop.clone(),
+            pid: session.client_session().map(|client| client.identity.pid),
+            began_writing: Arc::clone(&context.began_writing),
         };
         running().insert(number, entry);
         let work = Abortable::new(work, registration);
@@ -299,6 +306,22 @@ fn cancel(number: u64, user_filter: Option<u32>) -> bool {
     entry.stop.set();
     entry.abort.abort();
     true
+}
+
+/// Cancels the statements of a session, whose transaction is interrupted. One that has begun to write first gets time
+/// to notice that, because the outcome of a write that is stopped from outside is unknown.
+pub(super) fn cancel_session(pid: i32) {
+    let describe = |(number, entry): (&u64, &Entry)| (*number, entry.began_writing.load(Ordering::Relaxed));
+    let statements: Vec<_> = running().iter().filter(|(_, entry)| entry.pid == Some(pid)).map(describe).collect();
+    for (number, began_writing) in statements {
+        let cancel_later = move || {
+            fiber::sleep(WRITE_GRACE_S);
+            cancel(number, None);
+        };
+        if !began_writing || fiber::spawn("pico_cancel", cancel_later).is_err() {
+            cancel(number, None);
+        }
+    }
 }
 
 fn reply(call: &mut Call<'_>, answer: bool) -> Result<()> {

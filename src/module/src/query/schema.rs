@@ -1,34 +1,43 @@
 //! Presents the catalog to the crate `sql`: each statement gets one immutable version, which any thread can read.
 
 use super::{queries_table, schedules_table};
-use crate::bridge;
+use crate::host::Deadline;
+use crate::{bridge, node};
 use catalog::access::Identity;
-use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_SQL_EXPRESSIONS};
+use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL_EXPRESSIONS};
 use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
+use model::domain::Domain;
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
+use model::user_type::UserType;
 use model::{
-    AccessChange, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange,
-    Sequence, Table, TableId, TableState, TierName, View,
+    AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine,
+    SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
 };
+use pgcatalog::relations::{self, Relation};
+use pgcatalog::{Cache, Catalog, sequences};
+use postgres::session::ClientSession;
 use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
+use sql::front::definitions::Definitions;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// A version of the catalog, seen from this instance.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CatalogSchema {
     pub state: Arc<State>,
     pub me: InstanceName,
     rows: Arc<HashMap<TableId, u64>>,
     /// The calling user; None for `admin`.
     by: Option<Identity>,
+    /// The caller's session, if it uses the PostgreSQL protocol.
+    client: Option<Arc<ClientSession>>,
 }
 
 impl CatalogSchema {
     /// The empty schema, used before this instance has joined a cluster.
     pub fn empty() -> Self {
-        Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None }
+        Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None, client: None }
     }
 
     fn has_tasks(&self) -> bool {
@@ -40,10 +49,13 @@ impl CatalogSchema {
         self.by.clone().unwrap_or_else(Identity::admin)
     }
 
-    /// Returns the same schema as visible to a role.
-    pub fn visible_to(&self, by: &Identity) -> Self {
-        let (state, rows) = (Arc::clone(&self.state), Arc::clone(&self.rows));
-        Self { state, me: self.me.clone(), rows, by: Some(by.clone()) }
+    /// Returns the same schema as visible to a role, which is None for `admin`, and to a PostgreSQL client.
+    pub fn visible_to(&self, by: Option<&Identity>, client: Option<&Arc<ClientSession>>) -> Self {
+        Self { by: by.cloned(), client: client.cloned(), ..self.clone() }
+    }
+
+    fn catalog_relation(&self, schema: &str, name: &str) -> Option<&'static Relation> {
+        relations::resolve(&self.state, self.client.is_some(), schema, name)
     }
 }
 
@@ -53,7 +65,7 @@ static ROWS: RwLock<Option<Arc<HashMap<TableId, u64>>>> = RwLock::new(None);
 /// Publishes a new catalog version. Called on the tx thread.
 pub fn publish(state: &Arc<State>, me: &InstanceName) {
     let rows = ROWS.read().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default();
-    let schema = CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None };
+    let schema = CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None, client: None };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
 }
 
@@ -64,7 +76,7 @@ pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
     if let Some(schema) = current.as_ref() {
         let (state, me) = (Arc::clone(&schema.state), schema.me.clone());
-        *current = Some(Arc::new(CatalogSchema { state, me, rows, by: None }));
+        *current = Some(Arc::new(CatalogSchema { state, me, rows, by: None, client: None }));
     }
 }
 
@@ -86,6 +98,10 @@ impl Schema for CatalogSchema {
         self.state.schema.operable_table(name)
     }
 
+    fn last_truncation(&self, table: TableId) -> Option<u64> {
+        self.state.schema.truncated.get(&table).copied()
+    }
+
     fn table_names(&self) -> Vec<String> {
         let tables = self.state.schema.public_tables();
         tables.filter(|table| table.state == TableState::Operable).map(|table| table.name.clone()).collect()
@@ -97,6 +113,22 @@ impl Schema for CatalogSchema {
             (name == TASK_VIEW_NAME && self.has_tasks()).then(|| Arc::new(tasks::table::view(reader)))
         };
         self.state.schema.views.get(name).map(Shared::arc).or_else(tasks)
+    }
+
+    fn views(&self) -> Vec<Arc<View>> {
+        self.state.schema.views.values().map(Shared::arc).collect()
+    }
+
+    fn domains(&self) -> Vec<Domain> {
+        self.state.schema.domains().cloned().collect()
+    }
+
+    fn user_type(&self, name: &str) -> Option<UserType> {
+        self.state.schema.user_type(name).cloned()
+    }
+
+    fn has_extension(&self, extension: Extension) -> bool {
+        self.state.schema.extensions.has(extension)
     }
 
     fn has_views(&self) -> bool {
@@ -112,11 +144,48 @@ impl Schema for CatalogSchema {
     }
 
     fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns> {
-        self.state.system_table(schema, name).map(|table| table.columns)
+        let own = || self.state.system_table(schema, name).map(|table| SystemColumns::Own(table.columns));
+        let sequence = || sequences::is_relation(&self.state, schema, name).then_some(SystemColumns::Sequence);
+        self.catalog_relation(schema, name).map(SystemColumns::Catalog).or_else(own).or_else(sequence)
+    }
+
+    fn catalog(&self) -> Option<Catalog> {
+        static CACHE: Cache = Cache::new();
+        // All callers share the descriptions of views, so these must not depend on the role or the protocol.
+        let definitions = Definitions::new(Arc::new(self.visible_to(None, None)));
+        let catalog = Catalog::new(&CACHE, &self.state, &self.rows, self.caller(), Box::new(definitions));
+        let lacks_public =
+            |client: &Arc<ClientSession>| !client.variables().schemas(false).contains(&relations::PUBLIC);
+        Some(catalog.with_qualified_names(self.client.as_ref().is_some_and(lacks_public)))
     }
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
         let (by, table) = (self.caller(), self.state.system_table(schema, name));
+        let relation = self.catalog_relation(schema, name);
+        match relation.map(|relation| relation.name) {
+            Some("pg_cursors" | "pg_prepared_statements") => {
+                let rows =
+                    relation.zip(self.client.as_ref()).map(|(it, client)| pgcatalog::object_rows(it, &client.objects));
+                return Box::pin(async { Ok(rows.unwrap_or_default()) });
+            }
+            Some("pg_stat_activity") => return Box::pin(super::activity::views::activity_rows(by)),
+            Some("pg_stat_ssl") => return Box::pin(super::activity::views::encryption_rows(by)),
+            Some("pg_locks") => return Box::pin(super::activity::views::lock_rows(Arc::clone(&self.state))),
+            Some("pg_settings") => {
+                let rows = self.client.as_ref().map(|client| pgcatalog::setting_rows(&client.variables()));
+                return Box::pin(async { Ok(rows.unwrap_or_default()) });
+            }
+            _ => {}
+        }
+        if matches!(self.system_columns(schema, name), Some(SystemColumns::Sequence)) {
+            let name = name.to_owned();
+            return Box::pin(bridge::on_tx_fiber(move || {
+                // Another instance may have used numbers of a lease that this one has not applied yet.
+                let node = node::get()?;
+                node.catch_up(Deadline::NEVER)?;
+                sequences::rows(&node.state(), &by, &name)
+            }));
+        }
         if name == system::QUERIES.name {
             let of = (!by.is_admin() && !by.has_role(MONITOR)).then_some(by.role);
             return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
@@ -143,13 +212,17 @@ impl Schema for CatalogSchema {
         self.state.format >= FORMAT_WITH_DDL_BATCHES
     }
 
+    fn supports_jsonb(&self) -> bool {
+        self.state.format >= FORMAT_WITH_POSTGRES
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= FORMAT_WITH_SQL_EXPRESSIONS
     }
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         let by = self.caller();
-        Ok(Arc::new(Self { state: Arc::new(self.state.with_change_applied(by.role, change)?), ..self.visible_to(&by) }))
+        Ok(Arc::new(Self { state: Arc::new(self.state.with_change_applied(by.role, change)?), ..self.clone() }))
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
@@ -214,6 +287,10 @@ impl Schema for CatalogSchema {
 
     fn password_length_min(&self) -> usize {
         self.state.settings.integer_as_usize(Setting::PasswordLengthMin)
+    }
+
+    fn client_session(&self) -> Option<&Arc<ClientSession>> {
+        self.client.as_ref()
     }
 
     fn row_count(&self, table: TableId) -> Option<u64> {

@@ -1,6 +1,7 @@
 //! Counts the statements that this instance executes and logs the slow ones. Serves `_pico_statement`, which adds up the
 //! counts of all instances, and `picodata.reset_statements`.
 
+use super::channel::ResultChannel;
 use crate::bridge;
 use crate::host::{Call, Deadline, Session, clock, logger, session};
 use crate::node::{self, TIMEOUT_DEFAULT, propose};
@@ -39,22 +40,25 @@ pub fn on_change(state: &State) {
     SLOW_NS.set(if slow_ms == 0 { u64::MAX } else { slow_ms * 1_000_000 });
 }
 
-/// Runs a statement with `execute`, and records its outcome and duration.
+/// Runs a statement with `execute`, and records its outcome and duration. It may send rows to `channel`.
 pub fn measure(
     session: &Session,
     text: &str,
     normalized: Option<&NormalizedText<'_>>,
+    channel: Option<&ResultChannel>,
     execute: impl FnOnce() -> Result<StatementResult>,
 ) -> Result<StatementResult> {
     let began_ns = clock::precise_ns();
     let result = execute();
     let duration_ns = clock::precise_ns().saturating_sub(began_ns);
+    let rows =
+        |result: &StatementResult| result.returned_or_changed_rows() + channel.map_or(0, ResultChannel::rows_sent);
     let execution = Execution {
         // Users created outside picodata act as `admin`.
         user: if session::is_cluster_user(session.user()) { session.user() } else { ADMIN },
         text,
         normalized,
-        outcome: result.as_ref().map(StatementResult::returned_or_changed_rows).map_err(|error| error.code),
+        outcome: result.as_ref().map(rows).map_err(|error| error.code),
         duration_ns,
         is_slow: duration_ns >= SLOW_NS.get(),
     };

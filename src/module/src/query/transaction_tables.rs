@@ -37,11 +37,16 @@ pub fn transaction_rows(user_filter: Option<RoleId>) -> Result<Vec<Vec<Value>>> 
     Ok(transactions(user_filter)?.into_iter().map(row).collect())
 }
 
+/// Lists the locks on the masters that answer.
+pub fn locks() -> Result<Vec<LockInfo>> {
+    let answers = ask_all(messages::masters()?, &Request::Locks)?;
+    Ok(answers.flat_map(|it| if let Response::Locks(all) = it { all } else { Vec::new() }).collect())
+}
+
 /// Lists the locks of one user's transactions, or of all. Keys are rows' values, so only `admin` sees them.
 pub fn lock_rows(user_filter: Option<RoleId>, shows_keys: bool) -> Result<Vec<Vec<Value>>> {
     let own = user_filter.map(|_| transactions(user_filter)).transpose()?;
-    let all = ask_all(messages::masters()?, &Request::Locks)?
-        .flat_map(|it| if let Response::Locks(all) = it { all } else { Vec::new() });
+    let all = locks()?.into_iter();
     let row = |lock: LockInfo| {
         let blockers =
             lock.blockers.as_ref().map(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));

@@ -4,6 +4,7 @@ use crate::bridge;
 use crate::host::Deadline;
 use crate::node::TIMEOUT_DEFAULT;
 use model::access::AccessChange;
+use model::sequence_change::SequenceChange;
 use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result};
 use serde::Deserialize;
@@ -147,7 +148,14 @@ pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec
 
 fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
     let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
-    Ok(match parse(text)?.statement {
+    let parsed = match parse(text) {
+        // An earlier statement may create the type.
+        Err(error) if sql::front::parse::needs_user_types(&error) => {
+            return Ok((StatementKind::Schema, vec![Action::Unknown]));
+        }
+        parsed => parsed?,
+    };
+    Ok(match parsed.statement {
         Statement::Schema(schema) if !schema.actions.iter().any(fills) => {
             (StatementKind::Schema, schema.actions.iter().filter_map(schema_action).collect())
         }
@@ -158,6 +166,10 @@ fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
         Statement::Delete(delete) => (StatementKind::Rows, vec![Action::Erases(ObjectName::Table(delete.table.text))]),
         Statement::Access(access) if access.drops_owned.is_some() => (StatementKind::Rights, vec![Action::Unknown]),
         Statement::Access(access) => (StatementKind::Rights, access_actions(&access.change)),
+        compound @ Statement::Compound(_) => {
+            let error = Error::new(Code::Unsupported, format!("a migration cannot contain {}", compound.kind()));
+            return Err(error.with_hint("write each change as an INSERT, an UPDATE or a DELETE of its own"));
+        }
         Statement::Query(_) => (StatementKind::Nothing, vec![Action::Reads]),
         _ => {
             let message = "a migration cannot contain CALL, DO, CREATE TABLE AS, transactions, tasks or tier changes";
@@ -206,8 +218,11 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         DropRoutine { name, .. } => Action::Drops { name: ObjectName::Routine(name.text.clone()), cascade: true },
         Truncate { table, .. } => Action::Erases(ObjectName::Table(table.text.clone())),
         RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
+        AlterSequence { change: SequenceChange::Rename { to, .. }, .. } => Action::RenamesTo(to.clone()),
+        AlterSequence { .. } | RestartSequences { .. } => return None,
         AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),
         CreateTableAs { name, .. } => Action::Creates(ObjectName::Table(name.text.clone())),
+        CreateExtension { .. } | DropExtension { .. } | Type { .. } | Comment { .. } => return None,
     })
 }
 
@@ -219,9 +234,10 @@ fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
         DropConstraint { name, .. } => Some(drops(ObjectName::Constraint(table, name.text.clone()))),
         SetType { column, .. } => Some(Action::Erases(ObjectName::Column(table, column.text.clone()))),
         RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
+        RenameConstraint { .. } | AddKeyUsingIndex { .. } | Identity { .. } => None,
         SetDefault { .. } | DropDefault { .. } | SetNotNull { .. } | DropNotNull { .. } => None,
-        AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } | SetComment { .. } => None,
-        AddForeignKey { .. } | ValidateConstraint { .. } | AlterConstraint { .. } => None,
+        AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } => None,
+        AddForeignKey { .. } | ValidateConstraint { .. } | AlterConstraint { .. } | SetStorageParameters { .. } => None,
     }
 }
 

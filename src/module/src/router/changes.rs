@@ -14,7 +14,7 @@ use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, Table};
-use sql::cluster::RowChange;
+use sql::cluster::{RowChange, TableChanges};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -96,6 +96,27 @@ impl Router {
         // An upsert that meets a duplicate is computed again, so nothing of it may be left.
         let undo = |error| statement.rollback_to(command, true, deadline).and(Err(error));
         statement.check_constraints(deadline).map(|()| count).or_else(undo)
+    }
+
+    /// Implements `DataWriter::write_together`.
+    pub fn write_together(
+        &self,
+        statement: &Statement,
+        writes: Vec<TableChanges>,
+        deadline: Deadline,
+    ) -> Result<Vec<u64>> {
+        statement.check_writable()?;
+        statement.open(deadline)?;
+        let command = statement.transaction.next_command();
+        let stage = |(table, changes): TableChanges| -> Result<u64> {
+            let route = self.route_of(&table)?;
+            statement.stage(&route.layout.table, encode_changes(&route, changes)?, deadline)
+        };
+        let counts: Result<Vec<u64>> = writes.into_iter().map(stage).collect();
+        // After a conflict the statement is computed again. It keeps its locks, so that those rows stay as they are.
+        counts
+            .and_then(|counts| statement.check_constraints(deadline).map(|()| counts))
+            .or_else(|error| statement.rollback_to(command, true, deadline).and(Err(error)))
     }
 
     /// Sends changes to the one replicaset that owns them all. Returns None, with nothing changed, if they need locks

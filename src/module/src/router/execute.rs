@@ -145,6 +145,8 @@ pub(super) fn run_on_master(
     within: Option<&Statement>,
     deadline: Deadline,
 ) -> Result<Vec<u8>, AttemptFailure> {
+    // A cancelled statement does not go on waiting for a master.
+    within.map_or(Ok(()), Statement::check).map_err(AttemptFailure::NotSent)?;
     if let Some(statement) = within.filter(|statement| statement.is_open()) {
         let is_get = operation.get(1) == Some(&(wire::OpKind::Get as u8));
         if !is_get || statement.changes_reads_at(Some(target)) {

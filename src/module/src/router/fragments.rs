@@ -5,11 +5,10 @@
 
 use super::coordinator::{Statement, StatementSnapshot, WorkOptions};
 use super::execute::master_of;
-use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, peer, sequences};
 use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, random};
 use crate::net::protocol::VERSION_WITH_LIGHT_EXECUTOR;
-use crate::node::sequences;
 use crate::storage;
 use crud::change::RowChange;
 use crud::retry::{self, AttemptFailure, RetryDecision};
@@ -17,6 +16,7 @@ use light::planner::unsupported;
 use light::protocol::{Request, read_response};
 use light::{Abort, Outcome, Site, Transport};
 use model::{BucketId, Code, Durability, Error, Result, Sequence, Table, TableId, Validity};
+use postgres::session::ClientSession;
 use sharding::BucketRange;
 use sql::front::prepared::Host;
 use std::cell::{Cell, RefCell};
@@ -34,6 +34,7 @@ pub struct StatementHost<'s> {
     /// The replicasets that the execution has met. A `Site` is a position in this list.
     pub targets: RefCell<Vec<Rc<ReplicasetRoute>>>,
     pub statement: &'s Statement,
+    pub client: Option<&'s ClientSession>,
     pub reads: Cell<Reads>,
 }
 
@@ -150,7 +151,7 @@ impl Host for StatementHost<'_> {
     }
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
-        sequences::next_values(sequence, count, self.options.write_deadline)
+        sequences::next_values(sequence, count, self.client, self.options.write_deadline)
     }
 
     fn random(&self) -> Result<[u8; 16]> {

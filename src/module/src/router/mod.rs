@@ -17,6 +17,7 @@ pub mod peer;
 pub mod replicas;
 pub mod rows;
 pub mod scatter;
+pub mod sequences;
 mod sizes;
 pub mod stopping;
 pub mod submission;

@@ -10,9 +10,9 @@
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
 use crate::net::{InstancePeer, Priority};
+use crate::node::stopping_peers::{self, StoppingPeer};
 use crate::node::{self, Node};
-use model::{Code, Error, InstanceName, Result};
-use std::cell::RefCell;
+use model::{InstanceName, Result};
 use wire::message::{decode, encode};
 
 pub const SHUTDOWN_NOTICE_RPC: &str = "picodata.peer.stopping";
@@ -20,28 +20,9 @@ pub const SHUTDOWN_NOTICE_RPC: &str = "picodata.peer.stopping";
 const FIBERS_MAX: usize = 64;
 const ECHO_MS: u64 = 1_000;
 
-struct StoppingPeer {
-    uuid: String,
-    name: InstanceName,
-    incarnation: u64,
-}
-
-thread_local! {
-    static STOPPING: RefCell<Vec<StoppingPeer>> = const { RefCell::new(Vec::new()) };
-}
-
 /// Errors: `NotReady` when the peer has announced that it is stopping.
 pub fn check_peer_accepts_requests(peer: &InstancePeer) -> Result<()> {
-    STOPPING.with_borrow_mut(|all| {
-        let Some(at) = all.iter().position(|one| one.uuid == peer.uuid()) else { return Ok(()) };
-        let StoppingPeer { name, incarnation, .. } = &all[at];
-        // Once the peer is offline or has restarted, the catalog has its state and this entry is obsolete.
-        if node::get()?.state().topology.is_alive(name, *incarnation) {
-            return Err(Error::new(Code::NotReady, format!("instance {name} is stopping")));
-        }
-        all.swap_remove(at);
-        Ok(())
-    })
+    stopping_peers::check_accepts_requests(peer.uuid())
 }
 
 /// Notifies all online instances that this one is stopping. Returns those that responded.
@@ -85,10 +66,7 @@ pub fn serve_shutdown_notice(call: &mut Call<'_>) -> Result<()> {
         return Ok(());
     }
     let uuid = node.state().topology.instance(&name)?.uuid.clone();
-    STOPPING.with_borrow_mut(|all| {
-        all.retain(|one| one.name != name);
-        all.push(StoppingPeer { uuid, name: name.clone(), incarnation });
-    });
+    stopping_peers::add(StoppingPeer { uuid, name: name.clone(), incarnation });
     // Yield, so that the operations batched in this event loop turn are sent first.
     fiber::sleep_zero();
     node.request_discarding_result(&name, SHUTDOWN_NOTICE_RPC, &args, Deadline::after_ms(ECHO_MS))

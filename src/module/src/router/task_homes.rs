@@ -26,7 +26,8 @@ impl RoutingSnapshot {
         let Some((table, key)) = place.filter(|_| tasks.tiers.len() > 1) else {
             return Some(&tasks.tier.as_ref()?.buckets);
         };
-        let route = self.by_id.get(&table)?;
+        let successor = || self.by_id.values().find(|route| route.layout.table.stable_id() == table);
+        let route = self.by_id.get(&table).or_else(successor)?;
         match &route.layout.table.location.present {
             Some(tiering) => route.writer().tier_of_key(tiering, key).ok(),
             None => Some(&route.tier.as_ref()?.buckets),

@@ -1,7 +1,7 @@
 //! Prepares a pending schema change for commit: checks rows and builds spaces and indexes. A master does the work; a
 //! replica waits for it to arrive by replication.
 
-use super::{reconciler, rows};
+use super::{reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
 use crate::node::Node;
 use crate::replication::acks;
@@ -38,6 +38,8 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         // A transaction that was prepared before the change must be applied before rows are checked or indexed.
         storage::get()?.await_operations()?;
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
+        let mut successors = all.iter().filter(|work| work.rows == ExistingRowsAction::Reshard);
+        successors.try_for_each(|work| resharding::copy_rows(node, pending.id, work))?;
         // Wait for the in-sync members: if one becomes master, it must have the rows in the form that the committed
         // schema change requires.
         if all.iter().any(|work| work.rows == ExistingRowsAction::Backfill)

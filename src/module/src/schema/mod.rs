@@ -4,4 +4,5 @@ pub mod build;
 pub mod global_rows;
 pub mod inspector;
 pub mod reconciler;
+pub mod resharding;
 mod rows;

@@ -23,15 +23,11 @@ const LOG_TIMEOUT_MS: u64 = 5_000;
 ///
 /// Errors: that of the first invalid row; `SchemaChanged` when the change ended meanwhile.
 pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &PendingTableWork) -> Result<()> {
-    if work.rows == ExistingRowsAction::None {
+    if matches!(work.rows, ExistingRowsAction::None | ExistingRowsAction::Reshard) {
         return Ok(());
     }
     storage::get()?.await_operations()?;
-    // Wait until rows left over from bucket moves are deleted: they are not updated, and could fail validation
-    // needlessly.
-    let are_gone =
-        |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
-    node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)?;
+    await_moves(node)?;
     if work.table.is_global() && !work.adds_unique && node.raft.has_deferred_writes(work.table.id) {
         return Err(Error::new(Code::NotReady, "this instance is still receiving the table's rows"));
     }
@@ -59,6 +55,14 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
         check_change_is_pending(node, change)?;
     }
     Ok(())
+}
+
+/// Waits until rows left over from bucket moves are deleted: they are not updated, and could fail validation
+/// needlessly.
+pub fn await_moves(node: &Node) -> Result<()> {
+    let are_gone =
+        |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
+    node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)
 }
 
 /// Errors: `SchemaChanged` when the change is over.
@@ -109,7 +113,7 @@ fn backfill_through_raft(node: &Node, work: &PendingTableWork, keys: &[Vec<u8>])
     if work.adds_unique {
         let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
-            .with_hint("create the unique index separately, after the conversion or an UPDATE of all rows"));
+            .with_hint("create the unique index separately, after the conversion or the same index without UNIQUE"));
     }
     let state = node.state();
     if state.topology.replicasets.keys().next() != Some(&state.topology.instance(&node.me.name)?.replicaset) {

@@ -7,7 +7,7 @@ use crate::host::lua::{bytes_arg, return_bytes, watchdog, with_function_arg};
 use crate::host::{fiber, session};
 use crate::router::coordinator::Statement;
 use model::{Code, Error, Result, TransactionId, TransactionModes};
-use sql::front::control::{self, Control};
+use postgres::control::{self, Control};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::c_int;

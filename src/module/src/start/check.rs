@@ -51,6 +51,7 @@ fn check(options: &[u8]) -> Result<String> {
         stored_identity(&folder, &config)?;
     }
     config.http.as_ref().map(crate::http::load_certificate).transpose()?;
+    config.pg.as_ref().map(crate::pg::load_certificate).transpose()?;
     let data_dir = Path::new(&config.data_dir);
     for (key, name) in [("log", box_cfg::log_file(&config)), ("audit", config.audit.as_deref())] {
         let Some(path) = name.map(|name| data_dir.join(name)) else { continue };

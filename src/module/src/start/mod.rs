@@ -81,10 +81,12 @@ pub fn start(options: &[u8]) -> Result<()> {
     discover::check_advertise(&config)?;
     crate::host::error::set_location(&config.name, &folder.path().display().to_string());
     crate::http::start(&config, folder.path())?;
+    crate::pg::start(&config).inspect_err(|_| crate::http::on_started(false))?;
     STARTED.set(true);
     restart::set_folder(Some(Rc::clone(&folder)));
     let result = run(config, &folder, identity);
     crate::http::on_started(result.is_ok());
+    crate::pg::on_started(result.is_ok());
     match &result {
         Ok(()) => audit::record("start", &[]),
         Err(error) => audit::record("start failed", &[("message", error.message.as_str().into())]),
@@ -372,6 +374,7 @@ fn request_new_raft_id(config: &Config, identity: Identity) -> Result<Identity> 
 fn bootstrap_entry(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
     Entry::new(Op::Bootstrap {
         cluster: config.cluster.clone(),
+        format: format::newest_readable(),
         id: cluster_id.to_owned(),
         instance: joining_instance(config, instance_uuid),
         tier: TierSpec {

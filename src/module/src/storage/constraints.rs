@@ -4,7 +4,7 @@ use super::transactions::locks;
 use crate::host::Space;
 use crud::Layout;
 use crud::references::{missing_parent_error, required_parents};
-use model::{Code, Engine, Error, Result};
+use model::{Code, Engine, Error, KeyFault, Result};
 
 /// The error for a write that only the coordinator of a transaction can check.
 pub fn needs_transaction_error(table: &str) -> Error {
@@ -29,7 +29,9 @@ pub(super) fn check_change(layout: &Layout, old: Option<&[u8]>, new: Option<&[u8
         let parent = tables.get(required.foreign_key.parent).ok_or_else(|| needs_transaction_error(&table.name))?;
         locks::check_key_unlocked(parent, &required.key)?;
         if Space(parent.table.id).get(0, &required.key)?.is_none() {
-            return Err(missing_parent_error(table, required.foreign_key, &parent.table.name));
+            let (foreign_key, fault) = (required.foreign_key, KeyFault::MissingFrom(parent.table.id));
+            let key = new.and_then(|new| layout.violated_key(new, &foreign_key.columns, fault));
+            return Err(missing_parent_error(table, foreign_key, &parent.table.name).with_key(key));
         }
     }
     Ok(())

@@ -68,17 +68,26 @@ pub fn preview_update(
 ) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
     let preview = |operations: &[u8]| -> Result<Option<Vec<u8>>> {
         let mut row = Vec::new();
+        if layout.has_computed_columns() {
+            let (mut store, table) = (BoxStore::default(), layout.table.id);
+            let old = store.get(table, key, &mut row)?.then_some(row);
+            return old.map(|old| store.updated(&layout.padded(&old)?.unwrap_or(old), operations)).transpose();
+        }
         let is_found = try_and_undo(|store| {
             pad_stored_row(store, layout, key).and_then(|()| store.update(layout.table.id, key, operations, &mut row))
         })?;
         Ok(is_found.then_some(row))
     };
     let Some(row) = preview(operations)? else { return Ok(None) };
+    let complete = |row: Vec<u8>| match layout.has_computed_columns() {
+        true => layout.prepare_tuple(&row).map(|row| row.into_owned()),
+        false => Ok(row),
+    };
     match if check { check_tuple(layout, &row)? } else { None } {
-        None => Ok(Some((row, operations.to_vec()))),
+        None => Ok(Some((complete(row)?, operations.to_vec()))),
         Some(kept) => {
             let operations = update::merge_type_corrections(operations, &kept)?;
-            Ok(preview(&operations)?.map(|row| (row, operations)))
+            Ok(preview(&operations)?.map(complete).transpose()?.map(|row| (row, operations)))
         }
     }
 }

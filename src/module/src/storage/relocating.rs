@@ -41,7 +41,13 @@ pub fn old_and_new_bucket(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, Bu
         tasks::TaskState::Cursor => state.schedule_key(state.programs.schedules.get(&task.name)?)?,
         _ => task.table_and_key()?,
     };
-    let of = tables.get(table)?;
+    let successor = || {
+        let layout = tables.iter().find(|layout| layout.table.stable_id() == table)?;
+        // A key from before ADD PRIMARY KEY may now stand for other columns. Such a task stays where it is.
+        let (hash, _) = RowWriter::new(layout, 0).hashes_of_key(key).ok()?;
+        (hash == task.home as u64).then_some(layout)
+    };
+    let of = tables.get(table).or_else(successor)?;
     both(of, &|tiering| Ok(sharding::bucket_in(RowWriter::new(of, 0).tier_of_key(tiering, key)?, task.home as u64)))
 }
 

@@ -36,7 +36,7 @@ pub fn exists(table: &Table) -> Result<bool> {
     if find_space(table.id)?.is_none() || !has_index(table.id, 0)? {
         return Ok(false);
     }
-    for index in &table.indexes {
+    for index in table.built_indexes() {
         if !has_index(table.id, index.id)? {
             return Ok(false);
         }
@@ -361,7 +361,7 @@ fn write_field(out: &mut Vec<u8>, name: &str, host_type: &str, is_nullable: bool
 
 /// Returns the rows that `_index` should have for the table, by index id.
 pub fn defined_index_rows(table: &Table) -> BTreeMap<u32, Vec<u8>> {
-    table.indexes.iter().map(|index| (index.id, index_row(table, index))).chain([(0, primary_row(table))]).collect()
+    table.built_indexes().map(|index| (index.id, index_row(table, index))).chain([(0, primary_row(table))]).collect()
 }
 
 fn primary_row(table: &Table) -> Vec<u8> {

@@ -8,7 +8,7 @@ use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logica
 use crate::local::memory;
 use crate::replication::acks;
 use crud::Layout;
-use crud::batch::{RowRef, Store, duplicate_key_error};
+use crud::batch::{RowRef, Store, duplicate_key_error, duplicate_row_error};
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::FIRST_FIELD_NUMBER;
@@ -109,7 +109,7 @@ impl Store for BoxStore {
         self.note_write(space);
         self.check_memory(space, tuple)?;
         self.save_for_undo(space, RowRef::Tuple(tuple))?;
-        Space(space).insert(tuple).map(drop).map_err(translate_error)
+        Space(space).insert(tuple).map(drop).map_err(|error| translate_write_error(space, error, tuple))
     }
 
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
@@ -117,7 +117,7 @@ impl Store for BoxStore {
         self.note_write(space);
         self.check_memory(space, tuple)?;
         self.save_for_undo(space, RowRef::Tuple(tuple))?;
-        Space(space).replace(tuple).map(drop).map_err(translate_error)
+        Space(space).replace(tuple).map(drop).map_err(|error| translate_write_error(space, error, tuple))
     }
 
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
@@ -131,13 +131,18 @@ impl Store for BoxStore {
         }
     }
 
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+        tuple::updated(tuple, operations).map_err(translate_error)
+    }
+
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.check_constraints(space, RowRef::Key(key), |old| {
             old.map(|old| tuple::updated(old, operations)).transpose()
         })?;
         self.note_write(space);
         self.save_for_undo(space, RowRef::Key(key))?;
-        append(Space(space).update(0, key, operations, FIRST_FIELD_NUMBER).map_err(translate_error)?, out)
+        let updated = Space(space).update(0, key, operations, FIRST_FIELD_NUMBER);
+        append(updated.map_err(|error| translate_update_error(space, error, key, operations))?, out)
     }
 }
 
@@ -231,6 +236,35 @@ fn translate_error(error: Error) -> Error {
         (Code::Conflict, ..) => Error { code: Code::NotReady, ..error },
         _ => error,
     }
+}
+
+/// Like `translate_error`, but a duplicate has the key of the tuple that was refused.
+#[cold]
+fn translate_write_error(space: TableId, error: Error, tuple: &[u8]) -> Error {
+    let error = translate_error(error);
+    let Some(layout) = super::get().ok().and_then(|storage| storage.tables().get(space).cloned()) else { return error };
+    let is_of = |index: Option<&str>| {
+        error.code == Code::DuplicateKey && error == duplicate_key_error(&layout.table.name, index)
+    };
+    if is_of(None) {
+        return duplicate_row_error(&layout, None, tuple);
+    }
+    match layout.table.indexes.iter().find(|index| index.unique && is_of(Some(index.name.as_str()))) {
+        Some(index) => duplicate_row_error(&layout, Some(index), tuple),
+        None => error,
+    }
+}
+
+/// Like `translate_write_error`. Tarantool does not return the refused tuple, so it is computed again.
+#[cold]
+fn translate_update_error(space: TableId, error: Error, key: &[u8], operations: &[u8]) -> Error {
+    if error.code == Code::DuplicateKey
+        && let Ok(Some(old)) = Space(space).get(0, key).map(|old| old.map(|old| old.to_vec()))
+        && let Ok(new) = tuple::updated(&old, operations)
+    {
+        return translate_write_error(space, error, &new);
+    }
+    translate_error(error)
 }
 
 fn append(tuple: Option<crate::host::Tuple>, out: &mut Vec<u8>) -> Result<bool> {

@@ -6,7 +6,7 @@
 //! (`row_trigger`), or in Lua on a Tarantool with unknown structures. Everything here runs on the tx thread.
 
 use super::transactions::{history, locks};
-use super::{TableSet, columns, read_views, tracker};
+use super::{TableSet, columns, read_views, spaces, tracker};
 use crate::host::lua as host_lua;
 use crate::host::lua::internal;
 use crate::host::{Space, Transaction, Tuple, error, fiber, guard, inbox, logical_clock, row_trigger, txn};
@@ -30,6 +30,8 @@ thread_local! {
     /// For each table, the number of those users that want its changed rows.
     static SUBSCRIBERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     static CONSTRAINED: RefCell<HashSet<TableId>> = RefCell::default();
+    /// The frozen tables, and those that have left the catalog while frozen but still have their spaces.
+    static FROZEN: RefCell<HashSet<TableId>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
     /// The logical time of the last change whose rollback would not fire a trigger. `SETTLED` is the time up to which
@@ -169,13 +171,21 @@ pub fn invalidate_views_and_caches(table: Option<TableId>) {
     columns::invalidate(table);
 }
 
-/// Keeps the trigger on the tables that only transactions may write, so that it can refuse other writes.
+/// Keeps the trigger on frozen tables and on those that only transactions may write, so that it can refuse other
+/// writes.
 pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
-    let is_wanted = |table: TableId| is_master && tables.get(table).is_some_and(|it| !it.table.constraints.is_empty());
+    let frozen = FROZEN.with_borrow_mut(|frozen| {
+        // After ADD PRIMARY KEY the old space has the table's name until it is dropped. A write to it would be lost.
+        frozen.retain(|id| tables.get(*id).is_none() && spaces::has_index(*id, 0).unwrap_or(true));
+        frozen.extend(tables.iter().filter(|it| it.table.location.is_frozen).map(|it| it.table.id));
+        frozen.clone()
+    });
+    let is_constrained = |table: TableId| tables.get(table).is_some_and(|it| !it.table.constraints.is_empty());
+    let is_wanted = |table: TableId| is_master && (is_constrained(table) || frozen.contains(&table));
     CONSTRAINED.with_borrow_mut(|watched| {
         watched.extract_if(|table| !is_wanted(*table)).for_each(release_trigger);
-        let wanted: Vec<_> =
-            tables.iter().map(|it| it.table.id).filter(|id| is_wanted(*id) && !watched.contains(id)).collect();
+        let known = tables.iter().map(|it| it.table.id).chain(frozen.iter().copied());
+        let wanted: HashSet<_> = known.filter(|id| is_wanted(*id) && !watched.contains(id)).collect();
         // A space that does not exist yet is tried again after it is created.
         watched.extend(wanted.into_iter().filter(|table| acquire_trigger(*table).is_ok()));
     });
@@ -194,6 +204,9 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     let (layout, is_checked) = (tables.get(table), is_external && !crate::host::space::is_read_only());
     if let Some(Err(refusal)) = layout.filter(|_| is_checked).map(|it| locks::check_external_write(it, tuple)) {
         return Ok(Err(refusal));
+    }
+    if is_checked && layout.is_none() && FROZEN.with_borrow(|frozen| frozen.contains(&table)) {
+        return Ok(Err(Error::new(Code::BucketLocked, "the table has got a primary key, and a new space with it")));
     }
     let now = CLOCK.get() + 1;
     CLOCK.set(now);

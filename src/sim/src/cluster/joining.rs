@@ -277,7 +277,8 @@ impl World {
             return self.push_input(number, RaftInput::Campaign);
         }
         let id = self.nodes.get(&number).map(super::node::Node::cluster_id).unwrap_or_default();
-        let op = Op::Bootstrap { cluster: "simulated".into(), id, instance, tier, settings };
+        let op =
+            Op::Bootstrap { cluster: "simulated".into(), format: model::Format::FIRST, id, instance, tier, settings };
         let entry = Entry::new(op).to_bytes().map_err(super::world::error_text)?;
         self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Detached })
     }

@@ -45,7 +45,14 @@ mod tests {
         let tier = TierSpec { name: "default".into(), replication_factor: 2, bucket_count: 8, can_vote: true };
         let id = "3a1f0c52-9c3e-4c0f-8b8e-000000000001".into();
         let mut state = State::default();
-        let op = Op::Bootstrap { cluster: "c".into(), id, instance, tier, settings: BTreeMap::new() };
+        let op = Op::Bootstrap {
+            cluster: "c".into(),
+            format: model::Format::FIRST,
+            id,
+            instance,
+            tier,
+            settings: BTreeMap::new(),
+        };
         state.apply(1, &Entry::new(op));
         let mut topology = Topology::clone(&state.topology);
         InSync.check(&topology, |_| false).unwrap();

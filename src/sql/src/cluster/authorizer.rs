@@ -2,12 +2,16 @@
 
 use super::{Cluster, Schema};
 use model::{RequiredRights, Result, TableId};
+use postgres::session::ClientSession;
 use std::sync::Arc;
 
 /// Authorizes statements for one user.
 pub trait Authorizer: Send + Sync {
     /// The name of the calling user.
     fn user(&self) -> String;
+
+    /// The session of the PostgreSQL client that sent the statement; None for the other protocols.
+    fn client_session(&self) -> Option<Arc<ClientSession>>;
 
     /// Whether the user may do everything.
     fn is_admin(&self) -> bool;

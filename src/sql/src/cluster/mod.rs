@@ -8,6 +8,8 @@ mod catalog;
 mod reader;
 mod routines;
 mod schema;
+mod sequence_calls;
+mod server_calls;
 mod writer;
 
 pub use self::catalog::{CatalogWriter, PlacementStatement};
@@ -19,8 +21,10 @@ pub use reader::{
 };
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
+pub use sequence_calls::{SequenceCall, require_sequence};
+pub use server_calls::{AdvisoryLock, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};
-pub use writer::{DataWriter, LockRequest, Operation, RowLock, sequence_exhausted};
+pub use writer::{DataWriter, LockRequest, Operation, RowLock, TableChanges, sequence_exhausted};
 
 /// The cluster, accessed as one user: everything that a statement may need.
 pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner {}

@@ -1,10 +1,11 @@
 //! Reading rows: scans of the local storage, fragments on other instances, and lookups by key.
 
-use super::{Authorizer, Schema};
+use super::{Authorizer, Schema, SequenceCall, ServerCall};
 use crate::columns::ColumnCacheEntry;
 use async_trait::async_trait;
-use model::{BucketId, InstanceName, ReplicasetName, Result, Table, TableId, Value};
+use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, Value};
 use sharding::BucketRange;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,6 +27,9 @@ pub trait DataReader: Authorizer + 'static {
     async fn begin_query(&self, _reads: QueryReads, _deadline: Instant) -> Result<()> {
         Ok(())
     }
+
+    /// Makes the following queries, which read only these tables, see the snapshot of the first. None ends that.
+    fn share_snapshot(&self, _tables: Option<Vec<TableId>>) {}
 
     /// A key for a new query.
     fn query_key(&self) -> QueryKey;
@@ -57,6 +61,21 @@ pub trait DataReader: Authorizer + 'static {
         keys: Vec<Vec<Value>>,
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>>;
+
+    /// Carries out a call of a function that acts on sessions or advisory locks. Returns whether it has succeeded.
+    async fn call_server(&self, _call: ServerCall, _deadline: Instant) -> Result<bool> {
+        Err(Error::new(Code::Unsupported, "sessions and advisory locks are not available here"))
+    }
+
+    /// Checks the caller's privileges for a call of a function on sequences, and carries it out.
+    async fn call_sequence(&self, _call: SequenceCall, _deadline: Instant) -> Result<i64> {
+        Err(Error::new(Code::Unsupported, "the functions on sequences are not available here"))
+    }
+
+    /// Returns the pids of the sessions that wait for locks, each with those that block it.
+    async fn blocking_pids(&self) -> Result<BTreeMap<i32, Vec<i32>>> {
+        Ok(BTreeMap::new())
+    }
 
     /// The index of the last Raft entry that this instance has applied. Writes to global tables raise it, unlike the
     /// schema's version.

@@ -1,12 +1,19 @@
 //! One version of the catalog, as a statement sees it.
 
 use futures::future::BoxFuture;
+use model::domain::Domain;
+use model::user_type::UserType;
 use model::{
-    AccessChange, ColumnType, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine,
-    SchemaChange, Sequence, Table, TableId, TierName, Value, View,
+    AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result,
+    Routine, SchemaChange, Sequence, Table, TableId, TierName, Value, View,
 };
+use pgcatalog::Catalog;
+use pgcatalog::relations::Relation;
+use postgres::dialect::Dialect;
+use postgres::session::ClientSession;
 use sharding::OwnedRange;
 use std::sync::Arc;
+use zones::TimeZone;
 
 /// The schema name under which internal queries see a table with its hidden columns.
 pub const HIDDEN_COLUMNS_SCHEMA: &str = "pico$whole";
@@ -15,7 +22,26 @@ pub const HIDDEN_COLUMNS_SCHEMA: &str = "pico$whole";
 pub const INFORMATION_SCHEMA: &str = "information_schema";
 
 /// The names and types of a system table's columns.
-pub type SystemColumns = &'static [(&'static str, ColumnType)];
+#[derive(Clone, Copy, Debug)]
+pub enum SystemColumns {
+    /// Those of one of picodata's own tables.
+    Own(&'static [(&'static str, ColumnType)]),
+    /// Those of a relation of PostgreSQL's catalog.
+    Catalog(&'static Relation),
+    /// Those of a sequence.
+    Sequence,
+}
+
+impl SystemColumns {
+    /// The columns that `*` stands for.
+    pub fn names(self) -> Vec<String> {
+        match self {
+            Self::Own(columns) => columns.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            Self::Catalog(relation) => relation.columns.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            Self::Sequence => Self::Own(pgcatalog::sequences::COLUMNS).names(),
+        }
+    }
+}
 
 /// The rows of a system table. A future, because they may have to be requested from other instances.
 pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
@@ -28,16 +54,26 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn definitions_version(&self) -> u64;
     /// An operable table by its exact name.
     fn table(&self, name: &str) -> Option<Arc<Table>>;
+    /// The id of the schema change that has last truncated a table.
+    fn last_truncation(&self, _table: TableId) -> Option<u64> {
+        None
+    }
     /// A view by its exact name.
     fn view(&self, name: &str) -> Option<Arc<View>>;
-    /// The columns of a system table in `public` or `information_schema`.
+    /// The columns of a system table in `public`, `pg_catalog` or `information_schema`.
     fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns>;
-    /// The rows of a system table that are visible to the caller.
+    /// The rows of a system table that are visible to the caller, unless `catalog` has them.
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows;
+    /// PostgreSQL's catalog as the caller sees it. May take long, so it must not be called on the tx thread.
+    fn catalog(&self) -> Option<Catalog> {
+        None
+    }
     /// Whether all instances support batches of schema changes.
     fn supports_ddl_batches(&self) -> bool;
     /// Whether all instances can evaluate a `model::expression::SqlExpression`.
     fn supports_sql_expressions(&self) -> bool;
+    /// Whether all instances know `jsonb` as a type of its own: see `syntax::jsonb`.
+    fn supports_jsonb(&self) -> bool;
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.
@@ -52,9 +88,20 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn check_access_change(&self, change: &AccessChange) -> Result<()>;
     /// Whether any view exists.
     fn has_views(&self) -> bool;
-    /// Looks up a sequence created by CREATE SEQUENCE.
+    /// All views that users have created.
+    fn views(&self) -> Vec<Arc<View>>;
+    /// Whether an extension is installed.
+    fn has_extension(&self, extension: Extension) -> bool;
+    /// An enum or a domain by its exact name.
+    fn user_type(&self, _name: &str) -> Option<UserType> {
+        None
+    }
+    fn domains(&self) -> Vec<Domain> {
+        Vec::new()
+    }
+    /// A sequence by its exact name.
     fn sequence(&self, name: &str) -> Option<Sequence>;
-    /// The names of the sequences created by CREATE SEQUENCE, for hints.
+    /// The names of all sequences.
     fn sequence_names(&self) -> Vec<String>;
     /// The names of all operable tables, for hints.
     fn table_names(&self) -> Vec<String>;
@@ -84,4 +131,20 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn password_length_min(&self) -> usize;
     /// The estimated number of rows in the table across the cluster.
     fn row_count(&self, table: TableId) -> Option<u64>;
+    /// The caller's session, if it is a PostgreSQL client.
+    fn client_session(&self) -> Option<&Arc<ClientSession>> {
+        None
+    }
+    /// The dialect of that session.
+    fn dialect(&self) -> Option<Dialect> {
+        self.client_session().map(|client| client.variables().current().dialect())
+    }
+    /// The caller's time zone.
+    fn time_zone(&self) -> TimeZone {
+        self.dialect().unwrap_or_default().time_zone
+    }
+    /// The value of `now()` in microseconds since 1970. For a PostgreSQL client it is constant in a transaction.
+    fn now_us(&self) -> i64 {
+        self.client_session().map_or_else(postgres::session::now_us, |client| client.variables().transaction_start_us())
+    }
 }

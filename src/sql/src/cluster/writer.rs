@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use crud::change::RowChange;
-use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, TransactionModes, Value};
+use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, TransactionModes, Value, sqlstate};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -16,6 +16,18 @@ pub trait DataWriter: Send + Sync {
     /// Errors: `Conflict` when rows lack their expected values; they all stay locked. Those of constraints, which are
     /// checked at the end.
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
+
+    /// Like several calls of `write` that take effect all or not at all, with the constraints checked after the last.
+    /// Returns the number of changed rows of each.
+    ///
+    /// Errors: as `write`; `NotReady` while the cluster is being upgraded to transactions.
+    async fn write_together(&self, writes: Vec<TableChanges>, deadline: Instant) -> Result<Vec<u64>>;
+
+    /// Adds insertions that `crud::change` has encoded, each with its bucket, to the call's transaction, all or none.
+    /// Constraints between rows are checked when the call ends. Returns the number of rows.
+    ///
+    /// Errors: `DuplicateKey`, after which the call may go on; others as `write`.
+    async fn stage(&self, table: &Arc<Table>, insertions: Vec<(BucketId, Vec<u8>)>, deadline: Instant) -> Result<u64>;
 
     /// Locks the rows with these primary keys, in their order, until the transaction ends. Stops after `count_max` rows
     /// are `RowLock::Locked`, so the result may be shorter than `keys`. Keys must be coerced to the column types.
@@ -54,6 +66,9 @@ pub trait DataWriter: Send + Sync {
     fn random(&self) -> Result<[u8; 16]>;
 }
 
+/// A table, and changes of its rows.
+pub type TableChanges = (Arc<Table>, Vec<RowChange>);
+
 /// Rows of one table to lock.
 #[derive(Clone, Debug)]
 pub struct LockRequest {
@@ -88,4 +103,5 @@ pub struct Operation {
 pub fn sequence_exhausted(sequence: &Sequence) -> Error {
     let end = if sequence.increment > 0 { sequence.max } else { sequence.min };
     Error::new(Code::ValueOutOfRange, format!("the sequence has reached its limit, {end}"))
+        .with_sqlstate(sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED)
 }

@@ -4,7 +4,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
-use model::{Code, Error};
+use model::{Code, Error, sqlstate};
 
 /// Wraps a picodata error so that it can pass through DataFusion.
 pub fn to_datafusion_error(error: Error) -> DataFusionError {
@@ -61,6 +61,7 @@ pub fn from_datafusion_error(error: DataFusionError) -> Error {
         other => match other.strip_backtrace() {
             text if text.contains("regex parse error") => {
                 Error::new(Code::InvalidStatement, "invalid regular expression or flags")
+                    .with_sqlstate(sqlstate::INVALID_REGULAR_EXPRESSION)
             }
             text => Error::internal(format!("the query engine: {}", first_line(&text))),
         },
@@ -101,7 +102,7 @@ fn from_arrow_error(error: &ArrowError) -> Error {
             Error::new(Code::ValueOutOfRange, "a number does not fit the type that it is cast to")
         }
         ArrowError::CastError(message) | ArrowError::ParseError(message) => {
-            Error::new(Code::WrongType, first_line(message))
+            Error::new(Code::WrongType, first_line(message)).with_sqlstate(sqlstate::INVALID_TEXT_REPRESENTATION)
         }
         ArrowError::InvalidArgumentError(message) if message.contains("too large to store in a Decimal") => {
             Error::new(Code::ValueOutOfRange, "the result of a computation does not fit its type")
@@ -127,6 +128,7 @@ fn from_schema_error(error: &SchemaError) -> Error {
         }
         SchemaError::AmbiguousReference { field } => {
             Error::new(Code::InvalidStatement, format!("column \"{}\" is ambiguous", field.name))
+                .with_sqlstate(sqlstate::AMBIGUOUS_COLUMN)
                 .with_hint("qualify it with the table name")
         }
         other => Error::new(Code::InvalidStatement, first_line(&other.to_string())),
@@ -167,6 +169,9 @@ fn from_plan_error(message: &str) -> Error {
     }
     if message.contains("No value found for placeholder") {
         return missing_parameter();
+    }
+    if message.contains("must be in GROUP BY") || message.starts_with("Aggregate functions are not allowed") {
+        return Error::precise(Code::InvalidStatement, sqlstate::GROUPING_ERROR, message);
     }
     let is_type = ["type", "coerce", "coercion", "Cannot cast"].iter().any(|word| message.contains(word));
     Error::new(if is_type { Code::WrongType } else { Code::InvalidStatement }, message)

@@ -3,19 +3,22 @@
 use super::limits::depth;
 use super::lowering::standalone;
 use super::session::Session;
-use super::types::{column_type_from_metadata, column_type_of};
+use super::types::stored_type;
 use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::parameter::{ParameterType, Parameters};
 use light::planner::unsupported;
 use model::expression::SqlExpression;
+use model::user_type::{HasTypes, UserType};
 use model::{
     AccessChange, Column, ColumnType, Distribution, Error, InstanceName, PrivilegeTarget, ReplicasetName,
     RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
 };
+use postgres::dialect::Dialect;
 use sqlparser::parser::Parser;
 use std::sync::{Arc, LazyLock};
+use zones::TimeZone;
 
 /// The slot of the statement's time. The inputs follow it.
 pub const TIME_SLOT: light::Slot = 0;
@@ -32,47 +35,53 @@ pub struct LoweredExpression {
 /// Plans an expression for the light executor's evaluator. Needs a deep stack.
 ///
 /// Errors: type errors; `Unsupported`.
-pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<LoweredExpression> {
+pub fn plan(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<LoweredExpression> {
     static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
     let parser = Parser::new(&PicodataDialect).try_with_sql(&format!("SELECT {text} AS v FROM {TABLE_NAME} AS i"));
     let mut query =
         parser.and_then(|mut parser| parser.parse_query()).map_err(|_| unsupported("it cannot be stored as text"))?;
     balance(&mut *query);
-    let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs));
+    let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs, zone));
     let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
     depth::check(&*query)?;
     let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
     let (expr, bytes) = standalone::expression(&plan, &parameters)?;
     let field = plan.schema().field(0);
-    let ty = column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()));
+    let ty = stored_type(field);
     Ok(LoweredExpression { expr, ty, bytes })
 }
 
 /// A schema that has nothing but the table of inputs, and grants nothing.
 #[derive(Debug)]
-struct InputSchema(Arc<Table>);
+struct InputSchema(Arc<Table>, TimeZone);
 
 impl InputSchema {
-    fn new(inputs: &[ColumnType]) -> Self {
+    fn new(inputs: &[ColumnType], zone: TimeZone) -> Self {
         // A table needs a column, even for an expression without inputs.
         let types = inputs.iter().copied().chain(inputs.is_empty().then_some(ColumnType::Boolean));
-        Self(Arc::new(Table {
-            id: 0,
-            name: TABLE_NAME.to_owned(),
-            version: 0,
-            engine: model::Engine::Memtx,
-            distribution: Distribution::Global,
-            columns: types.enumerate().map(|(at, ty)| Column::new(SqlExpression::input_name(at), ty, true)).collect(),
-            primary_key: Vec::new(),
-            primary_key_name: None,
-            indexes: Vec::new(),
-            state: TableState::Operable,
-            checks: Vec::new(),
-            durability: Default::default(),
-            rewrites: Default::default(),
-            location: Default::default(),
-            constraints: Default::default(),
-        }))
+        Self(
+            Arc::new(Table {
+                id: 0,
+                name: TABLE_NAME.to_owned(),
+                version: 0,
+                engine: model::Engine::Memtx,
+                distribution: Distribution::Global,
+                columns: types
+                    .enumerate()
+                    .map(|(at, ty)| Column::new(SqlExpression::input_name(at), ty, true))
+                    .collect(),
+                primary_key: Vec::new(),
+                primary_key_name: None,
+                indexes: Vec::new(),
+                state: TableState::Operable,
+                checks: Vec::new(),
+                durability: Default::default(),
+                rewrites: Default::default(),
+                location: Default::default(),
+                constraints: Default::default(),
+            }),
+            zone,
+        )
     }
 }
 
@@ -83,6 +92,9 @@ fn no_catalog<T>() -> Result<T> {
 impl Schema for InputSchema {
     fn table(&self, name: &str) -> Option<Arc<Table>> {
         (name == TABLE_NAME).then(|| Arc::clone(&self.0))
+    }
+    fn dialect(&self) -> Option<Dialect> {
+        (!self.1.is_utc()).then(|| Dialect { time_zone: self.1, ..Dialect::default() })
     }
     fn version(&self) -> u64 {
         0
@@ -102,6 +114,9 @@ impl Schema for InputSchema {
     fn supports_ddl_batches(&self) -> bool {
         false
     }
+    fn supports_jsonb(&self) -> bool {
+        self.0.columns.iter().any(|column| column.ty.needs_format_11())
+    }
     fn supports_sql_expressions(&self) -> bool {
         false
     }
@@ -118,6 +133,16 @@ impl Schema for InputSchema {
         no_catalog()
     }
     fn has_views(&self) -> bool {
+        false
+    }
+    fn views(&self) -> Vec<Arc<View>> {
+        Vec::new()
+    }
+    fn user_type(&self, name: &str) -> Option<UserType> {
+        self.0.enums().into_iter().find(|ty| ty.name == name).map(|ty| UserType::Enum((*ty).clone()))
+    }
+
+    fn has_extension(&self, _: model::Extension) -> bool {
         false
     }
     fn sequence(&self, _: &str) -> Option<Sequence> {

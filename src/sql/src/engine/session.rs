@@ -4,6 +4,8 @@ use crate::cluster::Schema;
 use crate::engine::distribution::ChooseBuildSides;
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::arithmetic::OperatorPlanner;
+use crate::engine::functions::catalog::QueryCatalog;
+use crate::engine::functions::name_subscripts;
 use crate::engine::functions::ranks::with_signed_result;
 use crate::engine::functions::{aggregates, scalars};
 use crate::engine::limits::function_memory::FunctionMemory;
@@ -14,10 +16,15 @@ use crate::engine::limits::value_size::{
 use crate::engine::plan::physical::early_stop::StopAtLimits;
 use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
 use crate::engine::plan::physical::sorts::PlaceSorts;
+use crate::engine::plan::semantics::catalog_types;
+use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
 use crate::engine::plan::semantics::expressions;
+use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
+use crate::engine::plan::semantics::stored_arrays;
+use crate::engine::plan::semantics::time_zones;
 use crate::engine::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
 use crate::engine::plan::workarounds::date_comparisons;
 use crate::engine::plan::workarounds::filter_pushdown::GuardedFilterPushdown;
@@ -39,6 +46,7 @@ use crate::engine::run::yields::LimitYieldNesting;
 use crate::engine::types::{parameter_field, scalar_of};
 use crate::syntax::parameter::Parameters;
 use datafusion::common::ParamValues;
+use datafusion::error::Result as DfResult;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
@@ -55,6 +63,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
 use model::{Result, Value};
+use postgres::dialect::Dialect;
 use sqlparser::ast::{Query, Statement};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -176,7 +185,7 @@ impl Session {
 
     /// Resolves the names of a query in place.
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
-        resolve(query, schema, &|name| self.is_aggregate(name))
+        resolve(query, schema, &|name| self.is_aggregate(name), false)
     }
 
     pub fn is_aggregate(&self, name: &str) -> bool {
@@ -196,14 +205,22 @@ impl Session {
             let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
             std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
         });
-        let mut widened = WidenedColumns::default();
+        let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
+        let planners = &name_subscripts::planners(&catalog, self.state.expr_planners());
         let (plan, outputs) = loop {
             let scans = Arc::new(AtomicU32::new(0));
-            let names = CatalogContext { state: &self.state, schema: schema.clone(), scans, params };
+            let names = CatalogContext {
+                state: &self.state,
+                schema: schema.clone(),
+                catalog: &catalog,
+                planners,
+                scans,
+                params,
+            };
             let mut query = Box::new(query.clone());
-            let outputs = self.resolve(&**schema, &mut query)?;
+            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), true)?;
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
-            rewrite_query(&mut query, placeholders.and_then(Parameters::statement_time))?;
+            rewrite_query(&mut query, &**schema, placeholders)?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
             let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
@@ -217,12 +234,27 @@ impl Session {
             Some(_) => plan,
             None => plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?,
         };
-        let plan = outer_columns::expose_outer_columns(plan)
+        let plan = catalog_types::apply(plan, &catalog)
+            .and_then(outer_columns::expose_outer_columns)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
+            .and_then(marked_types::apply)
+            .and_then(|plan| stored_arrays::apply(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((expressions::apply_type_rules(plan).map_err(from_datafusion_error)?, outputs))
+        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
+    }
+
+    /// Applies our type rules, and those of a PostgreSQL client's dialect.
+    fn apply_semantics(&self, plan: LogicalPlan, client: Option<Dialect>) -> DfResult<LogicalPlan> {
+        let Some(client) = client else { return expressions::apply_type_rules(plan) };
+        let plan = dialect::check_text_formats(expressions::apply_type_rules(dialect::apply_types(plan)?)?, client)?;
+        if client.time_zone.is_utc() {
+            return Ok(plan);
+        }
+        time_zones::apply(plan, client.time_zone, &|plan| {
+            TypeCoercion::new().analyze(plan, self.state.config_options())
+        })
     }
 
     /// Adds the casts that make the operands of each function and operator fit. `physical_plan` does this by itself.

@@ -6,7 +6,10 @@
 //! | unsigned                  | Int64                       | arithmetic of UInt64 with Int64 would not give an integer |
 //! | real, double              | Float32, Float64            |      |
 //! | decimal(p, s)             | Decimal128(p, s)            |      |
-//! | char, varchar, text, json | Utf8View                    | json is marked in the field's metadata |
+//! | char, varchar, text       | Utf8View                    |      |
+//! | interval                  | Interval(MonthDayNano)      |      |
+//! | array                     | List                        | the list has the mark of its elements |
+//! | json, jsonb, inet, enum   | Utf8View                    | marked in the field's metadata |
 //! | uuid                      | Utf8View                    | lower case with hyphens, marked; orders as its bytes do |
 //! | varbinary                 | BinaryView                  |      |
 //! | date, time                | Date32, Time64(us)          |      |
@@ -17,11 +20,13 @@
 
 use crate::result::ResultType;
 use crate::syntax::parameter::ParameterType;
-use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field, Fields, IntervalUnit, Schema, SchemaRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
+use model::enums::EnumDefinition;
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Table, Value};
+use postgres::types::Type;
 use std::sync::Arc;
 
 /// The field metadata key that holds the column type of a string field: UUID, JSON or CHAR(n).
@@ -38,7 +43,11 @@ pub fn arrow_type(ty: ColumnType) -> DataType {
         T::Real => DataType::Float32,
         T::Double => DataType::Float64,
         T::Decimal { precision, scale } => DataType::Decimal128(precision, scale as i8),
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Uuid => DataType::Utf8View,
+        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Jsonb | T::Uuid | T::Inet | T::Enum(_) => {
+            DataType::Utf8View
+        }
+        T::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
+        T::Array(element) => DataType::new_list(arrow_type(element.into()), true),
         T::Varbinary => DataType::BinaryView,
         T::Date => DataType::Date32,
         T::Time => DataType::Time64(TimeUnit::Microsecond),
@@ -56,13 +65,23 @@ pub fn table_schema(table: &Table) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Fields>()))
 }
 
-/// Adds the type mark to a field of type UUID, JSON or CHAR(n), which Arrow sees as plain strings.
+/// Adds the type mark to a field whose values or elements Arrow sees as plain strings, although they are not text.
 pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
+    use ColumnType as T;
+    use model::array::ElementType as E;
     match ty {
-        ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } => {
-            field.with_metadata([(TYPE_MARK.to_owned(), ty.to_string())].into())
+        T::Uuid
+        | T::Json
+        | T::Jsonb
+        | T::Char { .. }
+        | T::Inet
+        | T::Enum(_)
+        | T::Array(E::Uuid | E::Json | E::Jsonb | E::Inet | E::Enum(_)) => {
+            field.with_metadata([(TYPE_MARK.to_owned(), type_text(ty))].into())
         }
-        _ => field,
+        T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double => field,
+        T::Decimal { .. } | T::Varchar { .. } | T::Text | T::Varbinary => field,
+        T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Interval | T::Array(_) => field,
     }
 }
 
@@ -71,7 +90,7 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
 pub fn with_type_marks_of(planned: &Schema, result: &Schema) -> SchemaRef {
     let marked = result.fields().iter().zip(planned.fields()).map(|(field, planned)| {
         let unmarked = Field::new(field.name(), field.data_type().clone(), field.is_nullable());
-        match column_type_from_metadata(planned).filter(|_| field.data_type().is_string()) {
+        match column_type_from_metadata(planned).filter(|ty| can_have_mark(field.data_type(), *ty)) {
             Some(ty) => with_type_mark(unmarked, ty),
             None => unmarked,
         }
@@ -85,7 +104,33 @@ pub fn column_type_from_metadata(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark))
 }
 
-/// Returns the column type that corresponds to an Arrow type.
+/// Whether a mark can be that of a field of this type. A CAST passes the mark of its operand on to any type.
+pub fn can_have_mark(ty: &DataType, mark: ColumnType) -> bool {
+    match ty {
+        DataType::List(item) => mark.element().is_some() && item.data_type().is_string(),
+        other => mark.element().is_none() && other.is_string(),
+    }
+}
+
+/// Returns the type of a column that holds the values of a field.
+pub fn stored_type(field: &Field) -> Option<ColumnType> {
+    column_type_from_metadata(field)
+        .filter(|ty| can_have_mark(field.data_type(), *ty))
+        .or_else(|| stored_type_of(field.data_type()))
+}
+
+/// Like `column_type_of`, but also for intervals and arrays.
+pub fn stored_type_of(ty: &DataType) -> Option<ColumnType> {
+    match ty {
+        DataType::Interval(_) => Some(ColumnType::Interval),
+        DataType::List(item) if !item.data_type().is_nested() => {
+            stored_type_of(item.data_type()).map(ColumnType::array)
+        }
+        other => column_type_of(other),
+    }
+}
+
+/// Returns the column type that corresponds to an Arrow type; None for intervals and arrays.
 pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
     Some(match ty {
         DataType::Boolean => ColumnType::Boolean,
@@ -109,7 +154,10 @@ pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
 
 /// Returns the type that results show for a field.
 pub fn result_type(field: &Field) -> ResultType {
-    if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = column_type_from_metadata(field) {
+    if let Some(
+        ty @ (ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Inet | ColumnType::Enum(_)),
+    ) = column_type_from_metadata(field)
+    {
         return ty.into();
     }
     match field.data_type() {
@@ -131,8 +179,29 @@ pub fn result_type(field: &Field) -> ResultType {
         DataType::Timestamp(_, None) => ResultType::Timestamp,
         DataType::Timestamp(_, Some(_)) => ResultType::TimestampTz,
         DataType::Interval(_) | DataType::Duration(_) => ResultType::Interval,
-        DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => ResultType::Array,
+        DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => {
+            ResultType::Array(stored_type(field))
+        }
         _ => ResultType::Text,
+    }
+}
+
+/// Returns the type in which a PostgreSQL client can receive a field; `unknown` for a NULL without a type.
+pub fn postgres_type(field: &Field) -> Type {
+    let marked = field.metadata().get("picodata.pg_type").and_then(|oid| oid.parse().ok()).map(Type);
+    let column = stored_type(field).filter(|ty| {
+        matches!(ty, ColumnType::Enum(_) | ColumnType::Array(_)) && field.metadata().contains_key(TYPE_MARK)
+    });
+    match (marked.or(column.map(|ty| Type::of_column(ty).0)), field.data_type()) {
+        (Some(ty), _) => ty,
+        (_, DataType::Null) => Type::UNKNOWN,
+        (_, DataType::UInt32) => Type::OID,
+        (_, DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _)) => {
+            postgres_type(item).array().unwrap_or(Type::TEXT_ARRAY)
+        }
+        _ if matches!(column_type_from_metadata(field), Some(ColumnType::Char { .. })) => Type::BPCHAR,
+        _ if column_type_from_metadata(field) == Some(ColumnType::Jsonb) => Type::JSONB,
+        _ => result_type(field).postgres_type(),
     }
 }
 
@@ -254,12 +323,43 @@ pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
 
 /// Strings are compared bytewise both here and in box, so the value is neither padded nor truncated.
 fn text_of(text: &str, ty: ColumnType) -> Option<Value> {
-    let is_text = matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Char { .. });
+    let is_text = matches!(
+        ty,
+        ColumnType::Text
+            | ColumnType::Varchar { .. }
+            | ColumnType::Char { .. }
+            | ColumnType::Inet
+            | ColumnType::Enum(_)
+    );
     is_text.then(|| Value::Text(text.to_owned()))
 }
 
-/// Parses a type in the form that `ColumnType` prints.
+/// Spells a type for a mark or an argument. An enum is `{name,label,...}`, so that any instance can read it without the
+/// catalog.
+pub fn type_text(ty: ColumnType) -> String {
+    match ty {
+        ColumnType::Array(element) => type_text(element.into()) + "[]",
+        ColumnType::Enum(ty) => {
+            let parts: Vec<Value> = [&ty.name].into_iter().chain(&ty.labels).cloned().map(Value::Text).collect();
+            model::array::to_text(&parts, false)
+        }
+        other => other.to_string(),
+    }
+}
+
+/// The inverse of `type_text`.
 pub fn parse_type(text: &str) -> Option<ColumnType> {
+    if text.ends_with("[]") {
+        return parse_type(text.trim_end_matches("[]")).map(ColumnType::array);
+    }
+    if text.starts_with('{') {
+        let mut parts = model::array::parse_strings(text)
+            .ok()?
+            .into_iter()
+            .map(|part| if let Value::Text(text) = part { Some(text) } else { None });
+        let definition = EnumDefinition { name: parts.next()??, labels: parts.collect::<Option<_>>()? };
+        return Some(ColumnType::Enum(definition.intern()));
+    }
     // In Tarantool, an integer has 64 bits.
     if text == "integer" {
         return Some(ColumnType::Integer);

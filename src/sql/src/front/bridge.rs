@@ -3,19 +3,23 @@
 use crate::cluster::{Cluster, Schema};
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::limits::value_size::rows_within_copy_limit;
-use crate::engine::types::{column_type_from_metadata, column_type_of};
+use crate::engine::types::stored_type;
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
-use crate::front::exec::slots::QuerySlots;
+use crate::front::exec::slots::{QuerySlot, QuerySlots};
 use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
-use crate::result::ResultColumn;
+use crate::result::{ResultColumn, RowSet, RowSink};
 use crate::syntax::parameter::Parameters;
+use crate::syntax::server_functions::only_has_effects;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
 use model::msgpack::Reader;
 use model::{ColumnType, Error, Result, Value};
+use postgres::types::Field;
 use sqlparser::ast::Query;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Instant;
+use tokio::sync::Mutex;
 
 /// Query limits that can be reconfigured at run time. A query uses the values in force when it begins.
 #[derive(Debug)]
@@ -44,6 +48,15 @@ pub struct EngineWithLimits {
     pub limits: Arc<QueryLimits>,
 }
 
+/// An engine that only plans. It has no memory and no slots to run a query.
+pub(super) fn planner() -> &'static dyn QueryEngine {
+    static PLANNER: LazyLock<EngineWithLimits> = LazyLock::new(|| EngineWithLimits {
+        engine: Arc::new(Engine::new(0)),
+        limits: Arc::new(QueryLimits::new(0, 0, 0)),
+    });
+    &*PLANNER
+}
+
 impl EngineWithLimits {
     fn input(&self, request: QueryRequest) -> QueryInput {
         let limits = Limits {
@@ -58,14 +71,32 @@ impl EngineWithLimits {
 #[async_trait]
 impl QueryEngine for EngineWithLimits {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
-        let _slot = self.limits.slots.take(request.deadline).await?;
+        // Waits for advisory locks must not take all slots: their holders could not release them any more.
+        let _slot = match only_has_effects(&request.query)? {
+            true => None,
+            false => Some(self.limits.slots.take(request.deadline).await?),
+        };
         let output = self.engine.query(cluster.clone(), self.input(request)).await?;
         Ok(Box::new(Batches::new(output)))
+    }
+
+    async fn stream(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, sink: &dyn RowSink) -> Result<RowSet> {
+        let (slots, deadline, rows_max) = (&self.limits.slots, request.deadline, request.rows_max);
+        // As in `query`, a wait for an advisory lock takes no slot.
+        if only_has_effects(&request.query)? {
+            return self.engine.stream(cluster.clone(), self.input(request), rows_max, sink).await;
+        }
+        let sink = SlotReleasingSink { sink, slots, slot: Mutex::new(Some(slots.take(deadline).await?)), deadline };
+        self.engine.stream(cluster.clone(), self.input(request), rows_max, &sink).await
     }
 
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>> {
         let outputs = self.engine.resolve(schema, query)?;
         Ok(outputs.into_iter().map(|output| (output.planned, output.name)).collect())
+    }
+
+    fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {
+        self.engine.fields(schema, query)
     }
 
     fn lower_query(
@@ -86,6 +117,10 @@ impl QueryEngine for EngineWithLimits {
         self.engine.lower_projection(schema, query, parameters)
     }
 
+    fn is_nondeterministic(&self, query: &Query) -> Result<bool> {
+        self.engine.is_nondeterministic(query)
+    }
+
     fn is_aggregate(&self, name: &str) -> bool {
         self.engine.is_aggregate(name)
     }
@@ -98,6 +133,30 @@ impl QueryEngine for EngineWithLimits {
         } else {
             self.engine.explain(cluster.clone(), input).await
         }
+    }
+}
+
+/// Frees a query's slot while the query waits for its reader, so that idle cursors keep no other query from running.
+#[derive(Debug)]
+struct SlotReleasingSink<'s> {
+    sink: &'s dyn RowSink,
+    slots: &'s QuerySlots,
+    slot: Mutex<Option<QuerySlot<'s>>>,
+    deadline: Instant,
+}
+
+#[async_trait]
+impl RowSink for SlotReleasingSink<'_> {
+    async fn send(&self, rows: RowSet) -> Result<()> {
+        let mut slot = self.slot.lock().await;
+        *slot = None;
+        self.sink.send(rows).await?;
+        *slot = Some(self.slots.take(self.deadline).await?);
+        Ok(())
+    }
+
+    fn has_rows(&self) -> bool {
+        self.sink.has_rows()
     }
 }
 
@@ -120,7 +179,7 @@ impl RowStream for Batches {
     }
 
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
-        let stored = |field: &FieldRef| column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()));
+        let stored = |field: &FieldRef| stored_type(field);
         self.output.schema.fields().iter().map(stored).collect()
     }
 

@@ -8,8 +8,9 @@
 mod body;
 pub mod bridge;
 pub mod cache;
-pub mod control;
 mod ddl;
+pub mod definitions;
+pub mod describe;
 pub mod dml;
 pub mod exec;
 mod expand;

@@ -1,10 +1,11 @@
 //! Looks up a statement's names in the schema. Errors give the position in the SQL text and suggest the closest name.
 
-use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema};
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns};
 use crate::syntax::position::error_at;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
-use model::{Code, Error, Result, Table};
+use model::{Code, Error, Result, Table, sqlstate};
+use pgcatalog::relations::PG_CATALOG;
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub enum Relation {
     Public(Name),
     /// A table with its hidden columns. Only internal queries use it: the parser rejects it.
     WithHiddenColumns(Name),
-    /// A view of `information_schema`, which every user may read.
+    /// A relation of `information_schema` or `pg_catalog`, which every user may read.
     Information,
 }
 
@@ -29,7 +30,7 @@ impl Relation {
             [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold_case(schema).text {
                 PUBLIC_SCHEMA => Ok(Self::Public(fold_case(table))),
                 HIDDEN_COLUMNS_SCHEMA => Ok(Self::WithHiddenColumns(fold_case(table))),
-                INFORMATION_SCHEMA => Ok(Self::Information),
+                INFORMATION_SCHEMA | PG_CATALOG => Ok(Self::Information),
                 _ => Err(unknown_schema(name)),
             },
             _ => Err(unknown_schema(name)),
@@ -62,11 +63,17 @@ impl NameResolver<'_> {
             }
             if self.schema.view(&name.text).is_some() {
                 let message = format!("\"{}\" is a view: only tables can be changed", name.text);
-                return error_at(Code::InvalidStatement, message, self.text, name.at);
+                return error_at(Code::InvalidStatement, message, self.text, name.at)
+                    .with_sqlstate(sqlstate::WRONG_OBJECT_TYPE);
             }
-            if self.schema.system_columns(PUBLIC_SCHEMA, &name.text).is_some() {
+            if let Some(columns @ (SystemColumns::Own(_) | SystemColumns::Catalog(_))) =
+                self.schema.system_columns(PUBLIC_SCHEMA, &name.text)
+            {
+                // The names of `pg_catalog` are not reserved, so DROP TABLE IF EXISTS must find nothing.
+                let code =
+                    if matches!(columns, SystemColumns::Own(_)) { Code::InvalidStatement } else { Code::NoSuchTable };
                 let message = format!("\"{}\" is a system table: it can only be read", name.text);
-                return error_at(Code::InvalidStatement, message, self.text, name.at);
+                return error_at(code, message, self.text, name.at);
             }
             let error =
                 error_at(Code::NoSuchTable, format!("table \"{}\" does not exist", name.text), self.text, name.at);
@@ -102,7 +109,8 @@ impl NameResolver<'_> {
             let position = self.column(table, name)?;
             if positions.contains(&position) {
                 let message = format!("column \"{}\" is named twice", name.text);
-                return Err(error_at(Code::InvalidStatement, message, self.text, name.at));
+                let error = error_at(Code::InvalidStatement, message, self.text, name.at);
+                return Err(error.with_sqlstate(sqlstate::DUPLICATE_COLUMN));
             }
             positions.push(position);
         }

@@ -9,7 +9,8 @@ use sqlparser::ast::{self, Expr, GroupByExpr, Ident, OrderByKind, Query, Select,
 /// The error of a call with too many or too few parameters.
 pub fn wrong_count_error(wanted: usize, given: usize) -> Error {
     let verb = if given == 1 { "is" } else { "are" };
-    Error::new(Code::Argument, format!("the statement takes {wanted} parameters, {given} {verb} given"))
+    let message = format!("the statement takes {wanted} parameters, {given} {verb} given");
+    Error::precise(Code::Argument, model::sqlstate::UNDEFINED_PARAMETER, message)
 }
 
 /// Replaces all placeholders of a query or an expression. The caller has checked that there are enough values.

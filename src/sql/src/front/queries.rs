@@ -3,11 +3,12 @@
 //! The engine implements this; tests of the front implement it with canned rows.
 
 use crate::cluster::{Cluster, Schema};
-use crate::result::ResultColumn;
+use crate::result::{ResultColumn, RowSet, RowSink};
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
 use model::{ColumnType, Result, Value};
+use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::time::Instant;
@@ -51,11 +52,19 @@ pub trait QueryEngine: Send + Sync {
     /// Errors: name and type errors, before any row is read.
     async fn query(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>>;
 
+    /// Runs a query, sends its rows to `sink`, and returns the last ones. Only the request limits their number.
+    async fn stream(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest, sink: &dyn RowSink) -> Result<RowSet>;
+
     /// Fully qualifies every name in a query, so that its meaning does not depend on where it is used or on columns
     /// added later. Returns the internal and the user-visible name of each output column.
     ///
     /// Errors: name resolution errors.
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>>;
+
+    /// Plans a query without running it, and returns its columns with PostgreSQL's names for the engine's types.
+    ///
+    /// Errors: name and type errors.
+    fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>>;
 
     /// Plans a query for the light executor, whatever the values of its placeholders. Also returns its columns.
     ///
@@ -74,6 +83,9 @@ pub trait QueryEngine: Send + Sync {
         query: &Query,
         parameters: &Parameters,
     ) -> Result<(light::Projection, Vec<ResultColumn>)>;
+
+    /// Whether a query, with its views and functions expanded, may return other rows when it reads a snapshot again.
+    fn is_nondeterministic(&self, query: &Query) -> Result<bool>;
 
     /// Whether a function computes a value over many rows.
     fn is_aggregate(&self, name: &str) -> bool;

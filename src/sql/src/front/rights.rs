@@ -7,6 +7,7 @@ use crate::front::expand::{function, views};
 use crate::front::locking::locked_tables;
 use crate::front::names::NameResolver;
 use crate::front::parse::template::parse_query_template;
+use crate::front::statement::compound::Definitions;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
 use crate::front::submission::is_task_insert;
 use crate::syntax::nextval::nextval_of;
@@ -47,6 +48,10 @@ impl PrivilegeCollector<'_> {
             Statement::Insert(insert) => self.insert(insert),
             Statement::Update(update) => self.update(update),
             Statement::Delete(delete) => self.delete(delete),
+            Statement::Compound(compound) => {
+                let definitions = Definitions::new(compound);
+                (0..compound.parts.len()).try_for_each(|at| self.statement(&definitions.statement(at)?))
+            }
             Statement::Transaction { statements, .. } => {
                 statements.iter().try_for_each(|statement| self.statement(statement))
             }
@@ -54,6 +59,15 @@ impl PrivilegeCollector<'_> {
                 SchemaAction::CreateTableAs { query, .. } => self.query(query),
                 _ => Ok(()),
             }),
+            Statement::Copy(copy) => {
+                self.add(table(&copy.table), Rights::INSERT);
+                Ok(())
+            }
+            Statement::Maintenance(_) => Ok(()),
+            Statement::LockTables(names) => {
+                names.iter().for_each(|name| self.add(table(name), Rights::SELECT));
+                Ok(())
+            }
             Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
                 self.add(PrivilegeTarget::Routine(call.name.text.clone()), Rights::EXECUTE);
@@ -288,6 +302,10 @@ mod tests {
             ("DELETE FROM t", "t DELETE"),
             ("WITH w AS (SELECT * FROM u) DELETE FROM t USING w WHERE t.a = w.a", "t SELECT, DELETE; u SELECT"),
             ("DELETE FROM t RETURNING (SELECT 1 FROM u)", "t SELECT, DELETE; u SELECT"),
+            ("WITH d AS (DELETE FROM t) SELECT 1", "t DELETE"),
+            ("WITH t AS (DELETE FROM t RETURNING a) INSERT INTO u SELECT a FROM t", "t SELECT, DELETE; u INSERT"),
+            ("WITH d AS (DELETE FROM t USING u), u AS (SELECT * FROM v) SELECT 1", "t DELETE; u SELECT; v SELECT"),
+            ("MERGE INTO t USING u ON t.a = u.a WHEN MATCHED THEN DELETE", "t SELECT, DELETE; u SELECT"),
             ("CREATE TABLE t AS SELECT a FROM u", "u SELECT"),
             (
                 "BEGIN; UPDATE t SET a = 1 WHERE id = 1; DELETE FROM u WHERE id = 1; COMMIT",

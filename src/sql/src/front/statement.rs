@@ -3,12 +3,22 @@
 //! Names are folded to lower case unless they were quoted, and carry their position in the SQL text. Nothing here has
 //! been checked against the schema yet.
 
+pub(super) mod compound;
+pub(super) mod traversal;
+
+pub use compound::{Compound, Part};
+
 use crate::cluster::PlacementStatement;
 use crate::syntax::Name;
+use model::domain::Domain;
+use model::index::{IndexMethod, KeyOptions};
 use model::routine::RoutineKind;
+use model::sequence_change::{IdentityChange, SequenceChange};
+use model::types::TypeSpelling;
+use model::user_type::TypeChange;
 use model::{
-    AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Generated, ReferentialAction,
-    Routine, Sequence, Table, TransactionModes, Value,
+    AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
+    ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
 };
 use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -25,7 +35,13 @@ pub enum Statement {
     Insert(Insert),
     Update(Update),
     Delete(Delete),
+    /// A MERGE, or a statement whose WITH changes rows.
+    Compound(Box<Compound>),
+    Copy(CopyFrom),
     Schema(SchemaStatement),
+    Maintenance(Maintenance),
+    /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
+    LockTables(Vec<Name>),
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
@@ -36,6 +52,23 @@ pub enum Statement {
         modes: TransactionModes,
         statements: Vec<Statement>,
     },
+}
+
+/// COPY FROM STDIN.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CopyFrom {
+    pub table: Name,
+    /// Empty for all columns.
+    pub columns: Vec<Name>,
+    pub condition: Option<Box<Expr>>,
+}
+
+/// VACUUM or ANALYZE.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Maintenance {
+    pub is_vacuum: bool,
+    /// The tables that it names, each with its columns.
+    pub tables: Vec<(Name, Vec<Name>)>,
 }
 
 /// CALL of a procedure. Named arguments come last.
@@ -53,8 +86,14 @@ pub struct Insert {
     pub columns: Option<Vec<Name>>,
     pub source: InsertSource,
     pub on_conflict: OnConflict,
-    /// The columns of `ON CONFLICT (...)`, which have to be the primary key.
+    /// The columns of `ON CONFLICT (...)`. Empty if `conflict_index` is set.
     pub conflict_target: Option<Vec<Name>>,
+    /// A target of ON CONFLICT that has expressions or a predicate.
+    pub conflict_index: Option<Box<IndexDraft>>,
+    /// The name in `ON CONFLICT ON CONSTRAINT`.
+    pub conflict_constraint: Option<Name>,
+    /// The positions of the columns of an `InsertSource::Query` that stand for DEFAULT. Only MERGE has any.
+    pub default_positions: Vec<usize>,
     /// `OVERRIDING SYSTEM VALUE`: GENERATED ALWAYS columns accept the given values.
     pub overriding: bool,
     pub returning: Option<Vec<SelectItem>>,
@@ -131,11 +170,13 @@ pub struct AccessStatement {
     pub drops_owned: Option<bool>,
     /// The routines that `change` names, whose parameter types have to match.
     pub routines: Vec<RoutineName>,
+    /// The privileges that the statement lists beside others, and that cannot be granted.
+    pub ignored_privileges: Vec<String>,
 }
 
 impl From<AccessChange> for AccessStatement {
     fn from(change: AccessChange) -> Self {
-        Self { change, password: None, drops_owned: None, routines: Vec::new() }
+        Self { change, password: None, drops_owned: None, routines: Vec::new(), ignored_privileges: Vec::new() }
     }
 }
 
@@ -170,6 +211,8 @@ pub struct SchemaStatement {
     pub timeout_ms: Option<u64>,
     /// Whether the text is a single DROP statement, of any number of objects.
     pub is_one_drop: bool,
+    /// The names of the storage parameters that the text sets, and `LOGGED` or `UNLOGGED`. They have no effect.
+    pub storage_parameters: Vec<String>,
 }
 
 impl SchemaStatement {
@@ -178,6 +221,7 @@ impl SchemaStatement {
         self.actions.extend(next.actions);
         self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
         self.is_one_drop = false;
+        self.storage_parameters.extend(next.storage_parameters);
     }
 }
 
@@ -208,8 +252,10 @@ pub enum SchemaAction {
     },
     CreateIndex {
         name: Name,
+        /// False if `name` is the default, which gets a number if it is taken.
+        is_named: bool,
         table: Name,
-        columns: Vec<Name>,
+        index: Box<IndexDraft>,
         unique: bool,
         if_not_exists: bool,
     },
@@ -245,7 +291,19 @@ pub enum SchemaAction {
     CreateSequence {
         name: Name,
         sequence: Sequence,
+        /// The table and the column after OWNED BY.
+        owned_by: Option<(String, String)>,
         if_not_exists: bool,
+    },
+    AlterSequence {
+        change: SequenceChange,
+        if_exists: bool,
+    },
+    /// RESTART IDENTITY, after the `Truncate` with the same fields.
+    RestartSequences {
+        table: Name,
+        if_exists: bool,
+        cascade: bool,
     },
     DropSequence {
         name: Name,
@@ -268,17 +326,48 @@ pub enum SchemaAction {
         name: RoutineName,
         if_exists: bool,
     },
+    CreateExtension {
+        extension: Extension,
+        if_not_exists: bool,
+    },
+    DropExtension {
+        name: Name,
+        if_exists: bool,
+    },
+    Type {
+        change: TypeChange,
+        if_exists: bool,
+    },
+    Comment {
+        on: CommentDraft,
+        comment: Option<String>,
+    },
+}
+
+/// The object of COMMENT ON, whose names have not been looked up yet.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CommentDraft {
+    Table(Name),
+    View(Name),
+    Column { relation: Name, name: Name },
+    Index(Name),
+    Constraint { table: Name, name: Name },
+    Sequence(Name),
+    Routine(RoutineName),
+    Schema,
+    Extension(Name),
 }
 
 /// A change of a table whose names have not been looked up yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AlterDraft {
     AddColumn { column: Column, if_not_exists: bool },
-    DropColumn { column: Name, if_exists: bool },
+    DropColumn { column: Name, if_exists: bool, cascade: bool },
     RenameColumn { from: Name, to: Name },
     RenameTable { to: Name },
     SetDefault { column: Name, value: Expr },
     DropDefault { column: Name },
+    Identity { column: Name, change: IdentityChange },
     SetNotNull { column: Name },
     DropNotNull { column: Name },
     AddCheck { name: Option<Name>, condition: Expr },
@@ -286,12 +375,31 @@ pub enum AlterDraft {
     AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
     ValidateConstraint { name: Name },
     AlterConstraint { name: Name, deferral: model::Deferral },
-    DropConstraint { name: Name, if_exists: bool },
+    DropConstraint { name: Name, if_exists: bool, cascade: bool },
+    RenameConstraint { from: Name, to: Name },
     AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
+    AddKeyUsingIndex { name: Option<Name>, index: Name, is_primary: bool },
     SetDurability { durability: Durability },
+    SetStorageParameters { names: Vec<String> },
     // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
-    SetType { column: Name, ty: ColumnType, using: Option<Expr>, actions_before: usize },
-    SetComment { column: Option<Name>, comment: Option<String> },
+    SetType { column: Name, to: DeclaredType, using: Option<Expr>, actions_before: usize },
+}
+
+/// The type of a column as a definition names it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeclaredType {
+    pub ty: ColumnType,
+    pub spelling: Option<TypeSpelling>,
+    pub domain: Option<Box<Domain>>,
+}
+
+/// An index whose names have not been looked up yet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct IndexDraft {
+    pub method: IndexMethod,
+    pub keys: Vec<(Expr, KeyOptions)>,
+    pub included: Vec<Name>,
+    pub predicate: Option<Expr>,
 }
 
 /// A foreign key whose names have not been looked up yet.
@@ -315,9 +423,13 @@ pub struct ForeignKeyDraft {
 pub(super) struct ColumnDraft {
     pub name: Name,
     pub ty: ColumnType,
+    pub spelling: Option<TypeSpelling>,
+    pub domain: Option<Box<Domain>>,
     /// None when neither NULL nor NOT NULL was written.
     pub nullable: Option<bool>,
     pub default: Option<DefaultDraft>,
+    /// The text of the expression of a generated column.
+    pub expression: Option<String>,
     /// `Some` if the column is the primary key, with the constraint's optional name.
     pub primary: Option<Option<Name>>,
     /// `Some` if the column is UNIQUE, with the constraint's optional name.
@@ -339,6 +451,7 @@ pub(super) struct TableClauses {
     pub engine: Option<Engine>,
     pub distribution: Option<DistributionDraft>,
     pub durability: Option<Durability>,
+    pub storage_parameters: Option<Vec<String>>,
     pub waits_globally: bool,
     pub timeout_ms: Option<u64>,
 }
@@ -350,6 +463,14 @@ pub(super) enum DistributionDraft {
 }
 
 impl Statement {
+    /// The statement that gives the result: this one, or the one after a WITH that changes rows.
+    pub fn main(&self) -> &Statement {
+        match self {
+            Statement::Compound(compound) => compound.result().map_or(self, |part| &part.statement),
+            _ => self,
+        }
+    }
+
     /// The statement's name in messages.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -358,6 +479,12 @@ impl Statement {
             Statement::Insert(_) => "INSERT",
             Statement::Update(_) => "UPDATE",
             Statement::Delete(_) => "DELETE",
+            Statement::Compound(compound) if compound.is_merge => "MERGE",
+            Statement::Compound(_) => "WITH that changes rows",
+            Statement::Copy(_) => "COPY",
+            Statement::Maintenance(Maintenance { is_vacuum: true, .. }) => "VACUUM",
+            Statement::Maintenance(_) => "ANALYZE",
+            Statement::LockTables(_) => "LOCK TABLE",
             Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",
             Statement::Do(_) => "DO",
@@ -384,13 +511,22 @@ impl SchemaAction {
             SchemaAction::CreateView { .. } => "CREATE VIEW",
             SchemaAction::DropView { .. } => "DROP VIEW",
             SchemaAction::CreateSequence { .. } => "CREATE SEQUENCE",
+            SchemaAction::AlterSequence { .. } => "ALTER SEQUENCE",
+            SchemaAction::RestartSequences { .. } => "TRUNCATE",
             SchemaAction::DropSequence { .. } => "DROP SEQUENCE",
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
             SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
+            SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",
+            SchemaAction::DropExtension { .. } => "DROP EXTENSION",
+            SchemaAction::Comment { .. } => "COMMENT",
+            SchemaAction::Type { .. } => "a change of a type",
         }
     }
 }
+
+pub(super) const LOGGED: &str = "LOGGED";
+pub(super) const UNLOGGED: &str = "UNLOGGED";
 
 /// The tier of a table that names none.
 pub(super) const DEFAULT_TIER: &str = "default";

@@ -166,7 +166,7 @@ fn every_spelling_of_a_type_is_understood() {
         ("TIMESTAMPTZ", T::TimestampTz),
         ("TIMESTAMP WITH TIME ZONE", T::TimestampTz),
         ("JSON", T::Json),
-        ("JSONB", T::Json),
+        ("JSONB", T::Jsonb),
     ] {
         assert_eq!(
             created(&format!("CREATE TABLE t (k INT PRIMARY KEY, c {spelling})")).columns[1].ty,
@@ -189,14 +189,14 @@ fn invalid_definitions_get_specific_errors() {
         ),
         ("CREATE TABLE t (a INT NULL NOT NULL)".into(), Code::InvalidStatement, "both NULL and NOT NULL"),
         (table("a INT)"), Code::InvalidStatement, "named twice"),
-        (table("b INTERVAL)"), Code::Unsupported, "INTERVAL"),
-        (table("b INT[])"), Code::Unsupported, "INT[]"),
+        (table("b INTERVAL DAY)"), Code::Unsupported, "INTERVAL"),
+        (table("b INT[][])"), Code::Unsupported, "several dimensions"),
         (table("b strng)"), Code::InvalidStatement, "no type \"strng\""),
         (table("b DECIMAL(39,1))"), Code::InvalidStatement, "from 1 to 38"),
         (table("b DECIMAL(3,4))"), Code::InvalidStatement, "the scale"),
         (table("b VARCHAR(0))"), Code::InvalidStatement, "from 1 to"),
         (table("b FLOAT(54))"), Code::InvalidStatement, "1 to 53"),
-        (table("b TIMESTAMP(3))"), Code::Unsupported, "TIMESTAMP(3)"),
+        (table("b TIME(3) WITH TIME ZONE)"), Code::Unsupported, "TIME(3) WITH TIME ZONE"),
         (table("b INT DEFAULT 'x')"), Code::WrongType, "column \"b\""),
         (table("b SMALLINT DEFAULT 70000)"), Code::ValueOutOfRange, "70000"),
         (table("b INT REFERENCES u ON UPDATE SET NULL (b))"), Code::Unsupported, "a column list"),
@@ -214,8 +214,8 @@ fn invalid_definitions_get_specific_errors() {
             "'sometimes' is not a valid durability",
         ),
         (table("b INT) WITH (durability = 'local', x = 1)"), Code::InvalidStatement, "unexpected extra option"),
-        ("CREATE INDEX i ON t (lower(a))".into(), Code::Unsupported, "lower(a)"),
-        ("CREATE INDEX i ON t USING hash (a)".into(), Code::Unsupported, "USING TREE"),
+        ("CREATE INDEX i ON t USING spgist (a)".into(), Code::Unsupported, "spgist"),
+        ("CREATE UNIQUE INDEX i ON t USING hash (a)".into(), Code::Unsupported, "unique hash index"),
         ("DROP SEQUENCE a, b CASCADE".into(), Code::Unsupported, "CASCADE"),
     ] {
         let error = refused(&text);
@@ -252,13 +252,12 @@ fn dml_statements_keep_all_their_clauses() {
 #[test]
 fn unimplemented_statements_fail_as_unsupported() {
     for text in [
-        "INSERT INTO t VALUES (1) ON CONFLICT ON CONSTRAINT c DO NOTHING",
         "BEGIN",
         "SHOW TABLES",
         "GRANT EXECUTE ON TYPE f TO u",
         "SELECT * FROM s.t; SELECT 1",
         "INSERT INTO s.t VALUES (1)",
-        "MERGE INTO t USING u ON true WHEN MATCHED THEN DELETE",
+        "MERGE INTO t USING u ON true WHEN NOT MATCHED BY SOURCE THEN DELETE",
     ] {
         let code = refused(text).code;
         let expected = if text.contains(';') { Code::Syntax } else { Code::Unsupported };

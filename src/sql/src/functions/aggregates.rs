@@ -45,5 +45,13 @@ row_number | | BIGINT | the number of the row, from 1
 
 pub const TABLE_FUNCTIONS: &str = "
 generate_series | first, last [, step] | BIGINT, or the type of the arguments | a series of numbers or timestamps, including both ends
-unnest | array | element | one row for each element
+generate_subscripts | array, dimension [, reverse] | INTEGER | the valid subscripts of the dimension
+json_array_elements, json_array_elements_text | json | JSON; TEXT | the elements of a JSON array, in the column `value`
+json_each, json_each_text | json | `key` and `value` | the members of a JSON object; only in FROM
+json_object_keys | json | TEXT | the keys of a JSON object
+regexp_split_to_table | text, pattern [, flags] | TEXT | like `regexp_split_to_array`, with one row for each part
+string_to_table | text, separator [, null] | TEXT | like `string_to_array`, with one row for each part
+unnest | array; in FROM, several arrays | element | one row for each element
+_pg_expandarray | array | record | each element as the field `x`, and its position from 1 as `n`; also in `information_schema`
+pg_partition_ancestors | table | OID | no rows, since tables have no partitions
 ";

@@ -4,7 +4,10 @@
 //! arguments, result type and description. The first name is the preferred one.
 
 mod aggregates;
+mod catalog;
+mod locks;
 mod scalars;
+mod session;
 #[cfg(test)]
 mod tests;
 
@@ -14,18 +17,22 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 /// The section titles of the page, each with its functions.
-const GROUPS: [(&str, &str); 11] = [
+const GROUPS: [(&str, &str); 15] = [
     ("Numbers", scalars::NUMERIC_FUNCTIONS),
     ("Strings", scalars::TEXT_FUNCTIONS),
     ("Bytes and UUIDs", scalars::BINARY_FUNCTIONS),
     ("Dates and times", scalars::TIME_FUNCTIONS),
     ("Arrays", scalars::ARRAY_FUNCTIONS),
     ("JSON", scalars::JSON_FUNCTIONS),
+    ("Enums and network addresses", scalars::TYPE_FUNCTIONS),
     ("Records and maps", scalars::RECORD_FUNCTIONS),
     ("Others", scalars::OTHER_FUNCTIONS),
+    ("Locks and sessions", locks::LOCK_FUNCTIONS),
+    ("The catalog", catalog::CATALOG_FUNCTIONS),
+    ("PostgreSQL sessions", session::SESSION_FUNCTIONS),
     ("Aggregates", aggregates::AGGREGATES),
     ("Window functions", aggregates::WINDOW_FUNCTIONS),
-    ("Functions in FROM", aggregates::TABLE_FUNCTIONS),
+    ("Functions that return rows", aggregates::TABLE_FUNCTIONS),
 ];
 
 static NAMES: LazyLock<HashSet<&'static str>> = LazyLock::new(|| names().collect());
@@ -44,7 +51,7 @@ fn names_of(line: &'static str) -> &'static str {
 }
 
 /// Keywords that the parser treats as functions.
-const SYNTAX: [&str; 3] = ["all", "cube", "rollup"];
+const SYNTAX: [&str; 4] = ["all", "array", "cube", "rollup"];
 
 /// Whether users may call a function. `array_...` functions have `list_...` aliases, and `json_...` have `jsonb_...`.
 pub fn is_callable_by_users(name: &str) -> bool {
@@ -71,7 +78,8 @@ fn takes_lambda(name: &str) -> bool {
     name == "any_match" || rest.is_some_and(|rest| ["any_match", "filter", "first", "transform"].contains(&rest))
 }
 
-/// Errors: `NoSuchFunction`; `Unsupported` for functions that take a lambda expression.
+/// Errors: `NoSuchFunction`; `Unsupported` for functions that take a lambda expression, and for those of
+/// features that only PostgreSQL has.
 pub fn check_supported(name: &str) -> Result<()> {
     if is_callable_by_users(name) {
         return Ok(());
@@ -79,6 +87,9 @@ pub fn check_supported(name: &str) -> Result<()> {
     if takes_lambda(name) {
         let message = format!("function \"{name}\" takes a lambda expression, which is not supported");
         return Err(Error::new(Code::Unsupported, message).with_hint("use unnest and array_agg"));
+    }
+    if let Some(error) = postgres::refusals::of_function(name) {
+        return Err(error);
     }
     let error = Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
     Err(match closest_name(name, NAMES.iter().copied()) {

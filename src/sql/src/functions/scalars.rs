@@ -51,11 +51,13 @@ format | template, value, ... | TEXT | substitutes the values into the template:
 initcap | text | TEXT | capitalizes the first letter of each word
 left | text, n | TEXT | the first n characters; for a negative n, all but the last -n
 levenshtein | text, text | INTEGER | the edit distance: the number of characters to insert, delete or replace
+like_escape | pattern, escape | TEXT | converts a LIKE pattern with this escape character to one with a backslash
 lower | text | TEXT | converts to lower case
 lpad, rpad | text, length [, fill] | TEXT | pads the string on the left or right to this length, or truncates it
 ltrim, rtrim | text [, characters] | TEXT | removes these characters (by default spaces) from the left or right end
 octet_length | text or bytes | INTEGER | the number of bytes
 overlay | text PLACING part FROM start [FOR length] | TEXT | replaces a substring
+parse_ident | text [, strict] | TEXT[] | the parts of a qualified name; unless strict is false, nothing may follow it
 position | part IN text | INTEGER | the position of the substring; 0 if it is absent
 strpos, instr | text, part | INTEGER | like `position`, with the arguments swapped
 quote_ident | text | TEXT | the string as an SQL identifier, quoted if necessary
@@ -72,6 +74,7 @@ repeat | text, n | TEXT | repeats the string n times
 replace | text, part, replacement | TEXT | replaces every occurrence of the substring
 reverse | text | TEXT | reverses the characters
 right | text, n | TEXT | the last n characters; for a negative n, all but the first -n
+similar_to_escape | pattern [, escape] | TEXT | converts a pattern of SIMILAR TO to a regular expression
 split_part | text, separator, n | TEXT | splits at the separator and returns the n-th field; a negative n counts from the end
 starts_with | text, start | BOOLEAN | whether the string starts with this prefix
 string_to_array, string_to_list | text, separator [, null] | TEXT[] | splits the string at the separator
@@ -97,13 +100,14 @@ sha224, sha256, sha384, sha512 | value | VARBINARY | the SHA-2 hash
 
 pub const TIME_FUNCTIONS: &str = "
 age | [timestamp,] timestamp | INTERVAL | the first timestamp minus the second, in years, months and days; with one argument, today minus it
+clock_timestamp | | TIMESTAMPTZ | the current time, for each row, on the instance that computes it
 current_date, today | | DATE | the date at the start of the statement
 current_time, localtime | | TIME | the time of day at the start of the statement
-current_timestamp, now, statement_timestamp, transaction_timestamp | | TIMESTAMPTZ | the date and time at the start of the statement
-localtimestamp | | TIMESTAMP | like `current_timestamp`, in UTC and without a time zone
+current_timestamp, now, statement_timestamp, transaction_timestamp | | TIMESTAMPTZ | the date and time at the start of the statement; for a PostgreSQL client, all but `statement_timestamp` return those of the transaction
+localtimestamp | | TIMESTAMP | like `current_timestamp`, as a local time
 date_bin | interval, timestamp [, origin] | TIMESTAMP | rounds the timestamp down to a multiple of the interval, counted from the origin
 date_part, datepart | field, value | INTEGER or DECIMAL | extracts a field, such as 'year', like `EXTRACT(year FROM value)`
-date_trunc, datetrunc | unit, timestamp | same as the argument | truncates to a unit, such as 'month'
+date_trunc, datetrunc | unit, timestamp [, zone] | same as the argument | truncates to a unit, such as 'month'
 date_format | timestamp, pattern | TEXT | formats with a strftime pattern, such as '%Y-%m-%d'
 from_unixtime | seconds [, zone] | TIMESTAMP | converts seconds since the Unix epoch to a timestamp
 justify_days | interval | INTERVAL | converts each 30 days to a month
@@ -175,9 +179,24 @@ json_build_array | value, ... | JSON | builds a JSON array from the values
 json_build_object | name, value, ... | JSON | builds a JSON object from the names and values
 json_extract_path | json, name or index, ... | JSON | the value at the path
 json_extract_path_text | json, name or index, ... | TEXT | the value at the path, as a string
+json_strip_nulls | json | JSON | the value without the members of objects that are null
 json_typeof | json | TEXT | the type: object, array, string, number, boolean or null
+jsonb_exists | jsonb, name | BOOLEAN | the operator `?`: whether the value has this key or this string as an element
+jsonb_exists_any, jsonb_exists_all | jsonb, array | BOOLEAN | the same for any or all of the names
+jsonb_insert | jsonb, path, jsonb [, after] | JSONB | adds a new key or an element at the path
+jsonb_pretty | jsonb | TEXT | the value with a line for each element and member
+jsonb_set | jsonb, path, jsonb [, create] | JSONB | replaces the value at the path, or creates it
 msgpack_to_json | bytes | JSON | converts MessagePack to JSON; NULL if the bytes are not valid MessagePack
-to_json | value | JSON | converts the value to JSON
+row_to_json | table | JSON | the whole row of a table or a subquery as an object
+to_json | value | JSON | converts the value to JSON; `to_jsonb` converts it to JSONB
+";
+
+pub const TYPE_FUNCTIONS: &str = "
+enum_first, enum_last | enum | same as the argument | the first or last label of the argument's type
+enum_range | enum | array | all labels of the argument's type, in their order
+family | inet | INTEGER | 4 for IPv4, and 6 for IPv6
+host | inet | TEXT | the address without the length of the prefix
+masklen | inet | INTEGER | the length of the prefix
 ";
 
 pub const RECORD_FUNCTIONS: &str = "
@@ -196,10 +215,12 @@ arrow_typeof | value | TEXT | the name of the value's Arrow type, such as `Int64
 coalesce | value, ... | same as the arguments | the first argument that is not NULL
 grouping | key, ... | INTEGER | with GROUPING SETS, a bit mask of the keys that the row is not grouped by
 ifnull, nvl | value, other | same as the arguments | the first argument, or the second if the first is NULL
-nextval | 'sequence' | BIGINT | the next value of the sequence: see [Definitions](sql.md#definitions)
+nextval | sequence | BIGINT | the next value of the [sequence](sql.md#identity-columns-and-sequences)
+setval | sequence, value [, is called] | BIGINT | sets the last value of the sequence, or with `false` its next one; returns the value
+currval, lastval | sequence; none | BIGINT | the value that a PostgreSQL session has last taken from the sequence; from any sequence
 nullif | value, other | same as the first argument | NULL if the arguments are equal, otherwise the first
 nvl2 | value, other, third | same as the last two arguments | the second argument, or the third if the first is NULL
 row | value, ... | row | builds a row value for comparisons
-current_schema | | TEXT | the current schema, always `public`
+current_schema | | TEXT | the current schema, normally `public`
 version | | TEXT | the server's version string
 ";

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 /// Internal functions that users cannot call: they take special arguments, or types that no column can have.
 const INTERNAL: &str = "
+round_time bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
 float_subtract input_file_name integer_add integer_multiply integer_subtract interval_divide interval_length
@@ -17,14 +18,19 @@ interval_multiply json_joined json_member json_object_of json_part json_part_tex
 moment_by_template most_frequent one_way only_row read_interval series_as_array similar_pattern sorted_list
 sorted_text string_agg_over substring_by_pattern time_add_interval time_between timestamp_between trim_padding
 union_extract union_tag value_at_fraction with_metadata argument as_numeric with_arguments interpolated_at_fraction
-untyped
+array_or_empty compare_with_elements expanded_array numbered_rows partition_ancestors_as_array subscripts_as_array
+untyped add_in_zone convert_in_zone find_setting read_setting session_value exact_numeric
+json_rows jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_distinct_values jsonb_element
+jsonb_element_text jsonb_greatest jsonb_least jsonb_scalar_text jsonb_sort_key
+array_order cast_to_marked domain_value inet_compare inet_text sort_key with_sort_key without_sort_key
 ";
 
 const HEAD: &str = "# SQL functions
 
 All functions available in [SQL statements](sql.md). `make functions` generates this page from the code. Arguments in brackets are optional. A
 function returns NULL for a NULL argument unless noted otherwise. Names on one line are aliases or closely related functions.
-`array_` functions can also be called as `list_`, and `json_` functions as `jsonb_`. For operators, CAST, CASE and EXTRACT, see [sql.md](sql.md).
+`array_` functions can also be called as `list_`, and `json_` functions as `jsonb_`, which take and return JSONB. For operators, CAST, CASE and EXTRACT, see [sql.md](sql.md).
+[Extensions](extensions.md) add more functions.
 ";
 
 const TEMPLATES: &str = r#"
@@ -47,7 +53,7 @@ literally, as is any text that is not a pattern.
 | `IYYY` `IYY` `IY` `I` `IW` `IDDD` `ID` | ISO year, week and day; ISO weeks begin on Monday |
 | `HH24` `HH12` `HH` `AM` `PM` `A.M.` `P.M.` | hour; AM or PM |
 | `MI` `SS` `SSSSS` `MS` `US` `FF1` to `FF6` | minute, second, second of the day, fractions |
-| `TZ` `TZH` `TZM` `OF` | time zone and its offset, always UTC in output; `TZH` and `TZM` are also accepted in input |
+| `TZ` `TZH` `TZM` `OF` | time zone and its offset, the session's in output; `TZH` and `TZM` are also accepted in input |
 | `AD` `BC` `A.D.` `B.C.` | era |
 | `FM` before, `TH` or `th` after a pattern | no padding with spaces or zeros; ordinal suffix |
 | `FX` at the start | in input, spaces and separators must match the template exactly |

@@ -2,9 +2,11 @@
 
 use super::encode;
 use model::ColumnType;
+use model::enums::EnumType;
+use postgres::types::{Field, Type};
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The type of a result column. Unlike `ColumnType` it has no lengths or precisions, which the engine does not keep: a
 /// statement's result must not depend on its execution path. It also has the types that only expressions can have.
@@ -27,7 +29,11 @@ pub enum ResultType {
     TimestampTz,
     Interval,
     Json,
-    Array,
+    Inet,
+    /// Clients of IPROTO know it as `text`.
+    Enum(EnumType),
+    /// With its type as a column, if a column can have it.
+    Array(Option<ColumnType>),
 }
 
 impl ResultType {
@@ -42,7 +48,7 @@ impl ResultType {
             Self::Real => "real",
             Self::Double => "double",
             Self::Decimal => "decimal",
-            Self::Text => "text",
+            Self::Text | Self::Enum(_) => "text",
             Self::Varbinary => "varbinary",
             Self::Uuid => "uuid",
             Self::Date => "date",
@@ -51,7 +57,18 @@ impl ResultType {
             Self::TimestampTz => "timestamptz",
             Self::Interval => "interval",
             Self::Json => "json",
-            Self::Array => "array",
+            Self::Inet => "inet",
+            Self::Array(_) => "array",
+        }
+    }
+
+    /// The PostgreSQL type that holds all values of this one.
+    pub fn postgres_type(self) -> Type {
+        match self {
+            Self::Interval => Type::INTERVAL,
+            Self::Array(_) => Type::TEXT_ARRAY,
+            Self::Integer => Type::INT4,
+            other => ColumnType::from_name(other.name()).map_or(Type::TEXT, |ty| Type::of_column(ty).0),
         }
     }
 }
@@ -74,7 +91,15 @@ impl From<ColumnType> for ResultType {
             ColumnType::Time => Self::Time,
             ColumnType::Timestamp => Self::Timestamp,
             ColumnType::TimestampTz => Self::TimestampTz,
-            ColumnType::Json => Self::Json,
+            ColumnType::Json | ColumnType::Jsonb => Self::Json,
+            ColumnType::Interval => Self::Interval,
+            ColumnType::Inet => Self::Inet,
+            ColumnType::Enum(ty) => Self::Enum(ty),
+            ColumnType::Array(_) => Self::Array(Some(match ty.scalar() {
+                ColumnType::Char { .. } | ColumnType::Varchar { .. } => ColumnType::Text.array(),
+                ColumnType::Unsigned => ColumnType::BigInt.array(),
+                _ => ty,
+            })),
         }
     }
 }
@@ -96,12 +121,21 @@ pub struct ResultColumn {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResultColumns(Arc<SharedColumns>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 struct SharedColumns {
     columns: Vec<ResultColumn>,
     /// Encoded in advance, so that a cached plan does not encode its columns again for each reply.
     metadata: Vec<u8>,
+    fields: OnceLock<Arc<[Field]>>,
 }
+
+impl PartialEq for SharedColumns {
+    fn eq(&self, other: &Self) -> bool {
+        self.columns == other.columns
+    }
+}
+
+impl Eq for SharedColumns {}
 
 impl ResultColumns {
     /// The result columns for values of these names and declared types.
@@ -113,13 +147,18 @@ impl ResultColumns {
     pub fn metadata(&self) -> &[u8] {
         &self.0.metadata
     }
+
+    /// The columns for a PostgreSQL client. A statement's description has more exact types.
+    pub fn fields(&self) -> &Arc<[Field]> {
+        self.0.fields.get_or_init(|| self.iter().map(|it| Field::new(&it.name, it.ty.postgres_type())).collect())
+    }
 }
 
 impl FromIterator<ResultColumn> for ResultColumns {
     fn from_iter<I: IntoIterator<Item = ResultColumn>>(columns: I) -> Self {
         let columns = Vec::from_iter(columns);
         let metadata = encode::metadata(&columns);
-        Self(Arc::new(SharedColumns { columns, metadata }))
+        Self(Arc::new(SharedColumns { columns, metadata, fields: OnceLock::new() }))
     }
 }
 

@@ -6,8 +6,10 @@
 
 mod columns;
 mod encode;
+mod sink;
 
 pub use columns::{ResultColumn, ResultColumns, ResultType};
+pub use sink::RowSink;
 
 use model::TransactionId;
 use model::msgpack::{write_array_len, write_str};

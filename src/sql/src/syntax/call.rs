@@ -5,6 +5,7 @@
 //! each in its own scope. The dialect has no names in brackets, so no SQL text can contain such a call.
 
 use crate::syntax::parts::quoted;
+use crate::syntax::set_functions::returns_set;
 use crate::syntax::{fold_case, plain_select};
 use generics::walk;
 use model::Result;
@@ -20,7 +21,7 @@ pub const SINGLE_ROW_FUNCTION: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
 
-/// Functions that return a different value on each call. `nextval` has been replaced by a constant at this stage.
+/// Functions that return a different value on each call. So do those of `server_functions`.
 const VOLATILE: [&str; 4] = ["random", "rand", "gen_random_uuid", "uuid"];
 
 /// A function's query and the arguments of one call.
@@ -196,10 +197,11 @@ impl walk::ReadingVisitor for ContentsReader<'_> {
         let Expr::Function(function) = expr else { return Ok(()) };
         let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Ok(()) };
         let name = fold_case(name).text;
-        self.found.is_volatile |= VOLATILE.contains(&name.as_str());
+        self.found.is_volatile |=
+            VOLATILE.contains(&name.as_str()) || super::server_functions::effect_of(&name).is_some();
         if self.depth == 0 {
             self.found.reads_other_rows |= function.over.is_some() || (self.is_aggregate)(&name);
-            self.found.returns_rows |= matches!(name.as_str(), "unnest" | "generate_series" | "regexp_matches");
+            self.found.returns_rows |= returns_set(&name);
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
-//! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is a parameter and not a JSON operator.
+//! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is read as a parameter. `operators` takes it
+//! for an operator where it follows an operand.
 
-use crate::syntax::operators;
+use crate::syntax::{operators, set_subquery};
 use sqlparser::ast::Expr;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
@@ -95,7 +96,7 @@ impl Dialect for PicodataDialect {
         if is_name {
             Some(parser.parse_identifier().map(Expr::Identifier))
         } else {
-            operators::parse_prefix_operator(parser)
+            set_subquery::parse(parser).or_else(|| operators::parse_prefix_operator(parser))
         }
     }
 

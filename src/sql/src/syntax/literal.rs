@@ -22,10 +22,13 @@ pub fn constant(expr: &Expr) -> Option<Result<Value>> {
             }
             _ => None,
         },
-        Expr::TypedString(TypedString { data_type, value, .. }) => {
+        Expr::TypedString(TypedString { data_type, value, .. })
+            if crate::syntax::types::catalog_type(data_type).is_none() =>
+        {
             let ast::Value::SingleQuotedString(written) = &value.value else { return None };
             let ty = crate::syntax::types::column_type(data_type);
-            Some(ty.and_then(|ty| text::assignment_cast(Value::Text(written.clone()), ty)))
+            let value = ty.and_then(|ty| text::assignment_cast(Value::Text(written.clone()), ty));
+            Some(value.and_then(|value| model::precision::fit(value, crate::syntax::types::spelling(data_type))))
         }
         _ => None,
     }
@@ -91,6 +94,15 @@ pub fn expression(value: &Value) -> Expr {
     }
 }
 
+/// Like `expression`, for the operand of a CAST to the value's type. An array is a string, because the type of
+/// `ARRAY[...]` depends on its elements.
+pub fn cast_operand(value: &Value) -> Expr {
+    match value {
+        Value::Array(items) => expression(&Value::Text(model::array::to_text(items, false))),
+        other => expression(other),
+    }
+}
+
 /// Like `expression`, but casts integers, for clauses where a bare integer means the position of an output column.
 pub fn expression_not_ordinal(value: &Value) -> Expr {
     match value {
@@ -104,7 +116,7 @@ fn display_text(value: &Value) -> String {
 }
 
 /// Formats a double so that the engine parses it back to exactly the same value.
-fn double_text(double: f64) -> String {
+pub fn double_text(double: f64) -> String {
     match double {
         d if d.is_nan() => "NaN".into(),
         d if d.is_infinite() => if d > 0.0 { "Infinity" } else { "-Infinity" }.into(),

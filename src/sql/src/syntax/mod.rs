@@ -2,15 +2,25 @@
 
 pub mod balance;
 pub mod call;
+pub mod collation;
 pub mod dialect;
+pub mod extension_calls;
+pub mod index_matching;
+pub mod json_rows;
+pub mod jsonb;
 pub mod literal;
 pub mod locks;
 pub mod nextval;
-mod operators;
+pub mod operators;
 pub mod parameter;
 pub mod parts;
 pub mod position;
+pub mod server_functions;
+pub mod set_functions;
+mod set_subquery;
+pub mod time_zone;
 pub mod types;
+pub mod whole_rows;
 
 use position::Position;
 use sqlparser::ast;

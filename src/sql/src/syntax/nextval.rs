@@ -1,32 +1,41 @@
-//! Recognises calls of `nextval('sequence')`.
+//! Recognises calls of the functions on sequences, and the names of sequences in their arguments.
 
-use crate::syntax::{PUBLIC_SCHEMA, literal};
+use crate::syntax::server_functions::{Effect, SequenceFunction, effect_of};
+use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use model::Value;
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart};
+
+/// The function on sequences that an expression calls, with its arguments.
+pub fn sequence_function_of(expr: &Expr) -> Option<(SequenceFunction, &[FunctionArg])> {
+    let Expr::Function(function) = expr else { return None };
+    let FunctionArguments::List(list) = &function.args else { return None };
+    let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return None };
+    let Some(Effect::Sequence(called)) = effect_of(&fold_case(name).text) else { return None };
+    Some((called, &list.args))
+}
 
 /// The name of the sequence in `nextval('name')`.
 pub fn nextval_of(expr: &Expr) -> Option<String> {
-    let Expr::Function(function) = expr else { return None };
-    let FunctionArguments::List(list) = &function.args else { return None };
-    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(arg))] = &list.args[..] else {
-        return None;
-    };
-    if !function.name.to_string().eq_ignore_ascii_case("nextval") {
-        return None;
+    let (function, arguments) = sequence_function_of(expr)?;
+    named_sequence(arguments).filter(|_| function == SequenceFunction::Next)
+}
+
+/// The name of a sequence, if it is the only argument and a constant.
+pub fn named_sequence(arguments: &[FunctionArg]) -> Option<String> {
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = arguments else { return None };
+    let mut argument = argument;
+    // Dumps of PostgreSQL have 'name'::regclass or ('name'::text)::regclass.
+    while let Expr::Cast { expr: inner, .. } | Expr::Nested(inner) = argument {
+        argument = inner;
     }
-    let arg = match arg {
-        // 'name'::regclass, as dumps of PostgreSQL have it.
-        Expr::Cast { expr, .. } => expr,
-        other => other,
-    };
-    match literal::constant(arg) {
+    match literal::constant(argument) {
         Some(Ok(Value::Text(name))) => Some(sequence_name(&name)),
         _ => None,
     }
 }
 
 /// Case-folds a sequence name given as a string, and strips the schema `public`.
-fn sequence_name(written: &str) -> String {
+pub fn sequence_name(written: &str) -> String {
     let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
         Some(quoted) => quoted.replace("\"\"", "\""),
         None => name.trim().to_lowercase(),

@@ -14,14 +14,16 @@
 //! | `a BETWEEN b = c AND d`        | refused                           | `a BETWEEN (b = c) AND d`          |
 //! | `a IN ((q), 7)`                | refused                           | a list that begins with a subquery |
 //! | `a member`                     | refused                           | a column named `member`            |
+//! | `a ? b`, `a ?\| b`, `a ?& b`   | refused: `?` is a parameter       | the operators of `jsonb`           |
 //!
 //! Views and constraints are stored as SQL printed from their trees, with only the parentheses that their authors
 //! wrote. So every tree built here must print as SQL that parses back to the same tree.
 
+use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::has_only_body;
 use generics::walk;
 use model::Error;
-use sqlparser::ast::{Expr, Query, SetExpr, UnaryOperator};
+use sqlparser::ast::{BinaryOperator, Expr, Query, SetExpr, UnaryOperator, Value};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -66,6 +68,12 @@ fn is_isnull(token: &Token) -> bool {
     matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"))
 }
 
+/// Whether a token after an operand begins `?`, `?|` or `?&`. It is a placeholder in a text that has not been scanned,
+/// such as a stored condition.
+fn is_question_mark(token: &Token) -> bool {
+    *token == Token::Question || matches!(token, Token::Placeholder(name) if name == "?")
+}
+
 /// The precedence of the next token as an infix or postfix operator; None where the parser's own is right.
 pub fn precedence(parser: &Parser) -> Option<u8> {
     use Keyword as K;
@@ -83,6 +91,7 @@ pub fn precedence(parser: &Parser) -> Option<u8> {
         | Token::ExclamationMarkDoubleTilde
         | Token::ExclamationMarkDoubleTildeAsterisk => Some(pattern_level()),
         word if is_isnull(word) => Some(level(Precedence::Is)),
+        sign if is_question_mark(sign) => Some(level(Precedence::PgOther)),
         // Operators of other dialects are names of columns in PostgreSQL.
         Token::Word(word) => match word.keyword {
             K::OPERATOR if *token(parser, 1) == Token::LParen => Some(level(Precedence::PgOther)),
@@ -150,11 +159,28 @@ pub fn infix(parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Parsed>
         K::COLLATE => collate,
         K::LIKE | K::ILIKE if is_quantified => like_quantified,
         _ if is_isnull(token(parser, 0)) => is_null,
+        _ if is_question_mark(token(parser, 0)) => has_key,
         _ if [level(Precedence::Eq), pattern_level()].contains(&precedence) && is_quantified => quantified,
         K::IN if begins_with_scalar(parser, not + 1) => in_list,
         _ => return None,
     };
     Some(copy(left).and_then(|left| parse(parser, left)))
+}
+
+/// Rewrites `a OPERATOR(+) b` as `((a) + (b))`. The parentheses keep its precedence, which is the same for all operators.
+pub fn replace_named_operator(expr: &mut Expr) {
+    let Expr::BinaryOp { left, op: BinaryOperator::PGCustomBinaryOperator(name), right } = expr else { return };
+    let [sign] = &name[..] else { return };
+    if !sign.bytes().all(|byte| byte.is_ascii_punctuation()) {
+        return;
+    }
+    let parsed = Parser::new(&PicodataDialect).try_with_sql(&format!("a {sign} b")).and_then(|mut p| p.parse_expr());
+    let Ok(Expr::BinaryOp { op, .. }) = parsed else { return };
+    let nested = |operand: &mut Expr| match std::mem::replace(operand, Expr::value(Value::Null)) {
+        simple @ (Expr::Value(_) | Expr::Identifier(_) | Expr::CompoundIdentifier(_)) => Box::new(simple),
+        other => Box::new(Expr::Nested(Box::new(other))),
+    };
+    *expr = Expr::Nested(Box::new(Expr::BinaryOp { left: nested(left), op, right: nested(right) }));
 }
 
 fn has_escape(expr: &Expr) -> bool {
@@ -212,6 +238,10 @@ fn may_have_copied(expr: &Expr) -> bool {
             | Expr::AllOp { .. }
             | Expr::InList { .. }
             | Expr::InSubquery { .. }
+            | Expr::BinaryOp {
+                op: BinaryOperator::Question | BinaryOperator::QuestionPipe | BinaryOperator::QuestionAnd,
+                ..
+            }
     )
 }
 
@@ -231,6 +261,19 @@ fn distinct_from(parser: &mut Parser, left: Box<Expr>) -> Parsed {
 fn is_null(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     parser.advance_token();
     Ok(Expr::IsNull(expr))
+}
+
+/// The tokenizer splits `?|` and `?&` into two tokens.
+fn has_key(parser: &mut Parser, left: Box<Expr>) -> Parsed {
+    parser.advance_token();
+    let op = if parser.consume_token(&Token::Pipe) {
+        BinaryOperator::QuestionPipe
+    } else if parser.consume_token(&Token::Ampersand) {
+        BinaryOperator::QuestionAnd
+    } else {
+        BinaryOperator::Question
+    };
+    Ok(Expr::BinaryOp { left, op, right: Box::new(parser.parse_subexpr(level(Precedence::PgOther))?) })
 }
 
 fn between(parser: &mut Parser, expr: Box<Expr>) -> Parsed {

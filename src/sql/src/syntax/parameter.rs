@@ -6,7 +6,7 @@
 use model::Value;
 
 /// The longest fraction of a number in a string that `ParameterType::Text` tells apart from longer ones.
-const FRACTION_DIGITS_MAX: usize = 31;
+pub const FRACTION_DIGITS_MAX: usize = 31;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParameterType {

@@ -2,7 +2,8 @@
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Expr, GroupByExpr, Ident, Query, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins,
+    Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor,
+    TableWithJoins, With,
 };
 
 /// A quoted identifier, which is not case-folded.
@@ -30,6 +31,22 @@ pub fn without_joins(relation: TableFactor) -> TableWithJoins {
     TableWithJoins { relation, joins: Vec::new() }
 }
 
+/// A table in FROM, by the parts of its name.
+pub fn table(name: &[&str], known_as: &str) -> TableWithJoins {
+    without_joins(TableFactor::Table {
+        name: ObjectName::from(name.iter().map(|part| quoted(part)).collect::<Vec<_>>()),
+        alias: Some(alias(known_as)),
+        args: None,
+        with_hints: Vec::new(),
+        version: None,
+        with_ordinality: false,
+        partitions: Vec::new(),
+        json_path: None,
+        sample: None,
+        index_hints: Vec::new(),
+    })
+}
+
 /// A subquery in FROM.
 pub fn derived(subquery: Query, alias: TableAlias, lateral: bool) -> TableFactor {
     TableFactor::Derived { lateral, subquery: Box::new(subquery), alias: Some(alias), sample: None }
@@ -48,6 +65,15 @@ pub fn query(body: SetExpr) -> Query {
         settings: None,
         format_clause: None,
         pipe_operators: Vec::new(),
+    }
+}
+
+/// Attaches a WITH clause to a query, nesting the query if it already has one.
+pub fn attach_with(query: Box<Query>, with: Option<With>) -> Box<Query> {
+    match with {
+        None => query,
+        Some(_) if query.with.is_none() => Box::new(Query { with, ..*query }),
+        Some(_) => Box::new(Query { with, ..self::query(SetExpr::Query(query)) }),
     }
 }
 

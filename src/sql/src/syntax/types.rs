@@ -3,10 +3,17 @@
 //! Both the standard and the PostgreSQL spellings are accepted. A type that Tarantool cannot store is rejected with an
 //! error that names it.
 
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
-use model::types::DECIMAL_PRECISION_MAX;
-use model::{Code, ColumnType, Error, Result};
-use sqlparser::ast::{BinaryLength, CharLengthUnits, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
+use model::precision::{DIGITS_MAX, rounded_digits};
+use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
+use model::{Code, ColumnType, Error, Result, sqlstate};
+use postgres::types::{TYPES, Type};
+use sqlparser::ast::{
+    BinaryLength, CharLengthUnits, CharacterLength, DataType, ExactNumberInfo, ObjectNamePart, TimezoneInfo,
+};
+use sqlparser::parser::Parser;
 
 /// The maximum n in CHAR(n) and VARCHAR(n).
 pub const LENGTH_MAX: u64 = 10_485_760;
@@ -32,9 +39,12 @@ const NAMES: &[&str] = &[
     "timestamp",
     "timestamptz",
     "json",
+    "jsonb",
+    "interval",
+    "inet",
 ];
 
-/// The column type that an SQL type stands for.
+/// The column type that an SQL type stands for. The precision of a time is not part of it: see `spelling`.
 ///
 /// Errors: `Unsupported` for types of the standard or of PostgreSQL that no column can have, `InvalidStatement` for
 /// lengths and precisions out of range and for unknown names.
@@ -61,22 +71,125 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         D::Varbinary(Some(_)) | D::Binary(_) => return Err(unsupported(ty, "VARBINARY without a length")),
         D::Uuid => T::Uuid,
         D::Date => T::Date,
-        D::Time(None | Some(6), TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => T::Time,
-        D::Timestamp(None | Some(6), TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => T::Timestamp,
-        D::Timestamp(None | Some(6), TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => T::TimestampTz,
+        D::Time(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => T::Time,
+        D::Timestamp(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => T::Timestamp,
+        D::Timestamp(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => T::TimestampTz,
         D::Time(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             return Err(unsupported(ty, "TIME or TIMESTAMPTZ"));
         }
-        D::Time(..) | D::Timestamp(..) => {
-            return Err(unsupported(ty, "the type without a precision: it keeps microseconds"));
-        }
-        D::JSON | D::JSONB => T::Json,
+        D::JSON => T::Json,
+        D::JSONB => T::Jsonb,
         D::Custom(name, modifiers) if name.to_string().eq_ignore_ascii_case("bpchar") => bpchar(modifiers)?,
         D::Custom(name, modifiers) if modifiers.is_empty() => type_by_name(&name.to_string())?,
-        D::Interval { .. } => return Err(unsupported(ty, "an integer of the unit you need")),
-        D::Array(_) => return Err(unsupported(ty, "JSON, or a table of its own")),
+        D::Interval { fields: None, precision: None | Some(6) } => T::Interval,
+        D::Interval { .. } => return Err(unsupported(ty, "INTERVAL without fields and a precision")),
+        D::Array(_) => match element_of(ty) {
+            (1, element) => check_no_time_rounding(element, "in an array").and_then(|()| column_type(element))?.array(),
+            _ => return Err(model::array::several_dimensions()),
+        },
         other => return Err(Error::new(Code::Unsupported, format!("columns cannot have the type {other}"))),
     })
+}
+
+/// Returns the declared type if it is one of PostgreSQL's that `column_type` maps to another.
+pub fn spelling(ty: &DataType) -> Option<TypeSpelling> {
+    use DataType as D;
+    match ty {
+        D::Array(_) => match element_of(ty) {
+            (1, element) if time_rounding(element).is_none() => spelling(element),
+            _ => None,
+        },
+        D::Varchar(None) | D::CharVarying(None) | D::CharacterVarying(None) => Some(TypeSpelling::Varchar),
+        // As in PostgreSQL, a larger precision means the maximum.
+        D::Time(Some(digits), _) | D::Timestamp(Some(digits), _) => {
+            Some(TypeSpelling::Precision(u8::try_from(*digits).unwrap_or(DIGITS_MAX).min(DIGITS_MAX)))
+        }
+        D::Decimal(ExactNumberInfo::None) | D::Numeric(ExactNumberInfo::None) | D::Dec(ExactNumberInfo::None) => {
+            Some(TypeSpelling::Numeric)
+        }
+        _ => None,
+    }
+}
+
+/// The number of digits after the seconds, if the type is a time or a timestamp that rounds microseconds.
+pub fn time_rounding(ty: &DataType) -> Option<u8> {
+    rounded_digits(spelling(ty))
+}
+
+/// Returns a time or a timestamp without its precision, and any other type as it is.
+pub fn without_time_precision(ty: &DataType) -> DataType {
+    match ty {
+        DataType::Time(_, zone) => DataType::Time(None, *zone),
+        DataType::Timestamp(_, zone) => DataType::Timestamp(None, *zone),
+        other => other.clone(),
+    }
+}
+
+/// Refuses a type that rounds times, in a place that would not round them.
+///
+/// Errors: `Unsupported`.
+pub fn check_no_time_rounding(ty: &DataType, place: &str) -> Result<()> {
+    if time_rounding(ty).is_none() {
+        return Ok(());
+    }
+    let message = format!("the type {ty} is not supported {place}");
+    Err(Error::new(Code::Unsupported, message).with_hint("use the type without a precision"))
+}
+
+/// Whether the type is NUMERIC without a precision, under any of its names.
+pub fn is_plain_numeric(ty: &DataType) -> bool {
+    matches!(spelling(ty), Some(TypeSpelling::Numeric))
+}
+
+/// Returns the type if it is one of those that only the catalog has, such as `regclass` or `name[]`.
+pub fn catalog_type(ty: &DataType) -> Option<Type> {
+    let (depth, element) = element_of(ty);
+    let element = match element {
+        DataType::Regclass => Type::REGCLASS,
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => {
+            let [ObjectNamePart::Identifier(name)] = &name.0[..] else { return None };
+            let name = fold_case(name).text;
+            TYPES.iter().find(|info| info.name == name)?.ty
+        }
+        _ => return None,
+    };
+    let is_plain = matches!(element, Type::OID | Type::XID | Type::NAME | Type::CHAR);
+    match depth {
+        0 if is_plain || element.is_oid_alias() || element.is_vector() => Some(element),
+        1 if is_plain || element.is_oid_alias() => element.array(),
+        _ => None,
+    }
+}
+
+/// Whether a name without quotes means a built-in type.
+pub fn is_built_in(name: &str) -> bool {
+    name == name.to_lowercase() && (ColumnType::from_name(name).is_some() || Type::by_name(name).is_some())
+}
+
+/// Returns the name of a type, or of an array's elements, if it can only be that of an enum or a domain.
+pub fn user_type_name(ty: &DataType) -> Option<String> {
+    let DataType::Custom(name, modifiers) = element_of(ty).1 else { return None };
+    let parts = name.0.iter().map(|part| Some(fold_case(part.as_ident()?).text)).collect::<Option<Vec<_>>>()?;
+    let (name, schema) = parts.split_last()?;
+    ((schema.is_empty() || schema == [PUBLIC_SCHEMA]) && modifiers.is_empty() && !is_built_in(name))
+        .then(|| name.clone())
+}
+
+/// Like `column_type`, for a type that may also be one of the enums among `known`, or an array of it.
+pub fn column_type_among(ty: &DataType, known: impl IntoIterator<Item = ColumnType>) -> Result<ColumnType> {
+    let is_named =
+        |known: &ColumnType| matches!(known, ColumnType::Enum(it) if user_type_name(ty).as_ref() == Some(&it.name));
+    match (known.into_iter().map(ColumnType::scalar).find(is_named), element_of(ty).0) {
+        (Some(found), 0) => Ok(found),
+        (Some(found), 1) => Ok(found.array()),
+        _ => column_type(ty),
+    }
+}
+
+/// Returns a column type as a CAST names it.
+pub fn data_type_of(ty: ColumnType) -> Result<DataType> {
+    let parsed = Parser::new(&PicodataDialect).try_with_sql(&ty.to_string()).and_then(|mut it| it.parse_data_type());
+    parsed.map_err(|error| Error::internal(format!("the type {ty}: {error}")))
 }
 
 /// Returns the number of array dimensions of a type, and its element type.
@@ -89,6 +202,12 @@ pub fn element_of(ty: &DataType) -> (usize, &DataType) {
         }
         element => (0, element),
     }
+}
+
+/// The inverse of `element_of`.
+pub fn array_type(element: DataType, depth: usize) -> DataType {
+    use sqlparser::ast::ArrayElemTypeDef as Of;
+    (0..depth).fold(element, |inner, _| DataType::Array(Of::SquareBracket(Box::new(inner), None)))
 }
 
 fn unsupported(ty: &DataType, instead: &str) -> Error {
@@ -105,6 +224,18 @@ fn float(info: &ExactNumberInfo) -> Result<ColumnType> {
         ExactNumberInfo::None | ExactNumberInfo::Precision(25..=53) => Ok(ColumnType::Double),
         ExactNumberInfo::Precision(1..=24) => Ok(ColumnType::Real),
         _ => Err(out_of_range("the precision of FLOAT must be 1 to 53 binary digits".into())),
+    }
+}
+
+/// Lowers the precision in a cast to the largest one here, if only PostgreSQL has it. Clients write `numeric(1000,15)`
+/// to set just the scale. A value that fits is the same, and any other fails.
+pub fn limit_cast_precision(ty: &mut DataType) {
+    const POSTGRES_PRECISION_MAX: u64 = 1000;
+    if let DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) = ty
+        && let ExactNumberInfo::Precision(precision) | ExactNumberInfo::PrecisionAndScale(precision, _) = info
+        && *precision <= POSTGRES_PRECISION_MAX
+    {
+        *precision = u64::from(DECIMAL_PRECISION_MAX).min(*precision);
     }
 }
 
@@ -155,7 +286,8 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 /// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
 fn type_by_name(name: &str) -> Result<ColumnType> {
     ColumnType::from_name(name).ok_or_else(|| {
-        let error = Error::new(Code::InvalidStatement, format!("there is no type \"{name}\""));
+        let message = format!("there is no type \"{name}\"");
+        let error = Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, message);
         match (name.to_lowercase().ends_with("serial"), closest_name(name, NAMES.iter().copied())) {
             (true, _) => Error::new(Code::Unsupported, format!("the type {name} is not supported"))
                 .with_hint("use BIGINT and give the values yourself"),

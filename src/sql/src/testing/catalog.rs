@@ -1,6 +1,6 @@
 //! The catalog of an in-memory cluster: the real state machine, with entries applied directly and no Raft.
 
-use catalog::{Entry, JoiningInstance, Op, Outcome, PendingChange, SequenceState, State, TierSpec};
+use catalog::{Entry, JoiningInstance, Op, Outcome, PendingChange, SequencePosition, SequenceState, State, TierSpec};
 use model::{AccessChange, Code, Error, Result, SchemaChange, Sequence, Table, TableId, TierName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,9 +27,15 @@ impl Catalog {
         };
         let tier = TierSpec { name: TierName::from(super::TIER), replication_factor: 1, bucket_count, can_vote: true };
         let id = "00000000-0000-0000-0000-000000000000".into();
-        let bootstrap = Op::Bootstrap { cluster: "memory".into(), id, instance, tier, settings: BTreeMap::new() };
+        let bootstrap = Op::Bootstrap {
+            cluster: "memory".into(),
+            format: model::Format::NEWEST,
+            id,
+            instance,
+            tier,
+            settings: BTreeMap::new(),
+        };
         catalog.apply(bootstrap).expect("a cluster begins");
-        catalog.apply(Op::RaiseFormat { format: model::Format::NEWEST }).expect("its format is raised");
         catalog
     }
 
@@ -64,11 +70,17 @@ impl Catalog {
         self.apply(Op::SchemaAbort { id: pending.id, reason: error.message.clone() })
     }
 
+    /// Sets the position of a sequence as `admin`.
+    pub fn set_sequence(&mut self, sequence: &Sequence, last: i64, is_called: bool) -> Result<()> {
+        let position = SequencePosition { last, is_called };
+        self.apply(Op::SequenceSet { id: sequence.id, position, by: model::access::ADMIN })
+    }
+
     /// Allocates the next values of a sequence.
     pub fn next_sequence_values(&mut self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
-            let Some(SequenceState { sequence, next }) = self.state.sequences.running.get(&sequence.id) else {
+            let Some(SequenceState { sequence, next, .. }) = self.state.sequences.running.get(&sequence.id) else {
                 return Err(Error::new(Code::SchemaChanged, "the sequence was dropped"));
             };
             let from = next.ok_or_else(|| crate::cluster::sequence_exhausted(sequence))?;

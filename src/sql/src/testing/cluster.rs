@@ -7,10 +7,11 @@ use super::store::Store;
 use crate::cluster::{
     BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation, OwnedRange,
     PlacementStatement, ReadView, RoutineRunner, RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput,
-    TupleBatch,
+    SequenceCall, TableChanges, TupleBatch, require_sequence,
 };
 use crate::front::routine::{Procedure, ScriptStorage};
 use crate::result::StatementResult;
+use ::catalog::{ExistingRowsAction, PendingTableWork};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use model::{
@@ -166,6 +167,7 @@ impl Shared {
             work.iter().try_for_each(|work| next.apply_table_work(work)).map(|()| next)
         };
         let outcome = self.stores.iter().map(worked_on).collect::<Result<Vec<Store>>>();
+        let outcome = outcome.and_then(|mut all| self.reshard(&work, &mut all).map(|()| all));
         let outcome = outcome.map(|all| self.stores.iter().zip(all).for_each(|(store, next)| *lock(store) = next));
         match &outcome {
             Ok(()) => catalog.commit(&pending)?,
@@ -185,6 +187,22 @@ impl Shared {
         outcome.map_err(|error| {
             Error::new(Code::SchemaAborted, format!("the schema change was undone: {}", error.message))
         })
+    }
+
+    /// Copies the rows of tables that get a primary key into their successors.
+    fn reshard(&self, work: &[PendingTableWork], stores: &mut [Store]) -> Result<()> {
+        for new in work.iter().filter(|work| work.rows == ExistingRowsAction::Reshard) {
+            let old = work.iter().find(|old| Some(old.table.id) == new.replaces).expect("the replaced table");
+            let rows = stores.iter().map(|store| store.complete_rows(&old.table)).collect::<Result<Vec<_>>>()?;
+            for row in rows.concat() {
+                if let Some(at) = new.table.primary_key.iter().find(|at| row[**at].is_null()) {
+                    return Err(crud::change::null_violation(&new.table, *at));
+                }
+                let bucket = self.bucket(&new.table, &row)?;
+                stores[self.owner(bucket)].insert(&new.table, bucket, row)?;
+            }
+        }
+        Ok(())
     }
 
     /// Applies changes atomically on each replicaset.
@@ -295,6 +313,21 @@ crate::testing::serves_admin!(MemoryNode);
 impl DataReader for MemoryNode {
     crate::testing::scans_in_one_step!();
 
+    async fn call_sequence(&self, call: SequenceCall, _deadline: Instant) -> Result<i64> {
+        let schema = self.schema();
+        match call {
+            SequenceCall::Next { name } => {
+                let sequence = require_sequence(&*schema, &name)?;
+                Ok(lock(&self.shared.catalog).next_sequence_values(&sequence, 1)?[0])
+            }
+            SequenceCall::Set { name, value, is_called } => {
+                let sequence = require_sequence(&*schema, &name)?;
+                lock(&self.shared.catalog).set_sequence(&sequence, value, is_called).map(|()| value)
+            }
+            SequenceCall::Current { .. } | SequenceCall::Last => Err(unsupported("sessions")),
+        }
+    }
+
     fn schema(&self) -> Arc<dyn Schema> {
         let catalog = lock(&self.shared.catalog);
         Arc::new(MemorySchema {
@@ -366,6 +399,23 @@ impl DataReader for MemoryNode {
 impl DataWriter for MemoryNode {
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, _deadline: Instant) -> Result<u64> {
         self.shared.write(table, changes)
+    }
+
+    async fn write_together(&self, writes: Vec<TableChanges>, _: Instant) -> Result<Vec<u64>> {
+        let shared = &self.shared;
+        let stores: Vec<Store> = shared.stores.iter().map(|store| lock(store).clone()).collect();
+        let row_counts = lock(&shared.catalog).row_counts.clone();
+        let counts: Result<Vec<u64>> =
+            writes.into_iter().map(|(table, changes)| shared.write(&table, changes)).collect();
+        if counts.is_err() {
+            shared.stores.iter().zip(stores).for_each(|(store, before)| *lock(store) = before);
+            lock(&shared.catalog).row_counts = row_counts;
+        }
+        counts
+    }
+
+    async fn stage(&self, _: &Arc<Table>, _: Vec<(BucketId, Vec<u8>)>, _: Instant) -> Result<u64> {
+        Err(unsupported("COPY"))
     }
 
     /// Only reads the rows: there are no other transactions here.

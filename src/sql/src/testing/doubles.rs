@@ -8,6 +8,10 @@ macro_rules! serves_admin {
                 "admin".into()
             }
 
+            fn client_session(&self) -> Option<std::sync::Arc<postgres::session::ClientSession>> {
+                None
+            }
+
             fn is_admin(&self) -> bool {
                 true
             }

@@ -3,10 +3,12 @@
 use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
+use model::domain::Domain;
+use model::user_type::UserType;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, PrivilegeTarget,
-    ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName,
-    Value, View,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Extension, Index, InstanceName,
+    PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
+    TableState, TierName, Value, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +39,10 @@ impl Schema for MemorySchema {
         true
     }
 
+    fn supports_jsonb(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_WITH_POSTGRES
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_WITH_SQL_EXPRESSIONS
     }
@@ -51,6 +57,22 @@ impl Schema for MemorySchema {
 
     fn view(&self, name: &str) -> Option<Arc<View>> {
         self.state.schema.views.get(name).map(Shared::arc)
+    }
+
+    fn views(&self) -> Vec<Arc<View>> {
+        self.state.schema.views.values().map(Shared::arc).collect()
+    }
+
+    fn domains(&self) -> Vec<Domain> {
+        self.state.schema.domains().cloned().collect()
+    }
+
+    fn user_type(&self, name: &str) -> Option<UserType> {
+        self.state.schema.user_type(name).cloned()
+    }
+
+    fn has_extension(&self, extension: Extension) -> bool {
+        self.state.schema.extensions.has(extension)
     }
 
     fn has_views(&self) -> bool {
@@ -78,7 +100,14 @@ impl Schema for MemorySchema {
     }
 
     fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns> {
-        self.state.system_table(schema, name).map(|table| table.columns)
+        let own = || self.state.system_table(schema, name).map(|table| SystemColumns::Own(table.columns));
+        pgcatalog::relations::resolve(&self.state, false, schema, name).map(SystemColumns::Catalog).or_else(own)
+    }
+
+    fn catalog(&self) -> Option<pgcatalog::Catalog> {
+        let (cache, sql) =
+            (pgcatalog::Cache::new(), Box::new(crate::front::definitions::Definitions::new(Arc::new(self.clone()))));
+        Some(pgcatalog::Catalog::new(&cache, &self.state, &Arc::default(), Identity::admin(), sql))
     }
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
@@ -192,6 +221,8 @@ impl TableBuilder {
             name: name.to_owned(),
             columns: self.positions(columns),
             unique,
+            is_standalone: false,
+            definition: None,
         };
         self.table.indexes.push(index);
         self

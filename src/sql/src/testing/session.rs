@@ -97,13 +97,13 @@ impl Session {
         let (arguments, version) =
             (normalized.arguments(params.to_vec(), now_us), self.nodes[at].schema().definitions_version());
         let mut plans = lock(&self.plans);
-        let prepared = match plans.get(&normalized, &arguments, version, false) {
+        let prepared = match plans.get(&normalized, None, &arguments, version, false) {
             Lookup::Hit(prepared) => Ok(prepared),
             Lookup::Refused(reason) => Err(reason),
             Lookup::Miss | Lookup::Skipped => {
                 self.executor.prepare(&self.nodes[at], text, &arguments, context).and_then(|compiled| {
                     let statement = compiled.statement.clone();
-                    plans.insert(&normalized, &arguments, compiled);
+                    plans.insert(&normalized, None, &arguments, compiled);
                     statement
                 })
             }

@@ -48,7 +48,7 @@ pub fn records(text: &str) -> Vec<Record> {
             [first, ..] if first.starts_with('#') => continue,
             ["halt", ..] if is_skipped => is_skipped = false,
             ["halt", ..] => break,
-            ["skipif", engine] => is_skipped |= engine == "picodata",
+            ["skipif", engine] => is_skipped |= matches!(engine, "picodata" | "memory"),
             ["onlyif", engine] => is_skipped |= engine != "picodata",
             ["statement" | "query", ..] => {
                 let block: Vec<&str> = lines[at..].iter().copied().take_while(|line| !line.trim().is_empty()).collect();

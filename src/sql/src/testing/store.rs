@@ -13,6 +13,9 @@ const SLICE_ROWS: usize = 4096;
 
 /// Compares two values of one column; NULL comes first, as in Tarantool's indexes.
 pub fn compare(a: &Value, b: &Value) -> Ordering {
+    if matches!(a, Value::Array(_)) {
+        return light::value::compare(a, b);
+    }
     order(a, b).unwrap_or_else(|| panic!("values of different types in one column: {a} and {b}"))
 }
 
@@ -71,8 +74,8 @@ impl Store {
     /// Adds a row whose values are already coerced.
     ///
     /// Errors: `DuplicateKey` when the primary key or a unique key already exists.
-    pub fn insert(&mut self, table: &Table, bucket: BucketId, row: Vec<Value>) -> Result<()> {
-        table.check_row(&Row(&row))?;
+    pub fn insert(&mut self, table: &Table, bucket: BucketId, mut row: Vec<Value>) -> Result<()> {
+        table.complete_row(&mut row)?;
         let stored = Stored { bucket, tuple: encode(table, bucket, &row), row };
         match self.find(table, bucket, &key_of(table, &stored.row)) {
             Ok(_) => {
@@ -109,12 +112,21 @@ impl Store {
         if work.rows == ExistingRowsAction::None && !work.adds_unique {
             return Ok(());
         }
-        for Stored { bucket, mut row, .. } in self.tables.remove(&table.id).unwrap_or_default() {
-            let derived = table.rewrites.compute_derived_columns(&Row(&row))?.derived;
-            derived.into_iter().for_each(|(position, value)| row[position] = value);
+        for Stored { bucket, row, .. } in self.tables.remove(&table.id).unwrap_or_default() {
             self.insert(table, bucket, row)?;
         }
         Ok(())
+    }
+
+    /// Returns the rows of a table, with the columns that its interim definition derives.
+    pub fn complete_rows(&self, table: &Table) -> Result<Vec<Vec<Value>>> {
+        let complete = |stored: &Stored| {
+            let mut row = stored.row.clone();
+            let derived = table.compute_columns(&Row(&stored.row))?.computed;
+            derived.into_iter().for_each(|(position, value)| row[position] = value);
+            Ok(row)
+        };
+        self.tables.get(&table.id).into_iter().flatten().map(complete).collect()
     }
 
     /// Extends the rows with columns that were added later. The tuples stay unchanged, as in Tarantool.

@@ -2,7 +2,8 @@
 
 use crate::memory::{BY_CODE, ITEMS, Master, TRUNCATION, id, row, stored_key};
 use crate::reference::Action;
-use crud::overlay::{Key, Version};
+use crud::Key;
+use crud::overlay::Version;
 use model::LockMode::{KeyShare, NoKeyUpdate, Share, Update};
 use model::msgpack::Reader;
 use model::{Code, LockMode, LockWait, Result, TransactionId};

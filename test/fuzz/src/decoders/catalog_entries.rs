@@ -64,7 +64,14 @@ fn initial_ops() -> Vec<Op> {
         kept: None,
     };
     vec![
-        Op::Bootstrap { cluster: "test".into(), id, instance, tier, settings: BTreeMap::new() },
+        Op::Bootstrap {
+            cluster: "test".into(),
+            format: model::Format::FIRST,
+            id,
+            instance,
+            tier,
+            settings: BTreeMap::new(),
+        },
         online(1),
         Op::Join { instance: joining_instance(2), tier: "default".into(), replaces: None },
         online(2),
@@ -96,7 +103,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         calls: Vec::new(),
         version: 0,
     };
-    let index = Index { id: 0, name: "x".into(), columns: vec![1], unique: false };
+    let index =
+        Index { id: 0, name: "x".into(), columns: vec![1], unique: false, is_standalone: false, definition: None };
     let kept = MemberPosition::new(1, [(1, 7), (2, 9)].into_iter().collect());
     let (buckets, from, to) = (BucketRange::new(1, 5), "default_1".into(), "default_2".into());
     let mut column = Column::new("more", ColumnType::Text, true);

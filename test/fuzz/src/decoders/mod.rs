@@ -2,11 +2,13 @@
 
 mod catalog_entries;
 mod catalog_states;
+mod copy_data;
 mod frames;
 mod log_files;
 mod op_sequences;
 mod operations;
 mod options;
+mod pg_messages;
 mod programs;
 mod raft_logs;
 mod raft_messages;
@@ -23,5 +25,5 @@ macro_rules! targets {
 
 pub const TARGETS: &[Target] = targets! {
     frames values requests operations programs options log_files catalog_entries catalog_states raft_logs raft_messages
-    submissions
+    submissions copy_data pg_messages
 };

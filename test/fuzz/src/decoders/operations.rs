@@ -79,6 +79,10 @@ impl Store for OneRow<'_> {
         out.map_or(Ok(self.0.is_some()), |out| self.find(out))
     }
 
+    fn updated(&self, tuple: &[u8], _: &[u8]) -> Result<Vec<u8>> {
+        Ok(tuple.to_vec())
+    }
+
     fn update(&mut self, _: TableId, _: &[u8], _: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.find(out)
     }

@@ -36,6 +36,11 @@ pub(super) fn work_for_altered_table(before: &Table, after: &Table, is_truncated
         if may_be_null && !column.nullable {
             table.checks.push(Check::not_null(&column.name, position));
         }
+        if let Some(domain) = &column.domain
+            && before.columns.get(position).is_none_or(|old| old.domain != column.domain)
+        {
+            table.checks.extend(domain.checks_of_column(&column.name, position));
+        }
     }
     table.checks.extend(after.checks.iter().filter(|check| !before.checks.contains(check)).cloned());
     let is_indexed = |position: &&usize| after.indexes.iter().any(|index| index.columns.contains(position));
@@ -65,6 +70,6 @@ fn not_nan(table: &Table, position: usize) -> Option<Check> {
     let column =
         table.columns.get(position).filter(|column| matches!(column.ty, ColumnType::Real | ColumnType::Double))?;
     let steps = vec![Step::Column(position), Step::Column(position), Step::IsDistinct, Step::Not];
-    let program = Program { text: format!("\"{}\" <> 'NaN'", column.name), steps };
+    let program = Program { text: format!("\"{}\" <> 'NaN'", column.label()), steps };
     Some(Check { name: format!("no NaN in an index on {}", column.name), program })
 }

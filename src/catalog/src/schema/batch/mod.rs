@@ -6,9 +6,11 @@
 //! 3. Commit runs the same changes again on the real state, in one log entry.
 
 mod interim;
+mod resharding;
 #[cfg(test)]
 mod tests;
 
+use crate::op::FORMAT_WITH_POSTGRES;
 use crate::schema::work::PendingTableWork;
 use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::shared::Shared;
@@ -94,6 +96,7 @@ impl State {
         self.schema.check_truncations(&after.schema, &parts)?;
         let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
         let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
+        let mut id_last = after.schema.table_id_last;
         for table in after.schema.changed_at(version) {
             let Some(before) = self.schema.table_by_id(table.id) else {
                 staging.work.push(interim::work_for_new_table(&table, self.schema.tables.contains_key(&table.name)));
@@ -101,7 +104,13 @@ impl State {
             };
             let truncates =
                 |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
-            staging.work.push(interim::work_for_altered_table(before, &table, parts.iter().any(truncates)));
+            let is_truncated = parts.iter().any(truncates);
+            if resharding::has_new_key(before, &table) && self.format >= FORMAT_WITH_POSTGRES {
+                id_last = id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
+                staging.work.extend(resharding::work(before, &table, id_last, is_truncated));
+            } else {
+                staging.work.push(interim::work_for_altered_table(before, &table, is_truncated));
+            }
             staging.before.insert(table.id, before.clone());
         }
         Ok(staging)
@@ -121,10 +130,10 @@ impl State {
         for changed in after.schema.changed_at(version) {
             let before = staging.before.get(&changed.id);
             let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
-            let has_new_key = before.is_some_and(|old| old.primary_key != changed.primary_key);
+            let has_new_key = before.is_some_and(|old| resharding::has_new_key(old, &changed));
             if has_new_key {
-                // A table that gets a new primary key is empty. Mark it truncated, so that it is not served until the
-                // master has altered its space.
+                // Unless it has a successor, a table that gets a new primary key is empty. Mark it truncated, so that it
+                // is not served until the master has altered its space.
                 after.schema.make_mut().truncated.insert(changed.id, pending.id);
             }
             after.schema.make_mut().edit(&changed.name, version, |table| {
@@ -133,6 +142,9 @@ impl State {
                     table.rewrites.version_min = version;
                 }
             });
+        }
+        for (old, new) in staging.work.iter().filter_map(|work| Some((work.replaces?, work.table.id))) {
+            after.replace_table_id(old, new, version);
         }
         *self = after;
         Ok(parts)
@@ -208,6 +220,7 @@ impl Schema {
             self.edit(&before.name, version, |table| {
                 table.checks.clone_from(&before.checks);
                 table.durability = before.durability;
+                table.location.is_frozen = false;
                 table.rewrites.derived.clear();
             });
         }

@@ -7,7 +7,7 @@ pub(crate) mod tests;
 use crate::schema::Schema;
 use model::{
     Alteration, Code, ColumnType, Constraints, Durability, Error, ForeignKey, Index, ReferentialAction, Result, Table,
-    TableId,
+    TableId, sqlstate,
 };
 
 const DROP_IT_FIRST: &str = "drop the constraint first";
@@ -49,7 +49,7 @@ impl Schema {
     }
 
     /// Checks that these tables can get a new version now.
-    fn check_changeable(&self, ids: impl IntoIterator<Item = TableId>) -> Result<()> {
+    pub(super) fn check_changeable(&self, ids: impl IntoIterator<Item = TableId>) -> Result<()> {
         let mut tables = ids.into_iter().filter_map(|id| self.table_by_id(id));
         tables.try_for_each(|table| self.changeable_table(&table.name).map(drop))
     }
@@ -180,6 +180,11 @@ pub(super) fn check_new_index(table: &Table, index: &Index) -> Result<()> {
     }
 }
 
+fn assigns_columns(key: &ForeignKey) -> bool {
+    use ReferentialAction::{Cascade, SetDefault, SetNull};
+    matches!(key.on_update, Cascade | SetNull | SetDefault) || matches!(key.on_delete, SetNull | SetDefault)
+}
+
 /// Checks what must hold for as long as a foreign key exists.
 fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<()> {
     let invalid = |message: String, hint: &str| Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
@@ -207,6 +212,11 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
                 own.name, own.ty, its.name, its.ty
             );
             return Err(Error::new(Code::WrongType, message).with_hint("give both columns the same type"));
+        }
+        if own.expression.is_some() && assigns_columns(key) {
+            let message =
+                format!("an action of foreign key \"{}\" would set generated column \"{}\"", key.name, own.name);
+            return invalid(message, "use NO ACTION, RESTRICT or ON DELETE CASCADE");
         }
         if sets_default(part) && own.generated.is_some() {
             let message = format!("SET DEFAULT is not supported for column \"{}\" with a computed default", own.name);
@@ -239,11 +249,11 @@ fn describe(key: &ForeignKey, child: &Table) -> String {
     format!("foreign key \"{}\" of table \"{}\"", key.name, child.name)
 }
 
-fn name_taken_error(table: &Table, name: &str) -> Error {
+pub(super) fn name_taken_error(table: &Table, name: &str) -> Error {
     let message = format!("table \"{}\" has a constraint \"{name}\" already", table.name);
-    Error::new(Code::AlreadyExists, message).with_hint("choose another name")
+    Error::new(Code::AlreadyExists, message).with_sqlstate(sqlstate::DUPLICATE_OBJECT).with_hint("choose another name")
 }
 
-fn missing_error(table: &Table, kind: &str, name: &str) -> Error {
+pub(super) fn missing_error(table: &Table, kind: &str, name: &str) -> Error {
     Error::new(Code::NoSuchIndex, format!("table \"{}\" has no {kind} \"{name}\"", table.name))
 }

@@ -34,7 +34,8 @@ fn alter(table: &str, alteration: Alteration) -> SchemaChange {
 }
 
 fn index_on_note(table: &str, name: &str) -> SchemaChange {
-    let index = Index { id: 0, name: name.into(), columns: vec![1], unique: false };
+    let index =
+        Index { id: 0, name: name.into(), columns: vec![1], unique: false, is_standalone: false, definition: None };
     SchemaChange::CreateIndex { table: table.into(), index }
 }
 
@@ -134,7 +135,7 @@ fn what_a_foreign_key_depends_on_can_not_be_removed() {
         drop_index("parent", "once"),
         drop_index("child", "by_note"),
         alter("child", Alteration::DropColumn { column: "note".into() }),
-        alter("parent", Alteration::Convert { column: "note".into(), ty: ColumnType::BigInt, using }),
+        alter("parent", Alteration::Convert { column: "note".into(), ty: ColumnType::BigInt, spelling: None, using }),
         alter("parent", Alteration::SetDurability { durability: Durability::Local }),
     ] {
         assert_eq!(make(&mut state, change.clone()), Err(Code::InUse), "{change:?}");

@@ -1,7 +1,7 @@
 //! Error conversion between picodata and Tarantool. Our errors are raised through Tarantool's diagnostics area with
 //! their own codes; Tarantool's codes are mapped to ours.
 
-use model::{Code, Error};
+use model::{Code, Error, sqlstate};
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
 use tarantool::error::TarantoolErrorCode as Host;
@@ -10,6 +10,7 @@ use tarantool::ffi::tarantool as ffi;
 /// Tarantool truncates error messages to this many bytes, even in the middle of a character.
 const TEXT_BYTES_MAX: usize = 511;
 
+const MEMORY: u32 = Host::MemoryIssue as u32;
 const WAL_IO: u32 = Host::WalIo as u32;
 /// A write that was rolled back because an earlier one failed on a full disk. The crate uses the code's older name.
 const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
@@ -94,14 +95,18 @@ pub fn from_wire(number: u32, message: &str) -> Error {
         None => {
             // The rest of the message names a Tarantool option that picodata does not expose.
             let message = message.split(" Check '").next().unwrap_or(message);
-            Error { hint: hint_for(number).map(str::to_owned), ..Error::new(map_code(number), message) }
+            let error = Error { hint: hint_for(number).map(str::to_owned), ..Error::new(map_code(number), message) };
+            match number {
+                WAL_IO | ROLLED_BACK => error.with_sqlstate(sqlstate::DISK_FULL),
+                MEMORY => error.with_sqlstate(sqlstate::OUT_OF_MEMORY),
+                _ => error,
+            }
         }
     }
 }
 
 /// Returns a hint for the Tarantool errors that an operator is likely to meet.
 fn hint_for(number: u32) -> Option<&'static str> {
-    const MEMORY: u32 = Host::MemoryIssue as u32;
     const MEMTX_TUPLE: u32 = Host::MemtxMaxTupleSize as u32;
     const VINYL_TUPLE: u32 = Host::VinylMaxTupleSize as u32;
     match number {

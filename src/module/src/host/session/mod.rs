@@ -12,7 +12,9 @@ use crate::host::audit::{self, Client};
 use crate::host::context;
 use model::ExecutorChoice;
 use model::{RoleId, TransactionId};
+use postgres::session::ClientSession;
 use std::cell::OnceCell;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The user, the settings and the origin of a call. Over IPROTO and from Lua, a session lasts for one call.
@@ -23,6 +25,7 @@ pub struct Session {
     settings: Settings,
     /// Looked up on first use, because operations by key do not need it.
     origin: OnceCell<SessionOrigin>,
+    client_session: Option<Arc<ClientSession>>,
 }
 
 /// The limits and the executor of a session's statements. The cluster's own limits apply as well.
@@ -71,7 +74,7 @@ pub struct SessionOrigin {
 impl Session {
     /// Creates a session that does not depend on Tarantool's, with the default settings.
     pub fn new(user: u32, origin: SessionOrigin) -> Self {
-        Self { user, is_acting: false, settings: Settings::default(), origin: origin.into() }
+        Self { user, is_acting: false, settings: Settings::default(), origin: origin.into(), client_session: None }
     }
 
     /// Creates the session of a call on the running fiber: as the role of `acting_as` if there is one, otherwise as the
@@ -80,7 +83,8 @@ impl Session {
     pub(in crate::host) fn of_running_fiber() -> Self {
         let acting = fiber_session::impersonated_user();
         let user = acting.unwrap_or_else(fiber_session::logged_in_user);
-        Self { user, is_acting: acting.is_some(), settings: Settings::default(), origin: OnceCell::new() }
+        let is_acting = acting.is_some();
+        Self { user, is_acting, settings: Settings::default(), origin: OnceCell::new(), client_session: None }
     }
 
     /// Returns the same session with another id, for a client whose calls run on different fibers.
@@ -91,6 +95,16 @@ impl Session {
     /// Returns the same session with other settings, for a call that has options.
     pub fn with_settings(&self, settings: Settings) -> Self {
         Self { settings, ..self.clone() }
+    }
+
+    /// Returns the same session for a client of the PostgreSQL protocol.
+    pub fn with_client_session(self, client_session: Arc<ClientSession>) -> Self {
+        Self { client_session: Some(client_session), ..self }
+    }
+
+    /// The state that lasts between the statements of a PostgreSQL client; None for the other protocols.
+    pub fn client_session(&self) -> Option<&Arc<ClientSession>> {
+        self.client_session.as_ref()
     }
 
     /// The id of the user or role whose privileges apply.

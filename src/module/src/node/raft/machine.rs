@@ -357,7 +357,9 @@ impl StateMachine {
             return;
         }
         let by = match op {
-            Op::SchemaPrepare { by, .. } | Op::ChangeAccess { by, .. } => Some(self.state.access.name_of(*by)),
+            Op::SchemaPrepare { by, .. } | Op::ChangeAccess { by, .. } | Op::SequenceSet { by, .. } => {
+                Some(self.state.access.name_of(*by))
+            }
             _ => None,
         };
         audit::record("change", &[("index", index.into()), ("user", by.into()), ("what", op.to_string().into())]);

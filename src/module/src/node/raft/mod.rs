@@ -8,6 +8,7 @@ mod compaction;
 mod deferred;
 pub mod disk;
 pub mod leader_watch;
+mod leadership;
 pub mod machine;
 pub mod messages;
 mod proposals;

@@ -15,6 +15,7 @@ use crate::node;
 use crate::node::raft::compaction::{Compaction, CompactionStep};
 use crate::node::raft::deferred::DeferredWrites;
 use crate::node::raft::disk;
+use crate::node::raft::leadership::Leadership;
 use crate::node::raft::machine::{AppliedEntry, StateMachine};
 use crate::node::raft::proposals::{CommittedProposal, Proposals, ResultSlot};
 use crate::node::raft::snapshot::{SnapshotContents, SnapshotRows};
@@ -112,6 +113,7 @@ pub struct RaftRuntime {
     pub changed: Event,
     /// The time since which no leader has been known.
     leaderless_s: Cell<Option<f64>>,
+    leadership: Cell<Option<Leadership>>,
     /// How many fibers wait for the outcome of a proposal.
     proposing: Cell<usize>,
     /// Writes to global tables that wait until their tables are ready.
@@ -134,6 +136,7 @@ impl RaftRuntime {
             status: RefCell::new(node.status()),
             changed: Event::new()?,
             leaderless_s: Cell::new(Some(clock::now_s())),
+            leadership: Cell::new(Leadership::after(None, &node.status())),
             proposing: Cell::default(),
             deferred: machine.deferred_writes(),
             snapshot_counts: Cell::default(),
@@ -168,6 +171,10 @@ impl RaftRuntime {
 
     pub fn is_leader(&self) -> bool {
         self.status.borrow().role == Role::Leader
+    }
+
+    pub fn leadership(&self) -> Option<Leadership> {
+        self.leadership.get()
     }
 
     pub fn leader(&self) -> Option<RaftId> {
@@ -692,6 +699,7 @@ impl Driver {
         if changed {
             let since_s = || self.runtime.leaderless_s.get().unwrap_or_else(clock::now_s);
             self.runtime.leaderless_s.set(status.leader.is_none().then(since_s));
+            self.runtime.leadership.update(|before| Leadership::after(before, &status));
             *self.runtime.status.borrow_mut() = status;
             self.runtime.changed.notify_all();
         }

@@ -2,12 +2,17 @@
 
 use super::ClusterAdapter;
 use model::{RequiredRights, Result, Rights, TableId};
+use postgres::session::ClientSession;
 use sql::cluster::{Authorizer, Cluster, RequiredPrivilegesFn};
 use std::sync::Arc;
 
 impl Authorizer for ClusterAdapter {
     fn user(&self) -> String {
         self.admission.user().map_or_else(|| "admin".into(), |user| user.name.clone())
+    }
+
+    fn client_session(&self) -> Option<Arc<ClientSession>> {
+        self.client_session.clone()
     }
 
     fn is_admin(&self) -> bool {
@@ -33,6 +38,7 @@ impl Authorizer for ClusterAdapter {
         Ok(Some(Arc::new(Self {
             admission,
             client,
+            client_session: self.client_session.clone(),
             unreplicated_reads: has_read,
             statement: self.statement,
             snapshot: Arc::clone(&self.snapshot),

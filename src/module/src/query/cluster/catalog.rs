@@ -5,9 +5,9 @@ use crate::access;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit;
-use crate::node::propose;
-use crate::node::schema_change;
+use crate::node::{self, propose, schema_change};
 use crate::query::placement;
+use crate::router::sequences;
 use async_trait::async_trait;
 use model::{AccessChange, Result, SchemaChange};
 use sql::cluster::{CatalogWriter, PlacementStatement};
@@ -25,7 +25,11 @@ impl ClusterAdapter {
 impl CatalogWriter for ClusterAdapter {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let by = self.role();
-        let change = move || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
+        let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
+        let change = move || {
+            schema_change::propose_and_wait(change, by, Deadline::at(deadline))?;
+            if ends_leases { sequences::await_end_of_leases(node::get()?, Deadline::at(deadline)) } else { Ok(()) }
+        };
         self.propose(change).await?;
         // The rest of the statement may use the objects that it has just created.
         self.admission.reauthorize()

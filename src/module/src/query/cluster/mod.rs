@@ -5,6 +5,8 @@ mod authorizer;
 mod catalog;
 mod reader;
 mod routines;
+mod sequences;
+mod server_calls;
 mod snapshots;
 mod writer;
 
@@ -16,7 +18,8 @@ use crate::router::coordinator::{Statement, StatementKey};
 use crate::storage;
 use ::catalog::CasGuard;
 use model::access::ADMIN;
-use model::{Code, Error, Result, RoleId};
+use model::{Code, Error, Result, RoleId, TableId};
+use postgres::session::ClientSession;
 use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +33,7 @@ pub struct ClusterAdapter {
     admission: StatementAuthorization,
     /// The client to name in audit events.
     client: Option<Client>,
+    client_session: Option<Arc<ClientSession>>,
     unreplicated_reads: UnreplicatedReads,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
@@ -42,6 +46,8 @@ pub struct ClusterAdapter {
     fragment_context: Option<Context>,
     /// The snapshot of the query that is running.
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
+    /// Set while several queries share `snapshot`: the tables that they may read.
+    shared_tables: Mutex<Option<Vec<TableId>>>,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
     last_timeout: LastTimeout,
@@ -74,7 +80,7 @@ pub struct MigrationStatementGuard {
 }
 
 /// Whether the statement read local rows that may not be replicated yet, so that its response must wait.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct UnreplicatedReads(Arc<AtomicBool>);
 
 impl UnreplicatedReads {
@@ -89,13 +95,19 @@ impl UnreplicatedReads {
 impl ClusterAdapter {
     /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
     pub fn for_session(session: &Session, statement: &Statement) -> Result<Self> {
-        let admission = StatementAuthorization::of(access::caller(session)?);
+        Ok(Self { statement: Some(statement.key()), ..Self::for_planning(session)? })
+    }
+
+    /// Like `for_session`, for a statement that does not run.
+    pub fn for_planning(session: &Session) -> Result<Self> {
+        let admission =
+            StatementAuthorization::of(access::caller(session)?).with_client(session.client_session().cloned());
         let origin = session.origin();
         Ok(Self {
             admission,
             client: origin.client.clone(),
+            client_session: session.client_session().cloned(),
             caller: origin.function_caller,
-            statement: Some(statement.key()),
             ..Self::default()
         })
     }

@@ -5,13 +5,16 @@ use super::snapshots::Place;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::node;
-use crate::query::{fragments, read_views, scans, schema};
+use crate::query::{activity, fragments, read_views, scans, schema};
 use crate::router;
 use crate::storage::columns;
 use async_trait::async_trait;
 use catalog::State;
 use model::{Code, Durability, Error, InstanceName, ReplicasetName, Result, Rights, Table, TableId, Value};
-use sql::cluster::{DataReader, FragmentFrames, QueryKey, QueryReads, ReadView, Scan, ScanRequest, Schema};
+use sql::cluster::{
+    DataReader, FragmentFrames, QueryKey, QueryReads, ReadView, Scan, ScanRequest, Schema, SequenceCall, ServerCall,
+};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -34,12 +37,15 @@ impl DataReader for ClusterAdapter {
     }
 
     fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
-        let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_fragment_running);
-        read_views::begin(tables, scans, query, is_wanted)
+        read_views::begin(tables, scans, query, self.fragment.as_ref())
     }
 
     async fn begin_query(&self, reads: QueryReads, deadline: Instant) -> Result<()> {
         self.pin_snapshot(reads, deadline).await
+    }
+
+    fn share_snapshot(&self, tables: Option<Vec<TableId>>) {
+        self.set_shared_tables(tables);
     }
 
     fn query_key(&self) -> QueryKey {
@@ -84,6 +90,18 @@ impl DataReader for ClusterAdapter {
         let table = Arc::clone(table);
         self.in_statement(move |statement| router::get()?.get_rows(statement, &table, keys, Deadline::at(deadline)))
             .await
+    }
+
+    async fn call_server(&self, call: ServerCall, deadline: Instant) -> Result<bool> {
+        self.run_server_call(call, deadline).await
+    }
+
+    async fn call_sequence(&self, call: SequenceCall, deadline: Instant) -> Result<i64> {
+        self.run_sequence_call(call, deadline).await
+    }
+
+    async fn blocking_pids(&self) -> Result<BTreeMap<i32, Vec<i32>>> {
+        bridge::on_tx_fiber(activity::views::blocking_pids).await
     }
 
     fn applied_index(&self) -> u64 {

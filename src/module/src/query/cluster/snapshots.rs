@@ -4,7 +4,7 @@ use super::ClusterAdapter;
 use crate::host::{Deadline, inbox, logical_clock};
 use crate::router::coordinator::{Statement, StatementSnapshot};
 use crate::router::{self, MasterRoute, ReplicasetRoute, RoutingSnapshot};
-use model::{ReplicasetName, Result, TableId};
+use model::{Code, Error, ReplicasetName, Result, TableId};
 use sql::cluster::QueryReads;
 use std::rc::Rc;
 use std::sync::PoisonError;
@@ -25,8 +25,13 @@ impl Drop for SnapshotHandle {
     }
 }
 
-/// Pins a snapshot, unless the query needs none: a single instance keeps a read view by itself.
-fn pin(statement: &Statement, reads: QueryReads, deadline: Deadline) -> Result<Option<StatementSnapshot>> {
+/// Pins a snapshot, unless none is needed: a single instance keeps a read view by itself, but only for one query.
+fn pin(
+    statement: &Statement,
+    reads: QueryReads,
+    is_shared: bool,
+    deadline: Deadline,
+) -> Result<Option<StatementSnapshot>> {
     let routes = router::get()?.snapshot();
     let tables: Vec<_> = reads.tables.iter().filter_map(|table| routes.table_by_id(*table).ok()).collect();
     let has_global_tables = tables.iter().any(|route| route.tier.is_none());
@@ -45,7 +50,7 @@ fn pin(statement: &Statement, reads: QueryReads, deadline: Deadline) -> Result<O
     targets.dedup_by_key(|target| &target.replicaset);
     let is_local = |target: &&Rc<ReplicasetRoute>| matches!(target.master, Some(MasterRoute::Local));
     let reads_here = has_global_tables && reads.has_local_scans && !targets.iter().any(is_local);
-    if targets.len() + usize::from(reads_here) <= 1 {
+    if !is_shared && targets.len() + usize::from(reads_here) <= 1 {
         return Ok(None);
     }
     let sites: Vec<_> =
@@ -72,9 +77,28 @@ fn target_of(routes: &RoutingSnapshot, place: &Place) -> Option<Rc<ReplicasetRou
 }
 
 impl ClusterAdapter {
-    pub(super) async fn pin_snapshot(&self, reads: QueryReads, deadline: Instant) -> Result<()> {
+    /// Implements `DataReader::share_snapshot`.
+    pub(super) fn set_shared_tables(&self, tables: Option<Vec<TableId>>) {
+        *self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner) = tables;
+        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    pub(super) async fn pin_snapshot(&self, mut reads: QueryReads, deadline: Instant) -> Result<()> {
+        let shared = self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let is_shared = shared.is_some();
+        if let Some(tables) = shared {
+            // Only the table behind `_pico_task` can be read without being named.
+            if !reads.tables.iter().all(|table| tables.contains(table)) {
+                let message = "reading _pico_task is not supported in a statement of several parts";
+                return Err(Error::new(Code::Unsupported, message).with_hint("read it in a query of its own"));
+            }
+            if self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+                return Ok(());
+            }
+            reads = QueryReads { tables, replicasets: None, has_local_scans: true };
+        }
         let pinned = move |statement: &Statement| {
-            Ok(pin(statement, reads, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
+            Ok(pin(statement, reads, is_shared, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
         };
         let pinned = self.in_statement(pinned).await?;
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = pinned;

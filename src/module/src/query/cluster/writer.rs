@@ -6,11 +6,10 @@ use crate::host::Deadline;
 use crate::host::context::CallContext;
 use crate::host::random;
 use crate::node::propose;
-use crate::node::sequences;
-use crate::router;
+use crate::router::{self, changes::EncodedChange, sequences};
 use async_trait::async_trait;
 use model::{Code, Error, Result, Rights, Sequence, Table, TransactionModes};
-use sql::cluster::{DataWriter, LockRequest, Operation, RowChange, RowLock};
+use sql::cluster::{DataWriter, LockRequest, Operation, RowChange, RowLock, TableChanges};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -40,6 +39,22 @@ impl DataWriter for ClusterAdapter {
         .await
     }
 
+    async fn write_together(&self, writes: Vec<TableChanges>, deadline: Instant) -> Result<Vec<u64>> {
+        writes.iter().try_for_each(|(table, _)| self.admission.check(table.id, WRITES))?;
+        self.in_statement(move |statement| router::get()?.write_together(statement, writes, shortly_before(deadline)))
+            .await
+    }
+
+    async fn stage(&self, table: &Arc<Table>, insertions: Vec<EncodedChange>, deadline: Instant) -> Result<u64> {
+        self.admission.check(table.id, Rights::INSERT)?;
+        let table = Arc::clone(table);
+        self.in_statement(move |statement| {
+            let deadline = shortly_before(deadline);
+            statement.open(deadline).and_then(|()| statement.stage(&table, (insertions, 0), deadline))
+        })
+        .await
+    }
+
     async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>> {
         self.admission.check(request.table.id, Rights::ALL)?;
         self.in_statement(move |statement| statement.lock_rows(&request, shortly_before(deadline))).await
@@ -47,7 +62,7 @@ impl DataWriter for ClusterAdapter {
 
     async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()> {
         self.in_statement(move |statement| {
-            if statement.transaction.is_interactive && modes != TransactionModes::default() {
+            if statement.transaction.is_interactive && modes.has_effect() {
                 return Err(Error::new(Code::InvalidStatement, "there is already a transaction in progress"));
             }
             statement.transaction.set_modes(modes)?;
@@ -82,8 +97,9 @@ impl DataWriter for ClusterAdapter {
 
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
         self.has_generated_values.store(true, Ordering::Relaxed);
-        let sequence = sequence.clone();
-        bridge::on_tx_fiber(move || sequences::next_values(&sequence, count, Deadline::at(deadline))).await
+        let (sequence, client) = (sequence.clone(), self.client_session.clone());
+        bridge::on_tx_fiber(move || sequences::next_values(&sequence, count, client.as_deref(), Deadline::at(deadline)))
+            .await
     }
 
     fn random(&self) -> Result<[u8; 16]> {

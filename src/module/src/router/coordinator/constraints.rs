@@ -17,7 +17,9 @@ use crud::Layout;
 use crud::change::{RowChange, coerce_to_column};
 use crud::ordered_key::KeyFormat;
 use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
-use model::{Code, Deferral, Error, ForeignKey, LockMode, ReferentialAction, Result, TableId, Value};
+use model::{
+    Code, Deferral, Error, ForeignKey, KeyFault, LockMode, ReferentialAction, Result, TableId, Value, ViolatedKey,
+};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,9 +135,24 @@ fn is_complete(values: &[Value]) -> bool {
     !values.iter().any(Value::is_null)
 }
 
+fn violated_key(table: TableId, columns: &[usize], values: &[Value], fault: KeyFault) -> Option<ViolatedKey> {
+    let mut stored = vec![Vec::new(); values.len()];
+    values.iter().zip(&mut stored).for_each(|(value, out)| value.write_stored(out));
+    ViolatedKey::new(table, columns, stored.iter().map(|value| Some(value.as_slice())), fault)
+}
+
 impl Relation<'_> {
-    /// The message has no values: they may be those of a row that the user cannot read.
     fn violation(&self, values: &[Value], is_of_parent: bool) -> Error {
+        let (child, parent) = (self.child.table.id, self.parent.table.id);
+        let key = match is_of_parent {
+            true => violated_key(parent, &self.key.parent_columns, values, KeyFault::ReferencedFrom(child)),
+            false => violated_key(child, &self.key.columns, values, KeyFault::MissingFrom(parent)),
+        };
+        self.violation_without_key(values, is_of_parent).with_key(key.filter(|_| is_complete(values)))
+    }
+
+    /// The message has no values: they may be those of a row that the user cannot read.
+    fn violation_without_key(&self, values: &[Value], is_of_parent: bool) -> Error {
         let (child, parent, name) = (&self.child.table.name, &self.parent.table.name, &self.key.name);
         let (change, fault) = match is_of_parent {
             true => (
@@ -146,6 +163,8 @@ impl Relation<'_> {
             false => (format!("insert or update on table \"{child}\""), "MATCH FULL needs all values or none".into()),
         };
         Error::new(Code::ForeignKeyViolation, format!("{change} violates foreign key \"{name}\": {fault}"))
+            .with_table(child)
+            .with_constraint(name)
     }
 }
 
@@ -243,16 +262,15 @@ impl Statement {
         self.lock_values((table.id, index.id), changed.flatten().flatten().collect(), LockMode::Update, deadline)?;
         let new = transitions(layout, rows, &index.columns)?.into_iter().filter_map(|(_, new)| new);
         let values: Vec<_> = new.filter(|values| is_complete(values)).collect();
-        let has_duplicate = |requires_rows| {
+        let find_duplicate = |requires_rows| {
             let search =
                 Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None, requires_rows };
-            self.search(&search, deadline).map(|found| found.iter().any(|rows| rows.len() > 1))
+            self.search(&search, deadline).map(|found| found.iter().position(|rows| rows.len() > 1))
         };
-        if !has_duplicate(false)? {
-            return Ok(());
-        }
-        let error = crud::batch::duplicate_key_error(&table.name, Some(&index.name));
-        let is_newer = self.transaction.has_snapshot() && !has_duplicate(true)?;
+        let Some(at) = find_duplicate(false)? else { return Ok(()) };
+        let key = values.get(at).and_then(|it| violated_key(table.id, &index.columns, it, KeyFault::Duplicate));
+        let error = crud::batch::duplicate_key_error(&table.name, Some(&index.name)).with_key(key);
+        let is_newer = self.transaction.has_snapshot() && find_duplicate(true)?.is_none();
         Err(match is_newer {
             true if self.transaction.is_serializable() => self.fail(serialization_error(NEWER_DUPLICATE_HINT)),
             true => error.with_hint(NEWER_DUPLICATE_HINT),

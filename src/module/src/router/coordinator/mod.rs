@@ -28,7 +28,9 @@ use crate::node::{self, propose};
 use catalog::op::FORMAT_WITH_TRANSACTIONS;
 use crud::retry::AttemptFailure;
 use model::access::ADMIN;
-use model::{Code, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, TransactionModes};
+use model::{
+    Code, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, TransactionModes, sqlstate,
+};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -71,7 +73,11 @@ pub struct Transaction {
     may_have_committed: Cell<bool>,
     global_rows: global_rows::GlobalRows,
     checks: constraints::Checks,
+    on_rollback: RefCell<Option<RollbackHook>>,
 }
+
+/// Releases the locks that no master knows and that were taken from this command on; all of them for 0. It may yield.
+pub type RollbackHook = Rc<dyn Fn(u32)>;
 
 /// An instance that the transaction has sent something to.
 #[derive(Clone, Debug, Default)]
@@ -126,6 +132,7 @@ impl Transaction {
             may_have_committed: Cell::new(false),
             global_rows: global_rows::GlobalRows::default(),
             checks: constraints::Checks::default(),
+            on_rollback: RefCell::default(),
         }))
     }
 
@@ -154,11 +161,16 @@ impl Transaction {
         if self.has_run_statement.get() && (changes_isolation || allows_writes) {
             let what = if changes_isolation { "the isolation level" } else { "READ WRITE" };
             let message = format!("{what} must be set before the first query of a transaction");
-            return Err(Error::new(Code::InvalidStatement, message));
+            return Err(Error::precise(Code::InvalidStatement, sqlstate::ACTIVE_SQL_TRANSACTION, message));
         }
         self.isolation.update(|level| modes.isolation.unwrap_or(level));
         self.is_read_only.update(|is_read_only| modes.is_read_only.unwrap_or(is_read_only));
         Ok(())
+    }
+
+    /// Sets the function that is called when commands are rolled back, and when the transaction ends.
+    pub fn on_rollback(&self, hook: RollbackHook) {
+        self.on_rollback.replace(Some(hook));
     }
 
     /// Restores the access mode of a savepoint.
@@ -325,7 +337,10 @@ impl Statement {
     /// Errors: `InvalidStatement` in a read-only transaction.
     pub fn check_writable(&self) -> Result<()> {
         match self.transaction.is_read_only.get() {
-            true => Err(Error::new(Code::InvalidStatement, "cannot write or lock rows: the transaction is read only")),
+            true => {
+                let message = "cannot write or lock rows: the transaction is read only";
+                Err(Error::precise(Code::InvalidStatement, sqlstate::READ_ONLY_SQL_TRANSACTION, message))
+            }
             false => self.check(),
         }
     }
@@ -334,8 +349,8 @@ impl Statement {
     pub fn undo_call(&self, deadline: Deadline) -> Result<()> {
         self.check()?;
         if self.transaction.last_program.get() > self.transaction.call_start.get() {
-            let error =
-                Error::new(Code::Conflict, "the statement cannot be restarted, because it has run a Lua procedure");
+            let cause = "it has run a Lua procedure, or taken or released a session's advisory lock";
+            let error = Error::new(Code::Conflict, format!("the statement cannot be restarted, because {cause}"));
             return Err(self.fail(error.with_hint("run the transaction again")));
         }
         if self.is_open() { self.rollback_to(self.transaction.call_start.get(), false, deadline) } else { Ok(()) }

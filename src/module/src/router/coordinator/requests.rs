@@ -9,6 +9,7 @@ use crate::router::{MasterRoute, ReplicasetRoute, stopping};
 use crate::storage::transactions::messages::{self, TARGETS_MAX};
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use model::{Code, Error, InstanceName, LockWait, Result};
+use std::rc::Rc;
 use transactions::commit::Holdings;
 use transactions::intents::serialization_error;
 use transactions::participant::lost_error;
@@ -56,11 +57,18 @@ impl Transaction {
     pub fn release(&self, waits: bool) {
         self.is_ended.set(true);
         self.release_members(waits);
+        self.run_rollback_hook(0);
     }
 
     /// Like `release`, for a transaction that stays listed until its client rolls it back.
     pub fn release_locks(&self) {
         self.release_members(true);
+        self.run_rollback_hook(0);
+    }
+
+    fn run_rollback_hook(&self, command: u32) {
+        let hook = self.on_rollback.borrow().clone();
+        hook.inspect(|hook| hook(command));
     }
 
     fn release_members(&self, waits: bool) {
@@ -87,6 +95,29 @@ impl Transaction {
     pub fn abandon(&self, cause: Error) {
         self.lost.borrow_mut().get_or_insert(cause);
         self.release(true);
+    }
+
+    /// Like `abandon`, but does not yield, and spares a transaction that is committing.
+    pub fn abandon_soon(self: &Rc<Self>, cause: Error) {
+        if !self.is_committing() && !self.is_ended.get() {
+            self.lost.borrow_mut().get_or_insert(cause);
+            let transaction = Rc::clone(self);
+            _ = fiber::spawn("pico_rollback", move || transaction.release(true));
+        }
+    }
+
+    /// Makes the running call fail with `cause`, and ends its waits for locks. Savepoints stay valid. Does not yield.
+    pub fn interrupt(&self, cause: Error) {
+        if self.is_committing() || self.is_ended.get() {
+            return;
+        }
+        self.failure.borrow_mut().get_or_insert(cause);
+        let request = Request::Interrupt { id: self.id, command: self.next_command() };
+        let members = self.members.borrow();
+        let requests =
+            members.iter().filter(|(_, it)| it.needs_release).map(|(name, _)| (name.clone(), request.clone()));
+        let requests: Vec<_> = requests.collect();
+        _ = fiber::spawn("pico_interrupt", move || _ = messages::ask_all(requests, Deadline::after_ms(RELEASE_MS)));
     }
 
     pub fn is_committing(&self) -> bool {
@@ -254,6 +285,9 @@ impl Statement {
                 Ok(reply) if reply.response.is_ok() => self.change_member(&name, |it| it.holdings = reply.holdings),
                 _ => is_complete = false,
             }
+        }
+        if !keeps_locks {
+            transaction.run_rollback_hook(command);
         }
         if !is_complete {
             transaction.abandon(lost_error());

@@ -13,9 +13,9 @@ use crate::replication::acks;
 use crate::storage::{self, BoxStore, Storage};
 use crud::batch::Store;
 use crud::ordered_key::KeyFormat;
-use crud::overlay::{Key, Version};
+use crud::overlay::Version;
 use crud::row::bucket_of_stored;
-use crud::{Layout, RowWriter};
+use crud::{Key, Layout, RowWriter};
 use model::{BucketId, Code, Durability, Engine, Error, ReplicasetName, Result, Timestamp, TransactionId};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -358,7 +358,11 @@ impl Transactions {
         }
         self.participants.borrow_mut().get(id)?.is_partly_applied = true;
         for (rows, pass) in intents.iter().flat_map(|it| [(&it.rows, Pass::Remove), (&it.rows, Pass::Write)]) {
-            let (layout, mut last) = (rows.borrow().layout().clone(), Key::from([]));
+            let (layout, mut last) = (rows.borrow().layout().clone(), Key::default());
+            let has_unique = layout.table.indexes.iter().any(|index| index.unique);
+            if pass == Pass::Remove && !has_unique && !rows.borrow().may_have_absent_rows() {
+                continue;
+            }
             loop {
                 let slice = next_slice(rows.borrow().after(&last));
                 let Some((end, _)) = slice.last() else { break };

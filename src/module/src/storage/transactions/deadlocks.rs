@@ -62,7 +62,8 @@ impl Transactions {
     }
 }
 
-fn collect_waits() -> Result<Vec<Wait>> {
+/// Lists the waits for rows on the masters that answer.
+pub fn collect_waits() -> Result<Vec<Wait>> {
     let requests = messages::masters()?.into_iter().map(|master| (master, Request::Waits)).collect();
     let answers = messages::ask_all(requests, Deadline::after_ms(ANSWER_MS))?.into_iter();
     Ok(answers.flat_map(|answer| if let Ok(Response::Waits(waits)) = answer { waits } else { Vec::new() }).collect())

@@ -6,6 +6,7 @@
 use super::history::Attachment;
 use super::snapshots::PinnedSnapshot;
 use super::{Transactions, locks};
+use crate::host::concurrently::{self, Background};
 use crate::host::{Call, Deadline, cpu_yield, failpoint, fiber};
 use crate::node;
 use crate::replication::acks;
@@ -63,7 +64,7 @@ pub struct ExportScope {
 }
 
 #[derive(Default, Serialize)]
-struct Chunk {
+pub(super) struct Chunk {
     parts: Vec<Part>,
     is_last: bool,
 }
@@ -77,6 +78,12 @@ struct Part {
     digest: u64,
     /// The rows one after another, in the form of `crud::portable`.
     rows: ByteBuf,
+}
+
+/// An export between two requests.
+pub(super) enum NextChunk {
+    Unread(Box<Export>),
+    Prefetched(Background<Result<(Box<Export>, Chunk)>>),
 }
 
 pub(super) struct Export {
@@ -104,17 +111,27 @@ pub fn serve_export(call: &mut Call<'_>) -> Result<()> {
     if let Some(scope) = open {
         let deadline = Deadline::after_ms(OPEN_MS);
         super::await_applied(snapshot.at, deadline)?;
-        pinned.export.replace(Some(Export::open((all, storage), &pinned, scope, deadline)?));
+        pinned.export.replace(Some(NextChunk::Unread(Box::new(Export::open(
+            (all, storage),
+            &pinned,
+            scope,
+            deadline,
+        )?))));
         return Ok(());
     }
     failpoint::trigger("export.reading");
-    let mut export = pinned.export.take().ok_or_else(|| Error::new(Code::Conflict, "the export has ended"))?;
-    let chunk = export.next_chunk(storage)?;
+    let next = pinned.export.take().ok_or_else(|| Error::new(Code::Conflict, "the export has ended"))?;
+    let (export, chunk) = match next {
+        NextChunk::Unread(export) => export.read(storage)?,
+        NextChunk::Prefetched(chunk) => chunk.join()??,
+    };
     if chunk.is_last {
         // Moves and writers here need not wait for the other replicasets.
         all.snapshots.unpin(id, snapshot.number..=snapshot.number);
     } else {
-        pinned.export.replace(Some(export));
+        // The scan goes on while this chunk travels to the command.
+        let prefetch = concurrently::start("pico_export", move || export.read(storage))?;
+        pinned.export.replace(Some(NextChunk::Prefetched(prefetch)));
     }
     call.reply(&encode(&chunk)?)
 }
@@ -166,7 +183,8 @@ impl Export {
         Ok(Self { scans, at: 0, with_rows, foreign_schedules, _attachment: attachment, _kept_buckets: kept_buckets })
     }
 
-    fn next_chunk(&mut self, storage: &Storage) -> Result<Chunk> {
+    /// Reads the next chunk.
+    fn read(mut self: Box<Self>, storage: &Storage) -> Result<(Box<Self>, Chunk)> {
         let (mut chunk, mut bytes) = (Chunk::default(), 0);
         let (mut tuples, mut ends) = (Vec::new(), Vec::new());
         for _ in 0..SLICES_MAX {
@@ -194,7 +212,8 @@ impl Export {
             cpu_yield::yield_between_slices();
             fiber::sleep_zero();
         }
-        Ok(Chunk { is_last: self.at == self.scans.len(), ..chunk })
+        chunk.is_last = self.at == self.scans.len();
+        Ok((self, chunk))
     }
 }
 

@@ -308,6 +308,7 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8]) -> Result<()> {
     if !layout.is_sharded() || logical_clock::fixed_stamp().is_some() {
         return Ok(());
     }
+    layout.table.check_not_frozen()?;
     if !layout.table.constraints.is_empty() {
         return Err(storage::needs_transaction_error(&layout.table.name));
     }

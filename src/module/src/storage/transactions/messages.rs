@@ -4,6 +4,7 @@ use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, logical_clock};
 use crate::net::{CallError, Priority, RequestStatus};
 use crate::node;
+use catalog::op::FORMAT_WITH_POSTGRES;
 use crud::retry::AttemptFailure;
 use model::{Code, Error, InstanceName, ReplicasetName, Result, Timestamp};
 use std::cell::Cell;
@@ -35,7 +36,14 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     logical_clock::observe(clock);
     // The sender has seen that all instances have transactions, even if this one has not yet.
     logical_clock::start_sharing();
-    call.reply(&encode(&handle(request, Deadline::after_ms(timeout_ms))?)?)
+    let mut reply = handle(request, Deadline::after_ms(timeout_ms))?;
+    if let Err(error) = &mut reply.response
+        && node::get()?.state().format < FORMAT_WITH_POSTGRES
+    {
+        // Older builds could not decode the reply.
+        error.details = None;
+    }
+    call.reply(&encode(&reply)?)
 }
 
 fn handle(request: Request, deadline: Deadline) -> Result<Reply> {

@@ -4,7 +4,7 @@
 //! of `records` is in memory, and is lost when the instance stops being the master.
 
 pub mod commit;
-mod deadlocks;
+pub mod deadlocks;
 mod delivery;
 pub mod export;
 pub mod history;
@@ -148,6 +148,12 @@ impl Transactions {
             Request::Waits => Ok(Response::Waits(self.list_waits()?)),
             Request::FailWait { id, number } => {
                 self.waits.fail(id, Some(number), deadlocks::deadlock_error());
+                Ok(Response::Done)
+            }
+            Request::Interrupt { id, command } => {
+                if self.participants.borrow_mut().active(id)?.refuse_below(command) {
+                    self.waits.fail(id, None, rolled_back_error());
+                }
                 Ok(Response::Done)
             }
             Request::Locks => Ok(Response::Locks(self.list_locks()?)),

@@ -4,7 +4,7 @@
 //! timestamp, and every request that reads the snapshot brings it along.
 
 use super::Transactions;
-use super::export::Export;
+use super::export::NextChunk;
 use super::history::{self, Coverage, SnapshotView};
 use crate::host::{Deadline, logical_clock};
 use crate::storage::{self, TableSet, watching};
@@ -48,7 +48,7 @@ pub struct PinnedSnapshot {
     buckets: RefCell<Rc<[BucketRange]>>,
     has_lost_buckets: Cell<bool>,
     /// The scans of a backup, between two of its requests.
-    pub(super) export: RefCell<Option<Export>>,
+    pub(super) export: RefCell<Option<NextChunk>>,
 }
 
 impl PinnedSnapshot {

@@ -121,7 +121,10 @@ impl World {
         };
         let (table, name) = (name.to_owned(), format!("{name}_{INDEX}"));
         let change = match found.indexes.is_empty() {
-            true => SchemaChange::CreateIndex { table, index: Index { id: 0, name, columns: vec![1], unique: false } },
+            true => SchemaChange::CreateIndex {
+                table,
+                index: Index { id: 0, name, columns: vec![1], unique: false, is_standalone: false, definition: None },
+            },
             false => SchemaChange::DropIndex { table, index: name },
         };
         self.propose_schema_change(leader, change)

@@ -31,6 +31,7 @@ mod order;
 pub use build_side::ChooseBuildSides;
 
 use crate::cluster::{BucketRange, Schema};
+use crate::engine::functions::catalog::Operation;
 use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::plan::physical::partitions::to_one_partition;
 use crate::engine::plan::physical::sorts::window_functions;
@@ -39,6 +40,7 @@ use crate::engine::run::gather::{GatherExec, GatherTarget};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -138,6 +140,10 @@ impl DistributionPlanner<'_> {
         }
         let children: Vec<Arc<dyn ExecutionPlan>> = plan.children().into_iter().cloned().collect();
         let children = children.into_iter().map(|child| self.place(child)).collect::<DfResult<Vec<_>>>()?;
+        if calls_catalog_function(&plan)? {
+            let inputs = children.into_iter().map(|child| self.at_router(child)).collect::<DfResult<_>>()?;
+            return Ok(PlacedPlan::router(rebuild(plan, inputs)?));
+        }
         if !children.iter().any(|child| matches!(child.location, PlanLocation::Storages(_))) {
             return place_unsharded(plan, children);
         }
@@ -351,6 +357,18 @@ fn is_deterministic(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(!volatile)
+}
+
+/// Whether a node needs the catalog as the query's user sees it, which only the router has.
+fn calls_catalog_function(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
+    let mut is_found = false;
+    plan.apply_expressions(&mut |expr| {
+        is_found |= expr.exists(&mut |part| {
+            Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| Operation::of(call.fun()).is_some()))
+        })?;
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(is_found)
 }
 
 /// Returns the sharding keys in the output of a single-input node, if it can run on the storages unchanged.

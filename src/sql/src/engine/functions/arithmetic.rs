@@ -419,7 +419,7 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
     Ok(if again == expr { Transformed::no(expr) } else { Transformed::yes(again) })
 }
 
-fn is_comparison(op: &BinaryOperator) -> bool {
+pub fn is_comparison(op: &BinaryOperator) -> bool {
     use BinaryOperator as B;
     matches!(op, B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq)
 }
@@ -486,8 +486,11 @@ impl ExprPlanner for OperatorPlanner {
     fn plan_field_access(
         &self,
         access: RawFieldAccessExpr,
-        _: &DFSchema,
+        schema: &DFSchema,
     ) -> DfResult<PlannerResult<RawFieldAccessExpr>> {
+        if let Some(part) = crate::engine::functions::json::plan_subscript(&access, schema) {
+            return Ok(PlannerResult::Planned(part));
+        }
         Ok(match access {
             RawFieldAccessExpr {
                 expr: list @ Expr::AggregateFunction(_),
@@ -506,11 +509,23 @@ impl ExprPlanner for OperatorPlanner {
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
-        crate::engine::functions::json::check_operator(&expr, &left, &right, schema)?;
-        // Only comparisons with a boolean need their literal converted here. The planner can infer the type of the
-        // others, and `semantics::comparisons` handles them.
-        let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
-        if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)
+        if let Some(planned) = crate::engine::functions::jsonb::plan_operator(&expr, &left, &right)
+            .or_else(|| super::inet::plan_operator(&expr, &left, &right))
+        {
+            return Ok(PlannerResult::Planned(planned));
+        }
+        let has_array_literal = super::arrays::coerce_literal(&mut expr, &left, &right).is_some();
+        if let Some(planned) = super::arrays::plan_overlap(&expr, &left, &right) {
+            return Ok(PlannerResult::Planned(planned));
+        }
+        if has_array_literal {
+            return Ok(PlannerResult::Original(expr));
+        }
+        // Only comparisons with a boolean or an interval need their literal converted here. The planner can infer the
+        // type of the others, and `semantics::comparisons` handles them.
+        let needs_literal = |ty: &DataType| matches!(ty, DataType::Boolean | DataType::Interval(_));
+        let is_untyped_comparison = (needs_literal(&left) || needs_literal(&right)) && is_comparison(&expr.op);
+        if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_untyped_comparison)
             && let Some(typed) = crate::engine::functions::string_literals::coerce_literal(&expr, &left, &right)?
         {
             return self.plan_binary_op(typed, schema);

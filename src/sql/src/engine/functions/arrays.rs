@@ -5,7 +5,7 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::convert::{cast_array, convert_array, to_text};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{arrow_type, column_type_of, parse_type};
+use crate::engine::types::{arrow_type, parse_type, stored_type_of};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, ListArray, StringViewArray, StringViewBuilder, UInt32Array,
 };
@@ -14,16 +14,19 @@ use datafusion::arrow::compute::kernels::cmp::distinct;
 use datafusion::arrow::compute::{cast, filter, take};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::error::Result as DfResult;
+use datafusion::functions_nested::expr_fn::array_has_any;
+use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
 use datafusion::scalar::ScalarValue;
-use model::{Code, ColumnType, Error};
+use model::{Code, ColumnType, Error, sqlstate};
+use sqlparser::ast::BinaryOperator;
 use std::iter::repeat_n;
 use std::sync::{Arc, LazyLock};
 
 pub const NAME: &str = "convert_to_array";
 /// The maximum number of array dimensions.
-const DEPTH_MAX: usize = 6;
+pub const DEPTH_MAX: usize = 6;
 
 static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     let coerce = |types: &[DataType]| match types {
@@ -35,8 +38,24 @@ static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    vec![CONVERT.clone(), removal()]
+}
+
+fn removal() -> Arc<ScalarUDF> {
     let same = |args: &ReturnFieldArgs<'_>| Ok(nullable(args.arg_fields[0].data_type().clone()));
-    vec![CONVERT.clone(), Function::new("array_remove_all", list_and_element, same, array_remove).udf()]
+    Function::new("array_remove_all", list_and_element, same, array_remove).udf()
+}
+
+/// DataFusion's searches find NULL equal to NULL, and PostgreSQL's operators do not.
+pub fn without_nulls(array: Expr) -> Expr {
+    removal().call(vec![array, lit(ScalarValue::Null)])
+}
+
+/// Plans `&&` of arrays.
+pub fn plan_overlap(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
+    let (array, other) = if left.is_nested() { (&expr.left, &expr.right) } else { (&expr.right, &expr.left) };
+    (expr.op == BinaryOperator::PGOverlap && (left.is_nested() || right.is_nested()))
+        .then(|| array_has_any(without_nulls(array.clone()), other.clone()))
 }
 
 fn list_and_element(types: &[DataType]) -> DfResult<Vec<DataType>> {
@@ -77,16 +96,20 @@ pub fn rewrite_cast(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr
         // DataFusion would convert the inner arrays to strings.
         return Some(value.clone());
     }
+    if from_depth == depth && *element == DataType::Utf8 && (wanted.is_string() || wanted.is_null()) {
+        // The planner has added this cast for VALUES, and needs exactly its type.
+        return None;
+    }
     let is_array = matches!(from, DataType::List(_)) && wanted != element;
     if !is_array && !from.is_string() {
         return None;
     }
-    let ty = column_type_of(element)?;
+    let ty = stored_type_of(element)?;
     Some(call(CONVERT.clone(), vec![value.clone(), lit(ty.to_string()), lit(depth as i64)]))
 }
 
 /// Returns the number of array dimensions of a type, and its element type.
-fn leaf_of(ty: &DataType) -> (usize, &DataType) {
+pub fn leaf_of(ty: &DataType) -> (usize, &DataType) {
     match ty {
         DataType::List(item) => {
             let (depth, leaf) = leaf_of(item.data_type());
@@ -130,7 +153,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 /// Converts the elements of arrays to another type. CHAR(n) values have no padding in arrays, as in `ARRAY[column]`.
-fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
+pub(super) fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
     let Some(list) = array.as_list_opt::<i32>() else {
         let values = cast_array(array, ty)?;
         return match ty {
@@ -141,23 +164,24 @@ fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
     Ok(Arc::new(list_of(convert_elements(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
 }
 
-fn list_of(values: ArrayRef, offsets: OffsetBuffer<i32>, nulls: Option<NullBuffer>) -> DfResult<ListArray> {
+pub fn list_of(values: ArrayRef, offsets: OffsetBuffer<i32>, nulls: Option<NullBuffer>) -> DfResult<ListArray> {
     let item = Arc::new(Field::new_list_field(values.data_type().clone(), true));
     Ok(ListArray::try_new(item, offsets, values, nulls)?)
 }
 
-fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult<ArrayRef> {
+pub(super) fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult<ArrayRef> {
     if depth > DEPTH_MAX {
         let message = format!("an array can have at most {DEPTH_MAX} dimensions");
         return Err(to_datafusion_error(Error::new(Code::LimitExceeded, message)));
     }
     let mut parser = Parser { elements: StringViewBuilder::new(), lengths: vec![Vec::new(); depth], rest: "" };
     for text in texts {
-        parser.rest = text.unwrap_or("{}").trim();
+        parser.rest = text.unwrap_or("{}").trim_matches(is_space);
         if parser.array(0).is_none() || !parser.rest.is_empty() {
             let text: String = text.unwrap_or_default().chars().take(60).collect();
-            let error = Error::new(Code::WrongType, format!("\"{text}\" is not a valid array of this type"));
-            return Err(to_datafusion_error(error.with_hint("write it as {1,2}, or {{1,2},{3,4}}")));
+            let message = format!("\"{text}\" is not a valid array of this type");
+            let error = Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, message);
+            return Err(to_datafusion_error(error.with_hint("write {1,2} for INT[], and {{1,2},{3,4}} for INT[][]")));
         }
     }
     let elements: ArrayRef = Arc::new(parser.elements.finish());
@@ -167,6 +191,52 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
         values = Arc::new(list_of(values, OffsetBuffer::from_lengths(lengths), nulls)?);
     }
     Ok(values)
+}
+
+/// Returns the number of dimensions of an array literal.
+pub fn depth_of_literal(text: &str) -> usize {
+    text.chars().take_while(|c| *c == '{' || is_space(*c)).filter(|c| *c == '{').count()
+}
+
+/// Returns the elements of an array literal with any number of dimensions, as strings.
+///
+/// Errors: `WrongType`.
+pub fn parse_elements(text: &str) -> DfResult<StringViewArray> {
+    let depth = depth_of_literal(text);
+    let mut values = from_texts(&StringViewArray::from(vec![text]), ColumnType::Text, depth.max(1))?;
+    while let Some(list) = values.as_list_opt::<i32>() {
+        values = list.values().clone();
+    }
+    Ok(values.as_string_view().clone())
+}
+
+/// Converts a string literal that is compared with an array to the type of that array.
+pub fn coerce_literal(expr: &mut RawBinaryExpr, left: &DataType, right: &DataType) -> Option<()> {
+    use BinaryOperator as O;
+    let is_comparison = matches!(expr.op, O::Eq | O::NotEq | O::Lt | O::LtEq | O::Gt | O::GtEq);
+    // `|| 'a'` appends an element.
+    let is_literal_array = |side: &Expr| {
+        side.as_literal().and_then(|it| it.try_as_str()?).is_some_and(|text| model::array::parse_strings(text).is_ok())
+    };
+    let extends_column = |(column, other): (&Expr, &Expr)| column.try_as_col().is_some() && is_literal_array(other);
+    let is_concatenation = expr.op == O::StringConcat
+        && [(&expr.left, &expr.right), (&expr.right, &expr.left)].into_iter().any(extends_column);
+    if !is_comparison && !is_concatenation && !matches!(expr.op, O::AtArrow | O::ArrowAt | O::PGOverlap) {
+        return None;
+    }
+    let (literal, ty) = match (left, right) {
+        (DataType::List(_), text) if text.is_string() => (&mut expr.right, left),
+        (text, DataType::List(_)) if text.is_string() => (&mut expr.left, right),
+        _ => return None,
+    };
+    literal.as_literal()?;
+    *literal = rewrite_cast(literal, &DataType::Utf8, ty)?;
+    Some(())
+}
+
+/// The white space of the array syntax. Other spaces of Unicode are part of an element.
+fn is_space(c: char) -> bool {
+    c.is_ascii_whitespace() || c == '\x0b'
 }
 
 /// Reads `{a,"b c",NULL}`.
@@ -180,7 +250,7 @@ struct Parser<'a> {
 impl Parser<'_> {
     fn take(&mut self, sign: char) -> bool {
         let found = self.rest.strip_prefix(sign);
-        self.rest = found.unwrap_or(self.rest).trim_start();
+        self.rest = found.unwrap_or(self.rest).trim_start_matches(is_space);
         found.is_some()
     }
 
@@ -214,13 +284,13 @@ impl Parser<'_> {
                 }
             };
             self.elements.append_value(element);
-            self.rest = quoted[end + 1..].trim_start();
+            self.rest = quoted[end + 1..].trim_start_matches(is_space);
             return Some(());
         }
         let end = self.rest.find([',', '{', '}', '"', '\\'])?;
         let (element, rest) = self.rest.split_at(end);
         self.rest = rest;
-        match element.trim_end() {
+        match element.trim_end_matches(is_space) {
             "" => return None,
             null if null.eq_ignore_ascii_case("null") => self.elements.append_null(),
             element => self.elements.append_value(element),
@@ -276,7 +346,7 @@ pub fn format_booleans(booleans: &BooleanArray) -> ArrayRef {
 fn needs_quotes(element: &str) -> bool {
     element.is_empty()
         || element.eq_ignore_ascii_case("null")
-        || element.contains(|c: char| c.is_whitespace() || matches!(c, '{' | '}' | ',' | '"' | '\\'))
+        || element.contains(|c: char| is_space(c) || matches!(c, '{' | '}' | ',' | '"' | '\\'))
 }
 
 #[cfg(test)]

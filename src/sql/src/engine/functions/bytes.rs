@@ -41,7 +41,7 @@ fn with_format(types: &[DataType], is_binary: bool) -> DfResult<Vec<DataType>> {
 }
 
 /// Returns a column as bytes. A string is parsed as it would be for a binary column.
-fn bytes_of(array: &ArrayRef) -> DfResult<ArrayRef> {
+pub(super) fn bytes_of(array: &ArrayRef) -> DfResult<ArrayRef> {
     let Some(texts) = array.as_string_view_opt() else { return Ok(cast(array, &DataType::BinaryView)?) };
     let read = |text: &str| model::text::read(text, model::ColumnType::Varbinary).map_err(to_datafusion_error);
     let values = texts.iter().map(|text| text.map(read).transpose()).collect::<DfResult<Vec<_>>>()?;

@@ -14,7 +14,7 @@ use crate::engine::functions::{
 };
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{
-    TYPE_MARK, arrow_type, column_type_from_metadata, column_type_of, parse_type, with_type_mark,
+    TYPE_MARK, arrow_type, column_type_from_metadata, column_type_of, parse_type, type_text, with_type_mark,
 };
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, PrimitiveArray,
@@ -29,10 +29,11 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
-use model::{Code, ColumnType, Error, Value, text};
+use model::inet::Inet;
+use model::{Code, ColumnType, Error, Value, sqlstate, text};
 use std::sync::{Arc, LazyLock};
 
-const NAME: &str = "convert_to";
+pub const NAME: &str = "convert_to";
 const AS_WRITTEN: &str = "as_written";
 
 static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
@@ -75,7 +76,7 @@ fn canonical_type(ty: &DataType) -> DataType {
 
 /// Builds an expression that converts `value` to `ty`.
 pub fn convert_to(value: Expr, ty: ColumnType) -> Expr {
-    call(CONVERT.clone(), vec![value, lit(ty.to_string())])
+    call(CONVERT.clone(), vec![value, lit(type_text(ty))])
 }
 
 /// Returns the wrapped expression if this is a call of `as_written`.
@@ -110,7 +111,7 @@ fn needs_own_cast(from: &DataType, mark: Option<ColumnType>, to: ColumnType) -> 
     match from {
         from if is_forbidden_cast(from, to) => true,
         from if from.is_string() && to == ColumnType::Text => mark.is_some(),
-        from if from.is_string() || is_cut => true,
+        from if from.is_string() || is_cut || to == ColumnType::Jsonb => true,
         from if from.is_numeric() => !casts::is_lossless(from, to),
         // DataFusion's planner would try to cast the time back to a timestamp, and fail.
         DataType::Timestamp(..) => matches!(to, ColumnType::Text | ColumnType::Time),
@@ -129,10 +130,11 @@ pub fn cast_array(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
     Ok(cast_with_options(array, &arrow_type(ty), &CastOptions { safe: false, ..CastOptions::default() })?)
 }
 
-fn check_cast(from: &DataType, to: ColumnType) -> DfResult<()> {
+/// Errors: `WrongType` if PostgreSQL has no such cast.
+pub fn check_cast(from: &DataType, to: ColumnType) -> DfResult<()> {
     if is_forbidden_cast(from, to) {
         let message = format!("{} cannot be cast to {to}", kind_of(from));
-        return Err(to_datafusion_error(Error::new(Code::WrongType, message)));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message).with_sqlstate(sqlstate::CANNOT_COERCE)));
     }
     Ok(())
 }
@@ -142,6 +144,7 @@ fn is_forbidden_cast(from: &DataType, to: ColumnType) -> bool {
     use ColumnType as T;
     let to_number = to.is_integer() || matches!(to, T::Real | T::Double | T::Decimal { .. });
     match from {
+        _ if matches!(to, T::Inet | T::Enum(_)) => from.is_primitive() || *from == DataType::Boolean,
         _ if from.is_numeric() || *from == DataType::Boolean => {
             matches!(to, T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Uuid | T::Varbinary)
         }
@@ -172,7 +175,7 @@ fn target(field: &Field) -> Option<ColumnType> {
     column_type_of(field.data_type())
 }
 
-fn type_from_name(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
+pub(super) fn type_from_name(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
     let name = match scalar {
         Some(ScalarValue::Utf8(Some(name)) | ScalarValue::Utf8View(Some(name))) => name,
         _ => return wrong_types(NAME),
@@ -198,6 +201,9 @@ pub fn convert_array(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>)
     let value = cast(array, &canonical_type(array.data_type()))?;
     match value.data_type() {
         DataType::Utf8View => from_text(value.as_string_view(), ty, mark),
+        DataType::List(item) if ty.element().is_some() && !item.data_type().is_nested() => {
+            arrays::convert_elements(&value, ty.scalar())
+        }
         DataType::Timestamp(..) if ty == ColumnType::Time => Ok(cast(&value, &arrow_type(ty))?),
         _ => match casts::convert_numbers(&value, ty)? {
             Some(converted) => Ok(converted),
@@ -273,7 +279,9 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
     use ColumnType as T;
     let is_padded = matches!(mark, Some(T::Char { .. }));
     match ty {
-        T::Text | T::Json | T::Varchar { .. } | T::Char { .. } | T::Uuid => {
+        T::Interval => intervals::parse_all(texts),
+        T::Array(element) => arrays::from_texts(texts, element.into(), 1),
+        T::Inet | T::Enum(_) | T::Text | T::Json | T::Jsonb | T::Varchar { .. } | T::Char { .. } | T::Uuid => {
             let mut out = LimitedStringBuilder::new(texts.len());
             for text in texts {
                 let text = text.map(|text| as_text(text, ty, is_padded)).transpose()?;
@@ -283,7 +291,19 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
             }
             Ok(out.finish())
         }
-        ty => {
+        T::Boolean
+        | T::SmallInt
+        | T::Integer
+        | T::BigInt
+        | T::Unsigned
+        | T::Real
+        | T::Double
+        | T::Decimal { .. }
+        | T::Varbinary
+        | T::Date
+        | T::Time
+        | T::Timestamp
+        | T::TimestampTz => {
             let read =
                 |text: Option<&str>| text.map(|text| text::read(text, ty)).transpose().map_err(to_datafusion_error);
             column_of(&texts.iter().map(read).collect::<DfResult<Vec<_>>>()?, ty)
@@ -341,8 +361,14 @@ fn as_text(text: &str, ty: ColumnType, is_padded: bool) -> DfResult<String> {
             Value::Uuid(model::value::parse_uuid(text.trim()).map_err(to_datafusion_error)?).to_string()
         }
         ColumnType::Json if !model::json::is_json(text) => {
-            return Err(to_datafusion_error(Error::new(Code::WrongType, "the text is not JSON")));
+            return Err(to_datafusion_error(
+                Error::new(Code::WrongType, "the text is not JSON")
+                    .with_sqlstate(sqlstate::INVALID_TEXT_REPRESENTATION),
+            ));
         }
+        ColumnType::Jsonb => model::jsonb::normalize(text).map_err(|error| to_datafusion_error(error.into()))?,
+        ColumnType::Inet => text.parse::<Inet>().map_err(to_datafusion_error)?.to_string(),
+        ColumnType::Enum(ty) => ty.position(text).map(|_| text.to_owned()).map_err(to_datafusion_error)?,
         _ => text.to_owned(),
     })
 }

@@ -1,12 +1,16 @@
-//! `date_trunc(unit, value)`. DataFusion's own computes in nanoseconds, which overflow in 2262.
+//! `date_trunc(unit, value [, zone])`. DataFusion's own computes in nanoseconds, which overflow in 2262.
 
+use crate::engine::functions::local_time::zone_argument;
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
+use crate::engine::types::arrow_type;
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Field, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
+use model::ColumnType;
 use model::temporal::{civil_from_days, days_from_civil};
 use std::sync::Arc;
+use zones::TimeZone;
 
 const NAME: &str = "date_trunc";
 const SECOND: i64 = 1_000_000;
@@ -19,7 +23,13 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {
-    let [_, value] = types else { return wrong_types(NAME) };
+    let value = match types {
+        [_, value] => value,
+        [_, DataType::Timestamp(..) | DataType::Date32 | DataType::Null, zone] if zone.is_string() => {
+            return Ok(vec![DataType::Utf8, arrow_type(ColumnType::TimestampTz), zone.clone()]);
+        }
+        _ => return wrong_types(NAME),
+    };
     let value = match value {
         DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
         DataType::Time32(_) | DataType::Time64(_) => DataType::Time64(TimeUnit::Microsecond),
@@ -37,6 +47,7 @@ fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {
 fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     match args.arg_fields {
         [_, value] => Ok(nullable(value.data_type().clone())),
+        [_, _, _] => Ok(nullable(arrow_type(ColumnType::TimestampTz))),
         _ => wrong_types(NAME),
     }
 }
@@ -88,7 +99,20 @@ fn truncate(micros: i64, unit: Unit) -> Option<i64> {
     }
 }
 
-fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+/// Truncates the local time of an instant. Within a day the offset stays, so that a repeated hour has two starts.
+fn truncate_in_zone(instant: i64, unit: Unit, zone: TimeZone) -> Option<i64> {
+    if zone.is_utc() {
+        return truncate(instant, unit);
+    }
+    let local = zone.to_local(instant)?;
+    match unit {
+        Unit::Micros(..DAY) => Some(instant - (local - truncate(local, unit)?)),
+        _ => zone.to_instant(truncate(local, unit)?),
+    }
+}
+
+fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let time_zone = zone_argument(call, 2)?;
     let units = args[0].as_string::<i32>().iter();
     let mut known: Option<(String, Unit)> = None;
     let mut unit = |name: &str| match &known {
@@ -110,7 +134,9 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         }
         DataType::Timestamp(_, zone) => {
             let values = units.zip(args[1].as_primitive::<TimestampMicrosecondType>().iter()).map(|pair| match pair {
-                (Some(name), Some(at)) => truncate(at, unit(name)?).map(Some).ok_or_else(out_of_range),
+                (Some(name), Some(at)) => {
+                    truncate_in_zone(at, unit(name)?, time_zone).map(Some).ok_or_else(out_of_range)
+                }
                 _ => Ok(None),
             });
             let cut = values.collect::<DfResult<Int64Array>>()?.reinterpret_cast::<TimestampMicrosecondType>();

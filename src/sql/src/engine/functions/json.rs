@@ -1,17 +1,18 @@
-//! `->`, `->>` and other functions that read JSON. They work on the JSON text, and return its parts as they were
+//! `->`, `#>`, subscripts and functions that read JSON. They work on the JSON text, and return its parts as they were
 //! written.
 
-use crate::engine::errors::to_datafusion_error;
-use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types};
+use crate::engine::functions::{Function, arrays, call, is_text, nullable, text, wrong_types};
 use crate::engine::types::{column_type_from_metadata, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::planner::RawBinaryExpr;
-use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
+use datafusion::logical_expr::planner::{RawBinaryExpr, RawFieldAccessExpr};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, GetFieldAccess, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit,
+};
+use model::ColumnType;
 use model::json::{field, item, items, unquote};
-use model::{Code, ColumnType, Error};
 use sqlparser::ast::BinaryOperator;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -22,12 +23,15 @@ const ARGS_MAX: usize = 100;
 static PART: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Function::new("json_part", coerce_part, json, part).udf());
 static PART_TEXT: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| Function::new("json_part_text", coerce_part, text, part_text).udf());
+static PATH: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    Function::new("json_extract_path", |types| texts(types, 2..=ARGS_MAX, "json_extract_path"), json, path).udf()
+});
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
         PART.clone(),
         PART_TEXT.clone(),
-        Function::new("json_extract_path", |types| texts(types, 2..=ARGS_MAX, "json_extract_path"), json, path).udf(),
+        PATH.clone(),
         Function::new(
             "json_extract_path_text",
             |types| texts(types, 2..=ARGS_MAX, "json_extract_path_text"),
@@ -47,37 +51,41 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// Plans `->` and `->>` with a string or an integer on the right.
+/// Plans `->` and `->>` with a string or an integer on the right, and `#>` and `#>>` with an array of them.
 pub fn plan_arrow_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
     let function = match expr.op {
-        BinaryOperator::Arrow => &PART,
-        BinaryOperator::LongArrow => &PART_TEXT,
+        BinaryOperator::Arrow | BinaryOperator::HashArrow => &PART,
+        BinaryOperator::LongArrow | BinaryOperator::HashLongArrow => &PART_TEXT,
         _ => return None,
     };
-    (is_text(left) && (is_text(right) || right.is_integer()))
-        .then(|| call(Arc::clone(function), vec![expr.left.clone(), expr.right.clone()]))
+    let takes_path = matches!(expr.op, BinaryOperator::HashArrow | BinaryOperator::HashLongArrow);
+    let key = match right {
+        _ if takes_path && right.is_string() => arrays::rewrite_cast(&expr.right, right, &path_type())?,
+        DataType::List(_) if takes_path => expr.right.clone(),
+        _ if is_text(right) || right.is_integer() && !takes_path => expr.right.clone(),
+        _ => return None,
+    };
+    is_text(left).then(|| call(Arc::clone(function), vec![expr.left.clone(), key]))
 }
 
-/// Rejects PostgreSQL's other JSON operators with a clear message.
-///
-/// Errors: `Unsupported`.
-pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, schema: &DFSchema) -> DfResult<()> {
-    use BinaryOperator as O;
-    let is_json = |side: &Expr| {
-        side.to_field(schema).is_ok_and(|(_, field)| column_type_from_metadata(&field) == Some(ColumnType::Json))
+/// Plans `value[key]` if the value is JSON. The key is one step of a path, so `'0'` also selects an element.
+pub fn plan_subscript(access: &RawFieldAccessExpr, schema: &DFSchema) -> Option<Expr> {
+    let key = match &access.field_access {
+        _ if !is_json(&access.expr, schema) => return None,
+        GetFieldAccess::NamedStructField { name } => lit(name.clone()),
+        GetFieldAccess::ListIndex { key } => key.as_ref().clone(),
+        GetFieldAccess::ListRange { .. } => return None,
     };
-    let is_of_json = match expr.op {
-        O::HashArrow | O::HashLongArrow => true,
-        // Reject `@>` and `<@` only on strings, because arrays support them.
-        O::AtArrow | O::ArrowAt => left.is_string() && right.is_string(),
-        O::Minus => is_json(&expr.left),
-        _ => false,
-    };
-    if !is_of_json {
-        return Ok(());
-    }
-    let error = Error::new(Code::Unsupported, format!("the operator {} is not supported for JSON", expr.op));
-    Err(to_datafusion_error(error.with_hint("use ->, ->>, json_extract_path or json_build_object")))
+    Some(call(PATH.clone(), vec![access.expr.clone(), key]))
+}
+
+fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
+    let field = expr.to_field(schema).ok().map(|(_, field)| field).filter(|field| field.data_type().is_string());
+    field.is_some_and(|field| column_type_from_metadata(&field).is_some_and(ColumnType::is_json))
+}
+
+pub(super) fn path_type() -> DataType {
+    DataType::new_list(DataType::Utf8View, true)
 }
 
 /// Coerces all arguments to strings.
@@ -88,6 +96,7 @@ fn texts(types: &[DataType], taken: RangeInclusive<usize>, name: &str) -> DfResu
 fn coerce_part(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [_, key] if key.is_integer() => Ok(vec![DataType::Utf8View, DataType::Int64]),
+        [_, DataType::List(_)] => Ok(vec![DataType::Utf8View, path_type()]),
         [_, _] => Ok(vec![DataType::Utf8View, DataType::Utf8View]),
         _ => wrong_types("->"),
     }
@@ -105,7 +114,7 @@ fn from_msgpack(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef>
     Ok(Arc::new(texts.collect::<StringViewArray>()))
 }
 
-fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+pub(super) fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(with_type_mark(nullable(DataType::Utf8View), ColumnType::Json))
 }
 
@@ -117,6 +126,10 @@ fn parts(args: &[ArrayRef], show: impl Fn(&str) -> Option<String>) -> ArrayRef {
         }
         let found = match key.data_type() {
             DataType::Int64 => item(texts.value(row), key.as_primitive::<Int64Type>().value(row)),
+            DataType::List(_) => {
+                let path = key.as_list::<i32>().value(row);
+                path.as_string_view_opt()?.iter().try_fold(texts.value(row), |json, key| step(json, key?))
+            }
             _ => field(texts.value(row), key.as_string_view().value(row)),
         };
         found.and_then(&show)
@@ -132,17 +145,18 @@ fn part_text(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(parts(args, unquote))
 }
 
+/// Follows one step of a path: the name of a field, or the index of an element.
+fn step<'j>(json: &'j str, key: &str) -> Option<&'j str> {
+    field(json, key).or_else(|| item(json, key.parse().ok()?))
+}
+
 fn paths(args: &[ArrayRef], show: impl Fn(&str) -> Option<String>) -> ArrayRef {
     let texts: Vec<&StringViewArray> = args.iter().map(|arg| arg.as_string_view()).collect();
     let found = (0..texts[0].len()).map(|row| {
         if texts.iter().any(|text| text.is_null(row)) {
             return None;
         }
-        let step = |json, key: &&StringViewArray| {
-            let key = key.value(row);
-            field(json, key).or_else(|| item(json, key.parse().ok()?))
-        };
-        texts[1..].iter().try_fold(texts[0].value(row), step).and_then(&show)
+        texts[1..].iter().try_fold(texts[0].value(row), |json, key| step(json, key.value(row))).and_then(&show)
     });
     Arc::new(found.collect::<StringViewArray>())
 }

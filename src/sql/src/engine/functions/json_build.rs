@@ -13,7 +13,7 @@ use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, cast as cast_to};
 use model::ColumnType;
-use std::fmt::Write;
+use model::jsonb::write_string;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -36,8 +36,13 @@ pub fn converts_arguments_to_json(function: &str) -> bool {
 pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
     let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {
-        Ok((_, field)) if !is_cast_to_json && column_type_from_metadata(&field) == Some(ColumnType::Json) => {
+        Ok((_, field)) if !is_cast_to_json && column_type_from_metadata(&field).is_some_and(ColumnType::is_json) => {
             cast_to(value, JSON)
+        }
+        Ok((_, field))
+            if column_type_from_metadata(&field).and_then(ColumnType::element).is_some_and(ColumnType::is_json) =>
+        {
+            cast_to(value, DataType::new_list(JSON, true))
         }
         // The result of `string_agg` has the same Arrow type as JSON, so cast it to a plain string.
         Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
@@ -84,28 +89,6 @@ fn list(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Writes a JSON string, with quotes and escapes.
-fn write_string(text: &str, out: &mut String) {
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            c if c < ' ' => {
-                // Writing to a String cannot fail.
-                let _ = write!(out, "\\u{:04x}", u32::from(c));
-            }
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-}
-
 /// Writes the value of a row.
 type Writer = Box<dyn Fn(usize, &mut String)>;
 
@@ -131,7 +114,7 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
     }
     let is_number = ty.is_numeric();
     let is_plain =
-        matches!(*ty, DataType::Boolean | JSON) || column_type_from_metadata(field) == Some(ColumnType::Json);
+        matches!(*ty, DataType::Boolean | JSON) || column_type_from_metadata(field).is_some_and(ColumnType::is_json);
     let (is_timestamp, has_zone) =
         (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
     let texts = cast(&to_text(array)?, &DataType::Utf8View)?;

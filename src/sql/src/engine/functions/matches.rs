@@ -5,6 +5,7 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::regex::{Pattern, PatternCache};
 use crate::engine::functions::{Function, each_row, is_text, nullable, text, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
+use crate::syntax::set_functions::MATCHES_ARRAY;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
 };
@@ -19,15 +20,13 @@ use std::sync::Arc;
 pub const SUBSTRING: &str = "substring_by_pattern";
 /// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
 pub const FIRST_MATCH_FUNCTION: &str = "first_match";
-/// The function that returns the rows of `regexp_matches` as an array.
-pub const ALL_MATCHES_FUNCTION: &str = "all_matches";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let parts = |_: &ReturnFieldArgs<'_>| Ok(nullable(array_of_texts()));
     let lists = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(array_of_texts(), true)));
     vec![
         Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
-        Function::new(ALL_MATCHES_FUNCTION, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
+        Function::new(MATCHES_ARRAY, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
         Function::new(FIRST_MATCH_FUNCTION, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
         Function::new("regexp_count", |types| coerce_prefix(types, &COUNT_TYPES, "regexp_count"), integer, count).udf(),
         Function::new("regexp_instr", instr_types, integer, regexp_instr).udf(),

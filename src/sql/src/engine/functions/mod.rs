@@ -6,46 +6,69 @@
 
 pub mod ages;
 pub mod arithmetic;
+pub mod array_rows;
 pub mod arrays;
 pub mod bytes;
 pub mod casts;
+pub mod catalog;
+pub mod catalog_values;
 pub mod concat;
 pub mod convert;
 mod date_trunc;
+mod digests;
+pub mod exact_numeric;
 mod float_aggregates;
 mod float_extremes;
 pub mod floats;
 mod growing_strings;
+mod hashtext;
+mod identifiers;
+pub mod inet;
 mod interval_average;
 pub mod intervals;
 mod json;
 pub mod json_build;
+mod json_rows;
+pub mod jsonb;
+pub mod local_time;
 mod make_date;
 pub mod markers;
 pub mod matches;
+pub mod name_subscripts;
 mod numeric;
 pub mod ordered_set;
+pub mod quantified;
 mod quoting;
 pub mod ranks;
 pub mod regex;
 mod rows;
 pub mod series;
+pub mod server;
+pub mod session;
 mod sliding;
+pub mod sort_keys;
 pub mod sorted;
 mod string_literals;
 mod strings;
+mod subscripts;
 mod sums;
 pub mod templates;
-mod temporal;
+pub mod temporal;
+pub mod time_precision;
+pub mod user_types;
+pub mod values;
 pub mod window_lists;
 pub mod zones;
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::limits::function_memory;
 use crate::engine::limits::value_size::{LimitedStringBuilder, check_function_result as check_bounds};
+use crate::functions::is_callable_by_users;
+use crate::syntax::{extension_calls, set_functions};
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     AggregateUDF, ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
@@ -70,6 +93,8 @@ pub struct Function {
     signature: Signature,
     /// The symbol of the operator that the function implements.
     operator_symbol: Option<&'static str>,
+    /// Returns a better expression for a call with these arguments, if there is one.
+    simplify: fn(&[Expr]) -> Option<Expr>,
 }
 
 impl Function {
@@ -86,12 +111,21 @@ impl Function {
             run,
             signature: Signature::user_defined(Volatility::Immutable),
             operator_symbol: None,
+            simplify: |_| None,
         }
     }
 
     /// Marks the function as the implementation of an operator. It is NULL if any operand is.
     fn operator(self, sign: &'static str) -> Self {
         Self { operator_symbol: Some(sign), ..self }
+    }
+
+    fn with(self, volatility: Volatility) -> Self {
+        Self { signature: Signature::user_defined(volatility), ..self }
+    }
+
+    fn simplified_by(self, simplify: fn(&[Expr]) -> Option<Expr>) -> Self {
+        Self { simplify, ..self }
     }
 
     pub fn udf(self) -> Arc<ScalarUDF> {
@@ -157,8 +191,18 @@ impl ScalarUDFImpl for Function {
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         // Several functions share one `coerce`, which does not know the name to report.
-        let written = if self.name == series::AS_ARRAY_FUNCTION { series::NAME } else { self.name };
-        (self.coerce)(types).or_else(|_| wrong_types(written))
+        (self.coerce)(types).or_else(|_| match self.name {
+            quantified::NAME => wrong_types(quantified::WRITTEN_NAME),
+            name if extension_calls::INTERNAL.contains(&name) => wrong_types(extension_calls::written_name(name)),
+            array_rows::NUMBERED_ROWS => wrong_types(set_functions::UNNEST),
+            name => {
+                wrong_types(set_functions::with_rows_of(name).filter(|_| !is_callable_by_users(name)).unwrap_or(name))
+            }
+        })
+    }
+
+    fn simplify(&self, args: Vec<Expr>, _: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        Ok((self.simplify)(&args).map_or_else(|| ExprSimplifyResult::Original(args), ExprSimplifyResult::Simplified))
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
@@ -183,19 +227,33 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         arithmetic::functions(),
         numeric::functions(),
         convert::functions(),
+        exact_numeric::functions(),
         strings::functions(),
         concat::functions(),
         growing_strings::functions(),
         regex::functions(),
         bytes::functions(),
+        digests::functions(),
         arrays::functions(),
+        array_rows::functions(),
+        subscripts::functions(),
+        quantified::functions(),
+        identifiers::functions(),
         temporal::functions(),
         intervals::functions(),
         date_trunc::functions(),
         make_date::functions(),
+        time_precision::functions(),
         zones::functions(),
+        local_time::functions(),
+        session::functions(),
         json::functions(),
         json_build::functions(),
+        json_rows::functions(),
+        jsonb::functions(),
+        inet::functions(),
+        sort_keys::functions(),
+        user_types::functions(),
         ordered_set::functions(),
         matches::functions(),
         quoting::functions(),
@@ -204,6 +262,8 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         templates::functions(),
         rows::functions(),
         sorted::functions(),
+        hashtext::functions(),
+        server::functions(),
         vec![opaque_predicate()],
         markers::functions(),
     ]

@@ -10,7 +10,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
-use model::{Code, Error};
+use model::{Code, Error, sqlstate};
 use std::sync::{Arc, LazyLock};
 
 static ONLY_ROW: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
@@ -38,6 +38,7 @@ pub fn single_row_value(value: Expr, rows: Expr) -> Expr {
 /// Returns the error for a scalar subquery with more than one row.
 pub fn too_many_rows() -> Error {
     Error::new(Code::InvalidStatement, "a scalar subquery returned more than one row")
+        .with_sqlstate(sqlstate::CARDINALITY_VIOLATION)
         .with_hint("add LIMIT 1, or an aggregate")
 }
 

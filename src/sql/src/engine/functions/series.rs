@@ -1,12 +1,13 @@
-//! `generate_series` of integers and timestamps. In FROM it is a table (`engine::run::series`); in SELECT it unnests an
-//! array that is built here.
+//! `generate_series` of integers and timestamps. With constant arguments in FROM it is a table
+//! (`engine::run::series`); elsewhere it unnests an array that is built here.
 
 use crate::engine::errors::to_datafusion_error;
-use crate::engine::functions::ages::add_interval;
 use crate::engine::functions::intervals::{IntervalUnitName, parse};
+use crate::engine::functions::local_time::{add_to_instant, zone_argument};
 use crate::engine::functions::{Function, nullable, wrong_types};
 use crate::engine::limits::value_size::check_allocation;
 use crate::engine::types::column_type_of;
+use crate::syntax::set_functions::SERIES_ARRAY;
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, ListArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
@@ -18,22 +19,23 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Value};
 use std::sync::Arc;
+use zones::TimeZone;
 
 pub const NAME: &str = "generate_series";
-/// The name of the function that returns a series as an array.
-pub const AS_ARRAY_FUNCTION: &str = "series_as_array";
 
+/// A series of instants may have the name of a time zone after its step.
+const ZONE_POSITION: usize = 3;
 const DAYS_PER_MONTH: i64 = 30;
 const NANOS_PER_DAY: i64 = 86_400_000_000_000;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    vec![Function::new(AS_ARRAY_FUNCTION, arguments, list_type, lists).udf()]
+    vec![Function::new(SERIES_ARRAY, arguments, list_type, lists).udf()]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Step {
     Number(i64),
-    Interval(IntervalMonthDayNano),
+    Interval(IntervalMonthDayNano, TimeZone),
 }
 
 /// A non-empty series from `first` up to and including `last`. Timestamps are in microseconds.
@@ -56,7 +58,7 @@ impl SeriesRange {
     fn direction(&self) -> i64 {
         match self.step {
             Step::Number(step) => step.signum(),
-            Step::Interval(by) => {
+            Step::Interval(by, _) => {
                 let days = i64::from(by.months) * DAYS_PER_MONTH + i64::from(by.days);
                 (i128::from(days) * i128::from(NANOS_PER_DAY) + i128::from(by.nanoseconds)).signum() as i64
             }
@@ -70,7 +72,7 @@ impl SeriesRange {
     fn after(&self, number: i64) -> Option<i64> {
         let next = match self.step {
             Step::Number(step) => number.checked_add(step),
-            Step::Interval(by) => add_interval(number, by),
+            Step::Interval(by, zone) => add_to_instant(number, by, zone),
         };
         next.filter(|next| self.is_inside(*next))
     }
@@ -117,7 +119,7 @@ pub fn invalid_series_arguments() -> datafusion::error::DataFusionError {
 /// Returns the series for these arguments; None if one is NULL, or if the series is empty.
 ///
 /// Errors: `WrongType`, `Argument` for a step of 0.
-pub fn series_range(values: &[ScalarValue]) -> DfResult<Option<SeriesRange>> {
+pub fn series_range(values: &[ScalarValue], zone: TimeZone) -> DfResult<Option<SeriesRange>> {
     let types: Vec<DataType> = values.iter().map(ScalarValue::data_type).collect();
     let ty = series_type(&types.iter().collect::<Vec<_>>()).ok_or_else(invalid_series_arguments)?;
     if values.iter().any(ScalarValue::is_null) {
@@ -128,10 +130,10 @@ pub fn series_range(values: &[ScalarValue]) -> DfResult<Option<SeriesRange>> {
         None => Step::Number(1),
         Some(step) if ty == DataType::Int64 => Step::Number(number(step)?),
         Some(ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text))) => {
-            Step::Interval(parse(text, IntervalUnitName::Second).map_err(to_datafusion_error)?)
+            Step::Interval(parse(text, IntervalUnitName::Second).map_err(to_datafusion_error)?, zone)
         }
         Some(step) => match step.cast_to(&DataType::Interval(IntervalUnit::MonthDayNano))? {
-            ScalarValue::IntervalMonthDayNano(Some(by)) => Step::Interval(by),
+            ScalarValue::IntervalMonthDayNano(Some(by)) => Step::Interval(by, zone),
             _ => return Err(invalid_series_arguments()),
         },
     };
@@ -164,14 +166,17 @@ pub fn as_type(numbers: Int64Array, ty: &DataType) -> ArrayRef {
 }
 
 fn arguments(types: &[DataType]) -> DfResult<Vec<DataType>> {
-    match series_type(&types.iter().collect::<Vec<_>>()) {
+    let is_zone = |rest: &[DataType]| rest.iter().all(DataType::is_string);
+    let (own, rest) = types.split_at(types.len().min(ZONE_POSITION));
+    match series_type(&own.iter().collect::<Vec<_>>()).filter(|ty| rest.is_empty() || ty.is_temporal() && is_zone(rest))
+    {
         Some(_) => Ok(types.to_vec()),
         None => wrong_types(NAME),
     }
 }
 
 fn list_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
-    let types: Vec<&DataType> = args.arg_fields.iter().map(|field| field.data_type()).collect();
+    let types: Vec<&DataType> = args.arg_fields.iter().take(ZONE_POSITION).map(|field| field.data_type()).collect();
     match series_type(&types) {
         Some(ty) => Ok(nullable(DataType::new_list(ty, true))),
         None => wrong_types(NAME),
@@ -180,12 +185,13 @@ fn list_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 
 fn lists(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let DataType::List(item) = call.return_type() else { return wrong_types(NAME) };
+    let (zone, args) = (zone_argument(call, ZONE_POSITION)?, &args[..args.len().min(ZONE_POSITION)]);
     let (mut numbers, mut lengths, mut valid) = (Vec::new(), Vec::new(), Vec::new());
     for row in 0..args[0].len() {
         let values = args.iter().map(|arg| ScalarValue::try_from_array(arg, row)).collect::<DfResult<Vec<_>>>()?;
         valid.push(!values.iter().any(ScalarValue::is_null));
         let before = numbers.len();
-        for number in series_range(&values)?.into_iter().flat_map(SeriesRange::numbers) {
+        for number in series_range(&values, zone)?.into_iter().flat_map(SeriesRange::numbers) {
             if numbers.len().is_power_of_two() {
                 // Check the memory limit each time the length doubles, for the values up to the next check.
                 check_allocation(numbers.len() * size_of::<i64>())?;

@@ -2,6 +2,7 @@
 //! value of the other operand's type.
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::arithmetic::is_comparison;
 use crate::engine::functions::convert::convert_to;
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::error::Result as DfResult;
@@ -51,8 +52,12 @@ fn literal_for(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Op
             Some(lit(ScalarValue::Decimal128(Some(unscaled), digits.max(scale).max(1), scale as i8)))
         }
         DataType::Boolean => Some(convert_to(lit(text), ColumnType::Boolean)),
+        DataType::Interval(_) if is_comparison(op) => {
+            Some(cast(lit(text), DataType::Interval(IntervalUnit::MonthDayNano)))
+        }
         DataType::Date32 if is_minus => Some(convert_to(lit(text), ColumnType::Date)),
         DataType::Time64(_) if is_minus => Some(convert_to(lit(text), ColumnType::Time)),
+        DataType::Timestamp(_, Some(_)) if is_minus => Some(convert_to(lit(text), ColumnType::TimestampTz)),
         DataType::Timestamp(..) if is_minus => Some(convert_to(lit(text), ColumnType::Timestamp)),
         DataType::Timestamp(TimeUnit::Microsecond, _) if *op == BinaryOperator::Plus => {
             Some(cast(lit(text), DataType::Interval(IntervalUnit::MonthDayNano)))

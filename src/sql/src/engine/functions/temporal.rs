@@ -24,6 +24,8 @@ use datafusion::scalar::ScalarValue;
 use sqlparser::ast::BinaryOperator;
 use std::sync::{Arc, LazyLock};
 
+pub const TIMESTAMP_BETWEEN: &str = "timestamp_between";
+
 const MICROS_PER_SECOND: i64 = 1_000_000;
 const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 const NANOS_PER_MICRO: i64 = 1_000;
@@ -33,7 +35,7 @@ const TIME: DataType = DataType::Time64(TimeUnit::Microsecond);
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 macro_rules! function {
-    ($constant:ident, $name:literal, [$($ty:expr),*], $returns:expr, $run:expr) => {
+    ($constant:ident, $name:expr, [$($ty:expr),*], $returns:expr, $run:expr) => {
         static $constant: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
             Function::new($name, |_| Ok(vec![$($ty),*]), |_| Ok(nullable($returns)), $run).udf()
         });
@@ -42,7 +44,7 @@ macro_rules! function {
 
 function!(ADD_DAYS, "date_add_days", [DataType::Date32, DataType::Int64], DataType::Date32, add_days);
 function!(DAYS_BETWEEN, "date_days_between", [DataType::Date32, DataType::Date32], DataType::Int32, days_between);
-function!(TIME_BETWEEN, "timestamp_between", [TIMESTAMP, TIMESTAMP], INTERVAL, time_between);
+function!(TIME_BETWEEN, TIMESTAMP_BETWEEN, [TIMESTAMP, TIMESTAMP], INTERVAL, time_between);
 function!(CLOCK_BETWEEN, "time_between", [TIME, TIME], INTERVAL, clock_between);
 function!(CLOCK_ADD, "time_add_interval", [TIME, INTERVAL], TIME, clock_add);
 function!(AT_TIME, "date_at_time", [DataType::Date32, TIME], TIMESTAMP, at_time);
@@ -272,6 +274,11 @@ fn part_of(scalar: Option<&ScalarValue>) -> DfResult<ExtractField> {
         "millennium" => ExtractField::Years(1000),
         other => return Err(wrong_value(format!("EXTRACT has no field \"{other}\""))),
     })
+}
+
+/// Whether a field of EXTRACT is the number of seconds since 1970, which depends on no time zone.
+pub fn is_epoch(field: &str) -> bool {
+    matches!(part_of(Some(&field.into())), Ok(ExtractField::Epoch))
 }
 
 fn part_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {

@@ -89,7 +89,7 @@ impl Lowering<'_> {
                 Expr::Slot(self.outer.iter().rev().find_map(|outer| outer.slot_of(column)).ok_or_else(missing)?)
             }
             E::Placeholder(placeholder) => Expr::Slot(self.parameters.argument(&placeholder.id).ok_or_else(missing)?),
-            E::Literal(value, _) => Expr::Constant(kernel::constant(value)?),
+            E::Literal(value, _) => Expr::Constant(self.constant(value)?),
             E::Not(operand) => self.part(operand, scope)?.negated(),
             E::IsNull(operand) if is_value(operand) => self.is_null(operand, scope)?,
             E::IsNotNull(operand) if is_value(operand) => self.is_null(operand, scope)?.negated(),

@@ -14,15 +14,22 @@ const BOUNDED: &str = "
     strpos substr to_hex translate trim_padding upper
 
     bytes_of_text convert_from decode digest encode md5 sha224 sha256 sha384 sha512 uuid
+    bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
 
     age date_bin date_by_template date_part date_trunc justify_days justify_hours justify_interval make_date make_interval
     make_time make_timestamp moment_by_template read_interval to_char to_number to_unixtime date_add_days date_at_time
     date_days_between interval_divide interval_length interval_multiply time_add_interval time_between timestamp_between
+    add_in_zone convert_in_zone round_time
 
     json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
     json_part_text json_typeof to_json
+    jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_element jsonb_element_text jsonb_exists
+    jsonb_exists_all jsonb_exists_any jsonb_greatest jsonb_insert jsonb_least jsonb_scalar_text jsonb_set
+    jsonb_sort_key jsonb_strip_nulls
 
-    as_written coalesce convert_to nullif nvl nvl2
+    family host inet_compare inet_text masklen sort_key with_sort_key without_sort_key
+
+    as_written coalesce convert_to exact_numeric nullif nvl nvl2
 ";
 
 pub(super) fn is_bounded(name: &str) -> bool {
@@ -33,6 +40,15 @@ pub(super) fn is_bounded(name: &str) -> bool {
 pub(super) fn is_quadratic(name: &str) -> bool {
     matches!(
         name,
-        "btrim" | "concat_ws" | "contains" | "ltrim" | "replace" | "rtrim" | "split_part" | "strpos" | "translate"
+        "btrim"
+            | "concat_ws"
+            | "contains"
+            | "jsonb_contains"
+            | "ltrim"
+            | "replace"
+            | "rtrim"
+            | "split_part"
+            | "strpos"
+            | "translate"
     )
 }

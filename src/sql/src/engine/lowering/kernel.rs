@@ -7,9 +7,11 @@
 use super::functions::{is_bounded, is_quadratic};
 use super::{Lowering, Scope, checked, standalone};
 use crate::engine::functions::markers::unsupported as unsupported_call;
+use crate::engine::functions::values::{scalar_of, value_of};
 use crate::engine::limits::value_size::{size_of_scalar, with_folding_budget};
 use crate::engine::plan::semantics::security_barriers::is_leakproof;
-use crate::engine::types::UTC;
+use crate::engine::types::{UTC, stored_type_of};
+use crate::syntax::server_functions::is_server_function;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use datafusion::common::metadata::FieldMetadata;
@@ -26,7 +28,7 @@ use generics::Tree;
 use light::Expr;
 use light::expr::{Function, Kernel};
 use light::planner::unsupported;
-use model::{Decimal, Error, Result, Value};
+use model::{Error, Result, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,64 +64,6 @@ pub(super) fn has_value_type(ty: &DataType) -> bool {
 
 fn unsupported_type() -> Error {
     unsupported("it has an array, an interval or a row as a column or a result")
-}
-
-/// Converts a literal.
-///
-/// Errors: `Unsupported`.
-pub(super) fn constant(scalar: &ScalarValue) -> Result<Value> {
-    value_of(scalar.clone()).filter(|_| has_value_type(&scalar.data_type())).ok_or_else(unsupported_type)
-}
-
-fn value_of(scalar: ScalarValue) -> Option<Value> {
-    use ScalarValue as S;
-    Some(match scalar {
-        null if null.is_null() => Value::Null,
-        S::Boolean(value) => Value::Boolean(value?),
-        S::Int16(value) => Value::Integer(value?.into()),
-        S::Int32(value) => Value::Integer(value?.into()),
-        S::Int64(value) => Value::Integer(value?),
-        S::Float32(value) => Value::Double(value?.into()),
-        S::Float64(value) => Value::Double(value?),
-        S::Decimal128(value, _, scale) => Value::Decimal(Decimal { unscaled: value?, scale: scale.try_into().ok()? }),
-        S::Utf8(value) | S::Utf8View(value) | S::LargeUtf8(value) => Value::Text(value?),
-        S::Binary(value) | S::BinaryView(value) => Value::Bytes(value?),
-        S::Date32(value) => Value::Date(value?.into()),
-        S::Time64Microsecond(value) => Value::Time(value?),
-        S::TimestampMicrosecond(value, None) => Value::Timestamp(value?),
-        S::TimestampMicrosecond(value, Some(_)) => Value::TimestampTz(value?),
-        _ => return None,
-    })
-}
-
-fn scalar_of(value: &Value, ty: &DataType) -> Option<ScalarValue> {
-    use {DataType as T, ScalarValue as S};
-    let decimal = |decimal: Decimal, precision: u8, scale: i8| {
-        Some(S::Decimal128(Some(decimal.rescaled(scale.try_into().ok()?)?.unscaled), precision, scale))
-    };
-    Some(match (value, ty) {
-        (Value::Null, _) => S::try_new_null(ty).ok()?,
-        (Value::Boolean(value), T::Boolean) => S::Boolean(Some(*value)),
-        (Value::Integer(value), T::Int16) => S::Int16(Some((*value).try_into().ok()?)),
-        (Value::Integer(value), T::Int32) => S::Int32(Some((*value).try_into().ok()?)),
-        (Value::Integer(value), T::Int64) => S::Int64(Some(*value)),
-        (Value::Integer(value), T::Float64) => S::Float64(Some(*value as f64)),
-        (Value::Integer(value), T::Decimal128(precision, scale)) => decimal((*value).into(), *precision, *scale)?,
-        (Value::Decimal(value), T::Decimal128(precision, scale)) => decimal(*value, *precision, *scale)?,
-        (Value::Double(value), T::Float32) => S::Float32(Some(*value as f32)),
-        (Value::Double(value), T::Float64) => S::Float64(Some(*value)),
-        (Value::Text(value), T::Utf8) => S::Utf8(Some(value.clone())),
-        (Value::Text(value), T::Utf8View) => S::Utf8View(Some(value.clone())),
-        (Value::Text(value), T::LargeUtf8) => S::LargeUtf8(Some(value.clone())),
-        (Value::Bytes(value), T::Binary) => S::Binary(Some(value.clone())),
-        (Value::Bytes(value), T::BinaryView) => S::BinaryView(Some(value.clone())),
-        (Value::Date(value), T::Date32) => S::Date32(Some((*value).try_into().ok()?)),
-        (Value::Time(value), T::Time64(_)) => S::Time64Microsecond(Some(*value)),
-        (Value::Timestamp(value) | Value::TimestampTz(value), T::Timestamp(_, zone)) => {
-            S::TimestampMicrosecond(Some(*value), zone.clone())
-        }
-        _ => return None,
-    })
 }
 
 impl ExprKernel {
@@ -217,13 +161,30 @@ struct Inputs {
 }
 
 impl Lowering<'_> {
+    /// Whether a value of this type can be the result of a call, or a constant.
+    fn can_compute(&self, ty: &DataType) -> bool {
+        has_value_type(ty) || self.computes_all_column_types && stored_type_of(ty).is_some()
+    }
+
+    /// Converts a literal.
+    ///
+    /// Errors: `Unsupported`.
+    pub(super) fn constant(&self, scalar: &ScalarValue) -> Result<Value> {
+        value_of(scalar.clone()).filter(|_| self.can_compute(&scalar.data_type())).ok_or_else(unsupported_type)
+    }
+
     /// Lowers an expression to a call of a kernel.
     pub(super) fn call(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Expr> {
-        if !has_value_type(&checked(expr.get_type(&*scope.schema))?) {
+        if !self.can_compute(&checked(expr.get_type(&*scope.schema))?) {
             return Err(unsupported_type());
         }
         let mut inputs = Inputs::default();
         let body = self.kernel_body(expr.clone(), scope, &mut inputs, (0, false))?;
+        let is_server_call =
+            |part: &logical::Expr| matches!(part, logical::Expr::ScalarFunction(it) if is_server_function(it.name()));
+        if checked(body.exists(&mut |part| Ok(is_server_call(part))))? {
+            return Err(unsupported("it calls a function that waits or acts on sessions"));
+        }
         let is_volatile = body.is_volatile();
         // A storage may run a fragment twice, to check that its rows have not changed.
         if is_volatile && !self.is_output {

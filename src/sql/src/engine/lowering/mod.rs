@@ -47,6 +47,8 @@ struct Lowering<'p> {
     is_output: bool,
     /// Whether the expression is not part of a query: see `standalone`.
     is_standalone: bool,
+    /// Whether intervals and arrays may be results of calls. Builds before format 11 cannot evaluate those.
+    computes_all_column_types: bool,
     /// The nesting of expressions and operators at this point.
     depth: usize,
     /// An estimate of the memory of the expressions so far.
@@ -105,6 +107,7 @@ impl<'p> Lowering<'p> {
             is_conditional: false,
             is_output: false,
             is_standalone: false,
+            computes_all_column_types: false,
             depth: 0,
             expr_bytes: 0,
             pattern_bytes: 0,

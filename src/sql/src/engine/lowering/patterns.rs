@@ -5,6 +5,7 @@
 
 use super::checked;
 use crate::engine::functions::regex::Pattern;
+use crate::engine::functions::values::value_of;
 use datafusion::logical_expr::{Expr, Operator};
 use light::expr::Kernel;
 use light::planner::unsupported;
@@ -117,7 +118,7 @@ impl<'e> Search<'e> {
         }
         let prefix = flags.map(|flags| format!("(?{flags})")).unwrap_or_default();
         let regex = Regex::new(&(prefix + self.pattern)).map_err(|_| invalid())?;
-        let constant = self.subject.as_literal().map(super::kernel::constant).transpose()?;
+        let constant = self.subject.as_literal().cloned().and_then(value_of);
         Ok(Arc::new(IsMatch { regex, is_negated, constant }))
     }
 }

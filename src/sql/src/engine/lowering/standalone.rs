@@ -30,8 +30,9 @@ thread_local! {
 
 // Names as they appear in plans, in addition to those in `functions`.
 const LINEAR: &str = "
-    arrow_field arrow_metadata arrow_typeof cardinality convert_to_array date_format empty factorial find_in_set
-    from_unixtime get_field map_entries map_keys map_values msgpack_to_json overlay
+    arrow_field arrow_metadata arrow_typeof cardinality compare_with_elements convert_to_array date_format empty
+    factorial find_in_set from_unixtime get_field map_entries map_keys map_values msgpack_to_json overlay parse_ident
+    json_strip_nulls jsonb_pretty
     similar_pattern substr_index timezone to_date to_local_time to_time to_timestamp to_timestamp_micros
     to_timestamp_millis to_timestamp_nanos to_timestamp_seconds
 ";
@@ -109,12 +110,15 @@ pub(super) fn is_allowed(expr: &logical::Expr, is_lazy: bool) -> bool {
 ///
 /// Errors: `Unsupported`; `WrongType` for a literal that is not a value of the type that it needs.
 pub fn expression(plan: &LogicalPlan, parameters: &Parameters) -> Result<(Expr, usize)> {
-    let not_scalar = || unsupported("it has an aggregate, window or set-returning function");
+    let not_scalar =
+        || unsupported("it has an aggregate, window or set-returning function, or one of the server's state");
     let LogicalPlan::Projection(projection) = plan else { return Err(not_scalar()) };
     let ([item], LogicalPlan::SubqueryAlias(input)) = (&projection.expr[..], &*projection.input) else {
         return Err(not_scalar());
     };
-    let mut lowering = Lowering { is_standalone: true, ..Lowering::new(parameters) };
+    let mut fields = input.schema.fields().iter().chain(plan.schema().fields());
+    let computes_all_column_types = fields.any(|field| !kernel::has_value_type(field.data_type()));
+    let mut lowering = Lowering { is_standalone: true, computes_all_column_types, ..Lowering::new(parameters) };
     let scope = lowering.new_scope(&input.schema);
     // Planning has no limit on work, so it computes only what is linear.
     let is_linear = |part: &logical::Expr| matches!(cost_of(part), None | Some(Cost::Linear | Cost::Collecting));

@@ -8,5 +8,6 @@ pub mod physical;
 pub mod replace;
 pub mod scalar_subqueries;
 pub mod semantics;
+pub mod server_calls;
 pub mod unnest;
 pub mod workarounds;

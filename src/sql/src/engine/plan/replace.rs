@@ -1,9 +1,11 @@
 //! Helpers that replace subexpressions in a plan while keeping the names of its columns.
 
 use crate::engine::plan::unnest::{subquery_of, with_subquery};
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use generics::{Plan, Tree};
 
@@ -45,6 +47,25 @@ pub fn replace_in_plan(plan: LogicalPlan, other: &dyn Fn(&Expr) -> Option<Expr>)
     let changed = plan.transform_up(&mut |node| {
         let node = map_keeping_names(node, &mut |expr| replace_exprs(replace_in_subqueries(expr, other)?, other))?;
         node.recompute_schema().map(Transformed::yes)
+    })?;
+    Ok(changed.data)
+}
+
+/// Returns the replacement of an expression, given the columns that it reads; None to keep it.
+pub type ExprRule<'r> = &'r dyn Fn(&Expr, &DFSchema) -> DfResult<Option<Expr>>;
+
+/// Applies a rule to each expression of a plan and of its subqueries, after its operands.
+pub fn rewrite_expressions(plan: LogicalPlan, rule: ExprRule<'_>) -> DfResult<LogicalPlan> {
+    let mut is_changed = false;
+    let changed = plan.transform_up_deep(&mut |node| {
+        let schema = merge_schema(&node.inputs());
+        let node = map_keeping_names(node, &mut |expr| {
+            let expr = expr
+                .transform_up(&mut |part| Ok(rule(&part, &schema)?.map_or(Transformed::no(part), Transformed::yes)))?;
+            is_changed |= expr.transformed;
+            Ok(expr.data)
+        })?;
+        if is_changed { node.recompute_schema().map(Transformed::yes) } else { Ok(Transformed::no(node)) }
     })?;
     Ok(changed.data)
 }

@@ -47,7 +47,7 @@ impl Resolver<'_> {
         self.resolve_exprs(&mut arguments)?;
         let names = ArgumentNames::of(&mut arguments)?;
         let column = column_name(&name, &arguments);
-        let mut value = self.in_function(&name, &names, |resolver| resolver.value_of(body, &column))?;
+        let mut value = self.in_function(&name, &arguments, &names, |resolver| resolver.value_of(body, &column))?;
         let own = ExprRewriteHazards::of(&value, self.is_aggregate);
         if own.has_subquery {
             self.tables_to_rename.extend(names.qualifiers);
@@ -92,8 +92,8 @@ impl Resolver<'_> {
         let beside: Vec<&Relation> = before.iter().flat_map(|scope| &scope.relations).collect();
         let is_lateral = beside.iter().any(|relation| names.qualifiers.contains(&relation.planned));
         names.tables.extend(beside.iter().map(|relation| relation.planned.clone()));
-        let outputs =
-            self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, OutputNaming::Original))?;
+        let outputs = self
+            .in_function(&name, &arguments, &names, |resolver| resolver.subquery(&mut body, OutputNaming::Original))?;
         self.tables_to_rename.extend(names.qualifiers);
         self.substitute_arguments(&mut body, &arguments)?;
         let shown = table_alias.as_ref().map_or(name, |alias| fold_case(&alias.name).text);
@@ -127,9 +127,12 @@ impl Resolver<'_> {
     fn in_function<T>(
         &mut self,
         name: &str,
+        arguments: &[Expr],
         names: &ArgumentNames,
         resolve: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
+        let varying = arguments.iter().map(|argument| self.is_varying(argument)).collect::<Result<_>>()?;
+        let of_caller = std::mem::replace(&mut self.varying_parameters, varying);
         let (levels, known) = (std::mem::take(&mut self.levels), self.hidden.len());
         self.hidden.extend(levels.iter().flat_map(QueryLevel::relations).map(|relation| relation.planned.clone()));
         self.hidden.extend(names.tables.iter().cloned());
@@ -138,7 +141,25 @@ impl Resolver<'_> {
         self.function_depth -= 1;
         self.hidden.truncate(known);
         self.levels = levels;
+        self.varying_parameters = of_caller;
         resolved.map_err(|error| error.with_subject(format_args!("function \"{name}\"")))
+    }
+
+    /// Whether the planner cannot reduce a resolved argument to a constant.
+    fn is_varying(&self, argument: &Expr) -> Result<bool> {
+        let contents = ExprRewriteHazards::of(argument, self.is_aggregate);
+        Ok(contents.has_subquery
+            || contents.is_volatile
+            || contents.returns_rows
+            || contents.reads_other_rows
+            || count_parts(argument, &|part| matches!(part, Expr::CompoundIdentifier(_)))? > 0
+            || self.reads_varying_parameter(argument)?)
+    }
+
+    /// Whether an expression in a function's query reads a parameter whose argument is not a constant.
+    pub fn reads_varying_parameter(&self, expr: &Expr) -> Result<bool> {
+        let is_varying = |at: usize| self.varying_parameters.get(at) == Some(&true);
+        Ok(count_parts(expr, &|part| parameter_position(part).is_some_and(is_varying))? > 0)
     }
 
     /// Resolves a function's query to an expression. It stays a subquery unless it is one expression with one value.
@@ -172,21 +193,21 @@ impl Resolver<'_> {
 
 /// The planner's names of the tables that resolved arguments reference.
 #[derive(Default)]
-struct ArgumentNames {
+pub struct ArgumentNames {
     /// The tables and CTEs in the subqueries of a function call's arguments.
     tables: BTreeSet<String>,
     /// The tables whose columns the function call's arguments read.
-    qualifiers: BTreeSet<String>,
+    pub qualifiers: BTreeSet<String>,
 }
 
 impl ArgumentNames {
-    fn of(arguments: &mut impl walk::Tree) -> Result<Self> {
+    pub fn of(arguments: &mut impl walk::Tree) -> Result<Self> {
         let mut names = Self::default();
         walk::change(arguments, &mut names)?;
         Ok(names)
     }
 
-    fn reads_outer_column(&self) -> bool {
+    pub fn reads_outer_column(&self) -> bool {
         !self.qualifiers.is_subset(&self.tables)
     }
 }
@@ -279,7 +300,7 @@ fn column_name(function: &str, arguments: &[Expr]) -> String {
 fn null_like(argument: &Expr) -> Expr {
     let data_type = match argument {
         Expr::Cast { data_type, .. } => data_type.clone(),
-        _ => DataType::Decimal(ExactNumberInfo::None),
+        _ => DataType::Decimal(ExactNumberInfo::PrecisionAndScale(38, 10)),
     };
     let null = Box::new(Expr::Value(Value::Null.into()));
     Expr::Cast { kind: CastKind::Cast, expr: null, data_type, array: false, format: None }

@@ -4,7 +4,7 @@
 use crate::engine::resolve::Resolver;
 use crate::syntax::fold_case;
 use generics::walk;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{Expr, ObjectNamePart, Query};
 
 /// Finds aggregates and window functions of the query itself, not of its subqueries.
@@ -58,7 +58,8 @@ impl Resolver<'_> {
         if !self.calls(clause)?.has_aggregate {
             return Ok(());
         }
-        let error = Error::new(Code::InvalidStatement, format!("an aggregate cannot be used in {name}"));
+        let error = Error::new(Code::InvalidStatement, format!("an aggregate cannot be used in {name}"))
+            .with_sqlstate(sqlstate::GROUPING_ERROR);
         Err(error.with_hint("compute it in a derived table, and use its column"))
     }
 }

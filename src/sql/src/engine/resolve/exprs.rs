@@ -1,30 +1,40 @@
 //! Resolves the names in expressions and in their subqueries.
 
 use crate::engine::resolve::Resolver;
+use crate::engine::resolve::array_query;
 use crate::engine::resolve::from::row_present_column_of;
 use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
 use crate::engine::resolve::select::strip_parentheses;
-use crate::engine::rewrite::text;
+use crate::engine::rewrite::{call, text};
 use crate::functions;
 use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::call::FunctionCall;
 use crate::syntax::fold_case;
 use crate::syntax::parts::query;
+use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
     AccessExpr, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArgumentList, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, SetExpr,
+    FunctionArgumentList, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, SetExpr, Subscript,
 };
 use std::hash::{DefaultHasher, Hash, Hasher};
+
+const SCHEMAS: [&str; 3] = [PUBLIC_SCHEMA, "pg_catalog", "information_schema"];
 
 impl Resolver<'_> {
     /// Resolves all names of a part of a query, in its subqueries too.
     pub fn resolve_exprs(&mut self, part: &mut impl walk::Tree) -> Result<()> {
-        let mut names =
-            NameVisitor { resolver: self, resolved: Vec::new(), call: None, scalar: None, takes_row: false };
+        let mut names = NameVisitor {
+            resolver: self,
+            resolved: Vec::new(),
+            call: None,
+            array: None,
+            scalar: None,
+            takes_row: false,
+        };
         walk::change(part, &mut names)
     }
 
@@ -41,7 +51,7 @@ impl Resolver<'_> {
             return Ok(expr);
         }
         if name == "current_schema" {
-            return Ok(text(PUBLIC_SCHEMA));
+            return Ok(self.schema.client_session().map_or_else(|| text(PUBLIC_SCHEMA), |_| call(name, Vec::new())));
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{name}\" does not exist"));
         let columns = self.levels.iter().flat_map(|level| &level.scopes).flat_map(|scope| &scope.columns);
@@ -51,7 +61,7 @@ impl Resolver<'_> {
     fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
         let (table, name) = match parts {
             [table, name] => (fold_case(table).text, fold_case(name).text),
-            [schema, table, name] if fold_case(schema).text == PUBLIC_SCHEMA => {
+            [schema, table, name] if SCHEMAS.contains(&fold_case(schema).text.as_str()) => {
                 (fold_case(table).text, fold_case(name).text)
             }
             _ => {
@@ -101,7 +111,7 @@ impl Resolver<'_> {
     }
 
     /// Records the outer tables in `expr` that the planner would mistake for columns of an inner query.
-    fn note_outer_reference(&mut self, at: usize, expr: Expr) -> Result<Expr> {
+    pub fn note_outer_reference(&mut self, at: usize, expr: Expr) -> Result<Expr> {
         if at + 1 < self.levels.len() {
             let mut tables = Tables(Vec::new());
             walk::read(&expr, &mut tables)?;
@@ -113,7 +123,7 @@ impl Resolver<'_> {
     }
 
     /// Returns the argument for `count(a.*)`, which counts the rows of `a` that a join matched.
-    fn count_of_rows(&mut self, name: &str) -> Result<Expr> {
+    pub fn count_of_rows(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if self.levels[at].relation(name)?.is_none() {
                 continue;
@@ -157,6 +167,8 @@ struct NameVisitor<'r, 'a> {
     resolved: Vec<Query>,
     /// The call of a user-defined function that is being visited. It is resolved when the walk leaves its placeholder.
     call: Option<FunctionCall>,
+    /// The query of the `ARRAY(query)` that is being visited. It is resolved in the same way.
+    array: Option<Box<Query>>,
     /// The result column name for the scalar subquery that is visited next.
     scalar: Option<String>,
     /// Whether the next expression visited may reference a whole table row, such as `t.*`, instead of a column.
@@ -181,9 +193,13 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         self.call = FunctionCall::take_from(expr);
+        self.array = array_query::take_query(expr);
         match expr {
             Expr::Subquery(query) => self.scalar = Some(name_of_scalar(query)),
-            Expr::CompoundFieldAccess { root, access_chain } => join_qualified_root(root, access_chain),
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                join_qualified_root(root, access_chain);
+                access_chain.iter_mut().for_each(field_as_subscript);
+            }
             Expr::Function(function) => self.expand_row_arguments(function),
             Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
                 strip_parentheses(inner);
@@ -199,6 +215,10 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             *expr = self.resolver.resolve_call(call)?;
             return Ok(());
         }
+        if let Some(query) = self.array.take() {
+            *expr = self.resolver.resolve_array_query(query)?;
+            return Ok(());
+        }
         if let Some(table) = self.row_named(expr) {
             if !std::mem::take(&mut self.takes_row) {
                 return Err(row_as_value());
@@ -211,6 +231,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             Expr::CompoundIdentifier(parts) => *expr = self.resolver.qualified_column(parts)?,
             Expr::Function(function) => {
                 self.check_clauses(function)?;
+                self.rows_as_json(function)?;
                 self.count_rows(function)?;
                 inherit_order(function, self.resolver.levels.last().map_or(&[], QueryLevel::sorts));
             }
@@ -274,6 +295,28 @@ impl NameVisitor<'_, '_> {
         }
     }
 
+    /// Replaces the whole rows among the arguments of a function that converts them to JSON.
+    fn rows_as_json(&mut self, function: &mut Function) -> Result<()> {
+        let name = last_of(&function.name);
+        let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
+        if function.name.0.len() > 1 || !takes_row_as_json(&name) {
+            return Ok(());
+        }
+        if name == ROW_TO_JSON {
+            if !matches!(&list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))]) {
+                let error = Error::new(Code::Unsupported, "row_to_json takes only the name of a table or a subquery");
+                return Err(error.with_hint("use to_json or json_build_object"));
+            }
+            function.name = ObjectName::from(vec![Ident::new("to_json")]);
+        }
+        for arg in &mut list.args {
+            let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = arg else { continue };
+            let row = self.resolver.row_as_json(&last_of(table))?;
+            *arg = FunctionArg::Unnamed(FunctionArgExpr::Expr(row));
+        }
+        Ok(())
+    }
+
     fn count_rows(&mut self, function: &mut Function) -> Result<()> {
         let is_count =
             matches!(&function.name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "count");
@@ -293,7 +336,8 @@ impl NameVisitor<'_, '_> {
 }
 
 fn row_as_value() -> Error {
-    Error::new(Code::Unsupported, "a whole row as a value is not supported").with_hint("name the columns")
+    Error::new(Code::Unsupported, "a whole row as a value is not supported")
+        .with_hint("name the columns, or use to_json")
 }
 
 fn last_of(name: &ObjectName) -> String {
@@ -317,9 +361,16 @@ fn join_qualified_root(root: &mut Expr, access_chain: &mut Vec<AccessExpr>) {
     }
 }
 
+/// Writes the field in `(a).b` as `(a)['b']`, so that it is not resolved as a column.
+fn field_as_subscript(access: &mut AccessExpr) {
+    if let AccessExpr::Dot(Expr::Identifier(name)) = access {
+        *access = AccessExpr::Subscript(Subscript::Index { index: text(&fold_case(name).text) });
+    }
+}
+
 /// Returns a unique name for a scalar subquery's column. The planner names the subquery after it, and rejects two
 /// aggregates, windows or grouping keys with the same name. Subqueries with the same SQL text get the same name.
-fn name_of_scalar(query: &Query) -> String {
+pub fn name_of_scalar(query: &Query) -> String {
     let mut hasher = DefaultHasher::new();
     query.to_string().hash(&mut hasher);
     format!("__scalar_{:x}", hasher.finish())

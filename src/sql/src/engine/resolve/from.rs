@@ -1,8 +1,7 @@
 //! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
-use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, SystemColumns};
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::labels::value_column;
 use crate::engine::resolve::order::sort_columns_of;
 use crate::engine::resolve::outputs::{Output, OutputNaming};
 use crate::engine::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
@@ -12,9 +11,10 @@ use crate::syntax::balance::balance;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
 use model::{Code, Error, Result, Table};
+use pgcatalog::relations::{self, PG_CATALOG, RelationKind};
 use sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
-    Query, SelectItem, TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableWithJoins,
+    BinaryOperator, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query, SelectItem,
+    TableAlias, TableFactor, TableWithJoins,
 };
 use std::sync::Arc;
 
@@ -79,28 +79,14 @@ impl Resolver<'_> {
 
     fn factor(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Scope> {
         if let Some(scope) = self.resolve_call_in_from(factor, before)? {
-            return Ok(scope);
+            return Ok(scope.of_function());
         }
-        without_lateral_before_unnest(factor);
+        catalog_function_as_table(factor);
+        if let Some(scope) = self.resolve_table_function(factor, before)? {
+            return Ok(scope.of_function());
+        }
         match factor {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
-            TableFactor::Table { name, alias: table_alias, args: Some(TableFunctionArgs { args, .. }), .. }
-            | TableFactor::Function { name, alias: table_alias, args, .. } => {
-                let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
-                if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
-                    crate::functions::check_supported(name)?;
-                }
-                for argument in args {
-                    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument {
-                        self.with_lateral_scope(before, |resolver| resolver.resolve_exprs(value))?;
-                    }
-                }
-                Ok(self.function(function.unwrap_or_default(), table_alias, 1, before))
-            }
-            TableFactor::UNNEST { alias: table_alias, array_exprs, .. } => {
-                self.with_lateral_scope(before, |resolver| resolver.resolve_exprs(array_exprs))?;
-                Ok(self.function("unnest".to_owned(), table_alias, array_exprs.len(), before))
-            }
             TableFactor::Derived { lateral, subquery, alias: table_alias, .. } => {
                 let outputs = match lateral {
                     true => {
@@ -153,20 +139,6 @@ impl Resolver<'_> {
         outputs
     }
 
-    /// Returns the scope of a table function. By default its column is named after its alias, or after the function.
-    fn function(&self, name: String, table_alias: &mut Option<TableAlias>, width: usize, before: &[Scope]) -> Scope {
-        let name = table_alias.as_ref().map_or(name, |alias| fold_case(&alias.name).text);
-        let mut columns: Vec<String> =
-            table_alias.iter().flat_map(|alias| &alias.columns).map(|column| fold_case(&column.name).text).collect();
-        columns.resize(width.max(columns.len()), name.clone());
-        let planned = self.unique_table_name(&name, before);
-        let inner: Vec<String> = (0..columns.len()).map(value_column).collect();
-        let inner = if width == 1 { columns.clone() } else { inner };
-        let definition = |name: &String| TableAliasColumnDef { name: quoted(name), data_type: None };
-        *table_alias = Some(TableAlias { columns: inner.iter().map(definition).collect(), ..alias(&planned) });
-        Scope::of(Relation::new(Some(name), planned, columns.into_iter().zip(inner)))
-    }
-
     fn table(
         &mut self,
         name: &mut ObjectName,
@@ -180,6 +152,10 @@ impl Resolver<'_> {
             [schema, table] => (Some(schema.as_str()), table),
             _ => return Err(self.no_such_table(&name.to_string(), None)),
         };
+        if !table.is_ascii() {
+            // The planner folds only ASCII letters, so it would look for another table.
+            *name = ObjectName::from(parts.iter().map(|part| quoted(part)).collect::<Vec<_>>());
+        }
         let shown = table_alias.as_ref().map_or_else(|| table.clone(), |alias| fold_case(&alias.name).text);
         let planned = self.unique_table_name(&shown, before);
         let relation = if let (None, Some(defined)) = (schema, self.find_cte(table)?) {
@@ -191,22 +167,42 @@ impl Resolver<'_> {
         } else {
             let (columns, stored) = self.columns_of(schema, table)?;
             let outputs = columns.into_iter().map(Output::with_same_planner_name).collect();
+            let mut hidden = Vec::new();
+            if let Some(SystemColumns::Catalog(known)) =
+                self.schema.system_columns(schema.unwrap_or(PUBLIC_SCHEMA), table)
+            {
+                // In a view, the name must keep its meaning when a user creates a table with the same name.
+                *name = ObjectName::from(vec![quoted(known.schema), quoted(known.name)]);
+                hidden.extend(
+                    known
+                        .system_column()
+                        .map(|(name, _)| Column { name: name.to_owned(), expr: column(&planned, name) }),
+                );
+            }
             Relation {
                 table: stored,
+                hidden,
                 ..Relation::new(Some(shown), planned, apply_alias(table_alias.as_ref(), outputs)?)
             }
         };
         let is_called_so =
             matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == relation.planned);
         *table_alias = (!is_called_so).then(|| alias(&relation.planned));
-        Ok(Scope::of(relation))
+        let copied = relation.table.clone().filter(|_| relation.planned == postgres::COPIED_TABLE_ALIAS);
+        let mut scope = Scope::of(relation);
+        if let Some(table) = copied {
+            scope
+                .columns
+                .retain(|column| table.generated_columns().all(|(at, _)| table.columns[at].name != column.name));
+        }
+        Ok(scope)
     }
 
     /// Returns the columns of a stored table or of a view.
     fn columns_of(&self, schema: Option<&str>, name: &str) -> Result<(Vec<String>, Option<Arc<Table>>)> {
         let is_whole = schema == Some(HIDDEN_COLUMNS_SCHEMA);
         if let Some(columns) = self.schema.system_columns(schema.unwrap_or(PUBLIC_SCHEMA), name) {
-            return Ok((columns.iter().map(|(name, _)| (*name).to_owned()).collect(), None));
+            return Ok((columns.names(), None));
         }
         if schema.is_some_and(|schema| schema != PUBLIC_SCHEMA) && !is_whole {
             return Err(self.no_such_table(name, schema));
@@ -225,6 +221,9 @@ impl Resolver<'_> {
     fn no_such_table(&self, name: &str, schema: Option<&str>) -> Error {
         if let Some(schema) = schema {
             let error = Error::new(Code::NoSuchTable, format!("table \"{schema}.{name}\" does not exist"));
+            if [PG_CATALOG, relations::INFORMATION_SCHEMA].contains(&schema) {
+                return error;
+            }
             return error.with_hint("there are no schemas: write the name of the table alone");
         }
         let error = Error::new(Code::NoSuchTable, format!("table \"{name}\" does not exist"));
@@ -276,25 +275,15 @@ impl Resolver<'_> {
     }
 }
 
-/// Rewrites `LATERAL unnest(...)` as `unnest(...)`. The parser reads it as a call of an ordinary function.
-fn without_lateral_before_unnest(factor: &mut TableFactor) {
-    let TableFactor::Function { name, args, alias, .. } = factor else { return };
-    if !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "unnest") {
-        return;
-    }
-    let array = |arg: &FunctionArg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(array)) => Some(array.clone()),
-        _ => None,
-    };
-    if let Some(array_exprs) = args.iter().map(array).collect::<Option<Vec<Expr>>>().filter(|all| !all.is_empty()) {
-        let alias = alias.take();
-        *factor = TableFactor::UNNEST {
-            alias,
-            array_exprs,
-            with_offset: false,
-            with_offset_alias: None,
-            with_ordinality: false,
-        };
+/// Turns a call of a function that has fixed rows, such as `pg_get_keywords()`, into the relation with those rows.
+fn catalog_function_as_table(factor: &mut TableFactor) {
+    if let TableFactor::Table { name, args: args @ Some(_), with_ordinality: false, .. } = factor
+        && args.as_ref().is_some_and(|given| given.args.is_empty())
+        && let Some(function) = name.0.last().and_then(ObjectNamePart::as_ident)
+        && let Some(known) = relations::find(PG_CATALOG, &fold_case(function).text)
+        && known.kind == RelationKind::Function
+    {
+        (*name, *args) = (ObjectName::from(vec![quoted(known.schema), quoted(known.name)]), None);
     }
 }
 

@@ -2,9 +2,11 @@
 
 use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::fold_case;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type, user_type_name};
 use model::ColumnType;
-use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField};
+use sqlparser::ast::{
+    AccessExpr, ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField,
+};
 
 /// Returns the default column name for an expression of a select list.
 pub fn label(expr: &Expr) -> String {
@@ -25,7 +27,13 @@ fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
             return names.last().map(|name| (fold_case(name).text, NameStrength::Strong));
         }
         Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return derive_name(inner),
-        Expr::CompoundFieldAccess { root, .. } => return derive_name(root),
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|access| match access {
+                AccessExpr::Dot(name) => derive_name(name),
+                AccessExpr::Subscript(_) => None,
+            });
+            return field.or_else(|| derive_name(root));
+        }
         Expr::Cast { expr: inner, data_type, .. } => {
             return Some(prefer_inner(derive_name(inner), &type_name(data_type)));
         }
@@ -90,7 +98,6 @@ fn type_name(ty: &DataType) -> String {
     use ColumnType as T;
     match ty {
         DataType::Interval { .. } => return "interval".to_owned(),
-        DataType::JSONB => return "jsonb".to_owned(),
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(inner, _)
             | ArrayElemTypeDef::AngleBracket(inner)
@@ -111,13 +118,16 @@ fn type_name(ty: &DataType) -> String {
         Ok(T::Varchar { .. }) => "varchar",
         Ok(T::Text) => "text",
         Ok(T::Json) => "json",
+        Ok(T::Jsonb) => "jsonb",
         Ok(T::Uuid) => "uuid",
         Ok(T::Varbinary) => "bytea",
         Ok(T::Date) => "date",
         Ok(T::Time) => "time",
         Ok(T::Timestamp) => "timestamp",
         Ok(T::TimestampTz) => "timestamptz",
-        Err(_) => return ty.to_string().to_lowercase(),
+        Ok(T::Interval | T::Inet | T::Enum(_) | T::Array(_)) | Err(_) => {
+            return user_type_name(ty).unwrap_or_else(|| ty.to_string().to_lowercase().replace('"', ""));
+        }
     };
     name.to_owned()
 }
@@ -161,6 +171,9 @@ mod tests {
             ("(SELECT 1 AS x)", "x"),
             ("ARRAY[1, 2]", "array"),
             ("a[1]", "a"),
+            ("t.a[1]", "a"),
+            ("(f(a)).n", "n"),
+            ("ARRAY(SELECT 1)", "array"),
             ("(1, 2)", "row"),
             ("extract(year FROM a)", "extract"),
             ("substring(a FROM 2)", "substring"),

@@ -21,17 +21,21 @@
 //! The input is a parsed query, or one that was resolved before. The output is plain SQL, and the column names that
 //! users see.
 
+mod array_query;
 mod calls;
 mod clause_checks;
 mod exprs;
 mod from;
 mod groups;
+mod key_columns;
 mod labels;
 mod order;
 mod outputs;
 mod rename;
 mod scope;
 mod select;
+mod table_functions;
+mod whole_rows;
 mod windows;
 mod with;
 
@@ -46,11 +50,18 @@ use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SetExpr};
 use std::collections::BTreeSet;
 use with::CteDefinition;
 
-/// Resolves the names of a query in place, and returns the columns of its result.
+/// Resolves the names of a query in place, and returns the columns of its result. With `uses_key_columns`, the query
+/// depends on the present indexes, so it can be planned but not stored.
 ///
 /// Errors: `NoSuchTable`, `NoSuchColumn`; `InvalidStatement` for ambiguous names.
-pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Vec<Output>> {
+pub fn resolve(
+    query: &mut Query,
+    schema: &dyn Schema,
+    is_aggregate: &dyn Fn(&str) -> bool,
+    uses_key_columns: bool,
+) -> Result<Vec<Output>> {
     let mut resolver = Resolver {
+        uses_key_columns,
         schema,
         is_aggregate,
         levels: Vec::new(),
@@ -61,6 +72,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         is_in_recursive_term: false,
         once_count: 0,
         function_depth: 0,
+        varying_parameters: Vec::new(),
         tables_to_rename: BTreeSet::new(),
         copies: ExprCopyBudget::new(),
     };
@@ -72,6 +84,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
 struct Resolver<'a> {
     schema: &'a dyn Schema,
     is_aggregate: &'a dyn Fn(&str) -> bool,
+    uses_key_columns: bool,
     /// The visible scopes, from the outermost query inwards.
     levels: Vec<QueryLevel>,
     /// The planner's names of the tables that precede a derived table in its FROM. The derived table cannot see them,
@@ -88,6 +101,8 @@ struct Resolver<'a> {
     once_count: usize,
     /// The nesting depth in the queries of user-defined functions.
     function_depth: usize,
+    /// For each parameter of the innermost such function, whether its argument is not a constant.
+    varying_parameters: Vec<bool>,
     /// The internal names of the tables that must be renamed, because the planner would mistake them for columns.
     tables_to_rename: BTreeSet<String>,
     copies: ExprCopyBudget,

@@ -2,7 +2,7 @@
 
 use crate::syntax::parts::column;
 use model::error::closest_name;
-use model::{Code, Error, Result, Table};
+use model::{Code, Error, Result, Table, sqlstate};
 use sqlparser::ast::{Expr, Ident, OrderByExpr};
 use std::sync::Arc;
 
@@ -21,12 +21,16 @@ pub struct Relation {
     /// The planner's name of the relation, which is unique among the visible tables.
     pub planned: String,
     pub columns: Vec<Column>,
+    /// The columns that can be named, but that `*` leaves out.
+    pub hidden: Vec<Column>,
     /// The stored table, whose primary key determines its other columns.
     pub table: Option<Arc<Table>>,
     /// The order of its rows, if it has one.
     pub sorts: Vec<OrderByExpr>,
     /// Whether `count(relation.*)` is used, which needs a marker column.
     pub is_counted: bool,
+    /// Whether it is a call of a function.
+    pub is_function: bool,
 }
 
 impl Relation {
@@ -34,7 +38,16 @@ impl Relation {
     pub fn new(name: Option<String>, planned: String, columns: impl IntoIterator<Item = (String, String)>) -> Self {
         let columns =
             columns.into_iter().map(|(name, inner)| Column { name, expr: column(&planned, &inner) }).collect();
-        Self { name, planned, columns, table: None, sorts: Vec::new(), is_counted: false }
+        Self {
+            name,
+            planned,
+            columns,
+            hidden: Vec::new(),
+            table: None,
+            sorts: Vec::new(),
+            is_counted: false,
+            is_function: false,
+        }
     }
 }
 
@@ -49,6 +62,12 @@ pub struct Scope {
 impl Scope {
     pub fn of(relation: Relation) -> Self {
         Self { columns: relation.columns.clone(), relations: vec![relation] }
+    }
+
+    /// Marks its relations as calls of functions.
+    pub fn of_function(mut self) -> Self {
+        self.relations.iter_mut().for_each(|relation| relation.is_function = true);
+        self
     }
 
     /// Combines two scopes.
@@ -98,7 +117,11 @@ impl QueryLevel {
 
     /// Errors: `InvalidStatement` for an ambiguous name.
     pub fn column(&self, name: &str) -> Result<Option<&Column>> {
-        find_unique(self.scopes.iter().flat_map(|scope| &scope.columns), name)
+        let hidden = self.relations().flat_map(|relation| &relation.hidden);
+        match find_unique(self.scopes.iter().flat_map(|scope| &scope.columns), name)? {
+            None => find_unique(hidden, name),
+            found => Ok(found),
+        }
     }
 
     /// Returns a column of the table named `table`; None if there is no such table.
@@ -106,7 +129,7 @@ impl QueryLevel {
     /// Errors: `NoSuchColumn`; `InvalidStatement` for an ambiguous name.
     pub fn column_of(&self, table: &str, name: &str) -> Result<Option<&Column>> {
         let Some(relation) = self.relation(table)? else { return Ok(None) };
-        match find_unique(relation.columns.iter(), name)? {
+        match find_unique(relation.columns.iter().chain(&relation.hidden), name)? {
             Some(column) => Ok(Some(column)),
             None => {
                 let message = format!("column \"{name}\" does not exist in \"{table}\"");
@@ -122,7 +145,9 @@ impl QueryLevel {
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {
                 let message = format!("table name \"{name}\" is ambiguous");
-                Err(Error::new(Code::InvalidStatement, message).with_hint("give them aliases"))
+                Err(Error::new(Code::InvalidStatement, message)
+                    .with_sqlstate(sqlstate::DUPLICATE_ALIAS)
+                    .with_hint("give them aliases"))
             }
             (found, _) => Ok(found),
         }
@@ -163,7 +188,9 @@ pub fn ambiguous_column_error(name: &str, of_one_table: bool) -> Error {
         true => ("occurs more than once", "give the columns different names with AS in the subquery"),
         false => ("is ambiguous", "qualify it with the table name"),
     };
-    Error::new(Code::InvalidStatement, format!("column \"{name}\" {message}")).with_hint(hint)
+    Error::new(Code::InvalidStatement, format!("column \"{name}\" {message}"))
+        .with_sqlstate(sqlstate::AMBIGUOUS_COLUMN)
+        .with_hint(hint)
 }
 
 /// Adds the most similar known name to the error as a hint.

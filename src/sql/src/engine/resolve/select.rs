@@ -5,12 +5,12 @@ use crate::engine::resolve::from::add_outer_join_match_columns;
 use crate::engine::resolve::labels::label;
 use crate::engine::resolve::outputs::{Output, OutputNaming};
 use crate::engine::resolve::scope::{Column, QueryLevel};
-use crate::engine::resolve::{Resolver, groups};
+use crate::engine::resolve::{Resolver, groups, key_columns};
 use crate::engine::rewrite::call;
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use generics::walk;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{
     Distinct, Expr, GroupByExpr, ObjectNamePart, OrderBy, OrderByExpr, OrderByKind, Select, SelectItem,
     SelectItemQualifiedWildcardKind, Value, ValueWithSpan,
@@ -66,6 +66,9 @@ impl Resolver<'_> {
         groups::add_dependent_keys(select, sorts, &level, self.is_aggregate)?;
         groups::ensure_single_group(select, &level, self.is_aggregate);
         let outputs = self.named_outputs(select, &level, naming, sorts, &positions)?;
+        if self.uses_key_columns {
+            key_columns::use_key_columns(select, sorts, &level);
+        }
         level.scopes.iter().for_each(|scope| add_outer_join_match_columns(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
         select.projection = items.map(|(column, output)| level.select_item(column.expr.clone(), output)).collect();
@@ -129,7 +132,8 @@ impl Resolver<'_> {
             return Ok(Some(at));
         }
         self.resolve_exprs(key)?;
-        Ok(self.levels.last().and_then(|level| level.outputs.iter().position(|output| output.expr == *key)))
+        let is_key = |output: &Column| in_parentheses(&output.expr) == in_parentheses(key);
+        Ok(self.levels.last().and_then(|level| level.outputs.iter().position(is_key)))
     }
 
     /// Returns the order that a SELECT without ORDER BY inherits from its only, ordered, derived table.
@@ -162,7 +166,9 @@ impl Resolver<'_> {
         for (sort, _) in sorts.iter().zip(positions()).filter(|(_, position)| position.is_none()) {
             if matches!(select.distinct, Some(Distinct::Distinct)) {
                 let message = format!("SELECT DISTINCT is ordered by {}, which is not in its select list", sort.expr);
-                return Err(Error::new(Code::InvalidStatement, message));
+                return Err(
+                    Error::new(Code::InvalidStatement, message).with_sqlstate(sqlstate::INVALID_COLUMN_REFERENCE)
+                );
             }
             walk::read(&sort.expr, &mut added)?;
         }
@@ -210,13 +216,17 @@ fn hide_number(expr: &mut Expr) {
     }
 }
 
+/// Returns the expression inside any parentheses.
+fn in_parentheses(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
 /// Removes the parentheses around a column.
 fn strip_column_parentheses(expr: &mut Expr) {
-    let mut inner = &*expr;
-    while let Expr::Nested(nested) = inner {
-        inner = nested;
-    }
-    if matches!(inner, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
+    if matches!(in_parentheses(expr), Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
         strip_parentheses(expr);
     }
 }
@@ -229,5 +239,5 @@ pub fn ordinal(key: &Expr) -> Option<usize> {
 
 pub fn no_such_position(clause: &str, at: usize) -> Error {
     let message = format!("{clause} {}: the result has no such column", at.wrapping_add(1));
-    Error::new(Code::InvalidStatement, message)
+    Error::new(Code::InvalidStatement, message).with_sqlstate(sqlstate::INVALID_COLUMN_REFERENCE)
 }

@@ -15,7 +15,7 @@ fn resolved(text: &str) -> Result<String> {
     cluster.create(table("a", &["n", "m"]), Vec::new());
     cluster.create(table("b", &["a"]), Vec::new());
     let mut query = parse(text);
-    crate::engine::resolve::resolve(&mut query, &*cluster.node(0).schema(), &|name| name == "count")?;
+    crate::engine::resolve::resolve(&mut query, &*cluster.node(0).schema(), &|name| name == "count", false)?;
     Ok(query.to_string().replace('"', ""))
 }
 

@@ -8,7 +8,7 @@ use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::unused_name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, query};
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, TableAlias, With};
 use std::cell::Cell;
 
@@ -35,7 +35,7 @@ impl Resolver<'_> {
             let name = fold_case(&cte.alias.name).text;
             if self.ctes[first..].iter().any(|defined| defined.name == name) {
                 let message = format!("WITH defines \"{name}\" more than once");
-                return Err(Error::new(Code::InvalidStatement, message));
+                return Err(Error::new(Code::InvalidStatement, message).with_sqlstate(sqlstate::DUPLICATE_ALIAS));
             }
             let planned = match materialize::is_nondeterministic(&cte.query)? {
                 true => {

@@ -11,12 +11,14 @@
 //! | `json_agg(a)`, `json_object_agg(a, b)`       | the same of the values as JSON                      |
 
 use crate::engine::functions::window_lists::window_variant_name;
-use crate::engine::functions::{bytes, json_build, matches, ordered_set, series, templates};
-use crate::engine::rewrite::{QueryRewriter, boolean, call, literal_one, text};
-use crate::syntax::PUBLIC_SCHEMA;
+use crate::engine::functions::{bytes, json_build, matches, ordered_set, templates};
+use crate::engine::rewrite::{QueryRewriter, boolean, call, text, time_precision};
 use crate::syntax::fold_case;
 use crate::syntax::literal;
+use crate::syntax::set_functions::{UNNEST, rows_as_array};
+use model::precision::{DIGITS_MAX, round_timestamp};
 use model::{Code, ColumnType, Error, Result};
+use postgres::local_time::to_local;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     CaseWhen, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
@@ -24,10 +26,11 @@ use sqlparser::ast::{
 };
 
 /// Functions that DataFusion has under another name.
-const RENAMED: [(&str, &str); 8] = [
+const RENAMED: [(&str, &str); 9] = [
     ("convert_to", bytes::CONVERT_TO),
     ("every", "bool_and"),
     ("gen_random_uuid", "uuid"),
+    ("like_escape", "like_pattern"),
     ("variance", "var_samp"),
     ("stddev_samp", "stddev"),
     ("regexp_match", matches::FIRST_MATCH_FUNCTION),
@@ -52,20 +55,21 @@ pub fn is_rewritten_aggregate(name: &str) -> bool {
     AGGREGATES.contains(&name)
 }
 
-impl QueryRewriter {
+impl QueryRewriter<'_> {
     /// Rewrites a call for the planner. Returns None if the call stays, possibly renamed in place.
     ///
     /// Errors: `InvalidStatement` for clauses that the function does not take.
     pub fn rewrite_call(&self, function: &mut Function) -> Result<Option<Expr>> {
         let [ObjectNamePart::Identifier(ident)] = &function.name.0[..] else { return Ok(None) };
         let name = fold_case(ident).text;
-        // JSON and JSONB are one type, and so are lists and arrays.
-        let name = match name.strip_prefix("jsonb_") {
-            Some(rest) => format!("json_{rest}"),
-            None if name == "to_jsonb" => "to_json".to_owned(),
-            None => crate::functions::resolve_list_alias(&name).unwrap_or(name),
-        };
+        if let Some(other) = self.jsonb_call(&name, function)? {
+            return Ok(Some(other));
+        }
+        let name = crate::functions::resolve_list_alias(&name).unwrap_or(name);
         let plain = arguments(function);
+        if let Some(other) = self.session_call(&name, &plain)? {
+            return Ok(Some(other));
+        }
         if let Some(ty) = current_time_type(&name) {
             return self.current_time(ty, &plain).map(Some);
         }
@@ -74,20 +78,14 @@ impl QueryRewriter {
             ("coalesce", [only]) if !matches!(only, Expr::Value(_) | Expr::Nested(_) | Expr::UnaryOp { .. }) => {
                 Some(Expr::Nested(Box::new(only.clone())))
             }
-            ("current_schema", _) => Some(text(PUBLIC_SCHEMA)),
-            ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
+            ("similar_to_escape", [pattern]) => Some(call("similar_pattern", vec![pattern.clone(), text("\\")])),
+            ("similar_to_escape", [_, _]) => Some(call("similar_pattern", plain)),
             ("age", [from]) => Some(call("age", vec![self.current_time(ColumnType::Date, &[])?, from.clone()])),
             ("to_date", [value, template]) if !is_strftime(template) => {
                 Some(call(templates::TO_DATE, vec![value.clone(), template.clone()]))
             }
             ("to_timestamp", [_]) => Some(call(templates::TO_TIMESTAMP, plain)),
             ("to_timestamp", [_, template]) if !is_strftime(template) => Some(call(templates::TO_TIMESTAMP, plain)),
-            ("array_upper", [_, _]) => Some(call("array_length", plain)),
-            ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), literal_one()])),
-            (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::AS_ARRAY_FUNCTION, plain)])),
-            ("regexp_matches", [_, _] | [_, _, _]) => {
-                Some(call("unnest", vec![call(matches::ALL_MATCHES_FUNCTION, plain)]))
-            }
             ("mode", []) => Some(call(ordered_set::MODE_FUNCTION, vec![within_group_values(function)?])),
             ("percentile_disc", [fraction]) => {
                 let fraction = fraction.clone();
@@ -106,7 +104,7 @@ impl QueryRewriter {
                 let member = call(json_build::JSON_MEMBER_FUNCTION, plain);
                 Some(call(json_build::OBJECT_FUNCTION, vec![array_agg(function, member)]))
             }
-            _ => None,
+            _ => rows_as_array(&name, &plain).map(|rows| call(UNNEST, vec![rows])),
         };
         if ["lag", "lead"].contains(&name.as_str()) {
             unify_default_type(function);
@@ -121,7 +119,9 @@ impl QueryRewriter {
 
     /// Returns the statement's time as a literal or a placeholder, so that it is the same throughout the statement.
     fn current_time(&self, ty: ColumnType, args: &[Expr]) -> Result<Expr> {
-        let now_us = rounded(self.now_us, args);
+        let digits = precision_of(args);
+        let instant = round_timestamp(self.now_us, digits.unwrap_or(DIGITS_MAX));
+        let now_us = if ty == ColumnType::TimestampTz { instant } else { to_local(instant, self.zone)? };
         let literal = literal::expression(&match ty {
             ColumnType::Time => model::Value::Time(now_us.rem_euclid(model::temporal::MICROS_PER_DAY)),
             _ => model::Value::Timestamp(now_us).coerce(ty).unwrap_or(model::Value::Null),
@@ -129,12 +129,15 @@ impl QueryRewriter {
         match (&self.time_placeholder, literal) {
             (None, literal) => Ok(literal),
             // The literal is a CAST of a string to the type.
-            (Some(placeholder), Expr::Cast { kind, data_type, array, format, .. }) if args.is_empty() => {
-                let expr = Box::new(Expr::value(sqlparser::ast::Value::Placeholder(placeholder.clone())));
+            (Some(placeholder), Expr::Cast { kind, data_type, array, format, .. }) => {
+                let expr = Box::new(match digits {
+                    None => Expr::value(sqlparser::ast::Value::Placeholder(placeholder.clone())),
+                    Some(digits) => time_precision::rounded(self.current_time(ColumnType::TimestampTz, &[])?, digits),
+                });
                 let name = text(&data_type.to_string());
                 Ok(call("as_written", vec![Expr::Cast { kind, expr, data_type, array, format }, name]))
             }
-            _ => Err(Error::new(Code::Unsupported, "it rounds the current time")),
+            _ => Err(Error::new(Code::Unsupported, "the current time is out of range")),
         }
     }
 }
@@ -150,13 +153,12 @@ fn current_time_type(name: &str) -> Option<ColumnType> {
     })
 }
 
-/// Rounds the statement's time for `CURRENT_TIMESTAMP(digits)` or `now(digits)`. Other arguments have no effect:
-/// earlier releases accepted them.
-fn rounded(now_us: i64, args: &[Expr]) -> i64 {
-    let [digits] = args else { return now_us };
-    let Some(Ok(model::Value::Integer(digits @ 0..))) = literal::constant(digits) else { return now_us };
-    let unit: i64 = (digits..6).map(|_| 10).product();
-    (now_us + unit / 2) / unit * unit
+/// The precision of `CURRENT_TIMESTAMP(digits)` or `now(digits)`, if it rounds. Other arguments have no effect: earlier
+/// releases accepted them.
+fn precision_of(args: &[Expr]) -> Option<u8> {
+    let [digits] = args else { return None };
+    let Some(Ok(model::Value::Integer(digits))) = literal::constant(digits) else { return None };
+    u8::try_from(digits).ok().filter(|digits| *digits < DIGITS_MAX)
 }
 
 /// Renames a function. Some aggregates have a separate implementation for windows.
@@ -187,7 +189,7 @@ fn unify_default_type(function: &mut Function) {
 }
 
 /// Returns the positional arguments; an empty list if any argument is not a plain expression.
-fn arguments(function: &Function) -> Vec<Expr> {
+pub(super) fn arguments(function: &Function) -> Vec<Expr> {
     let FunctionArguments::List(list) = &function.args else { return Vec::new() };
     let plain = |arg: &FunctionArg| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr.clone()),

@@ -20,41 +20,64 @@
 //! | `a COLLATE "C"`                              | `a`                                          |
 //! | `1e3`, `U&'\0061'`                           | an exact decimal, a plain string              |
 
+mod array_casts;
 mod arrays;
 mod calls;
+mod catalog_casts;
 mod grouping;
 mod interval;
+mod jsonb;
 mod lateral;
+mod named_casts;
 mod newlines;
+mod numeric_casts;
+mod quantified;
 mod rows;
+mod session;
+mod time_precision;
 mod typed;
 pub mod untyped;
 pub mod volatile;
 
+use crate::cluster::Schema;
+use crate::syntax::collation::check_collation;
+use crate::syntax::parameter::Parameters;
 use crate::syntax::{fold_case, parts};
 pub use calls::is_rewritten_aggregate;
 use generics::walk;
 use model::{Code, Error, Result};
+use postgres::session::ClientSession;
 pub use rows::ExprCopyBudget;
 use sqlparser::ast::{
     self, BinaryOperator, Expr, Fetch, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
     Ident, LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, Value,
 };
 use std::collections::HashMap;
-use std::time::{SystemTime, UNIX_EPOCH};
+use zones::TimeZone;
 
-/// Rewrites a query in place. `time_placeholder` stands for the statement's time in a plan that will be cached.
+/// Rewrites a query in place. `parameters` has the placeholders of a plan that will be cached.
 ///
 /// Errors: `Unsupported` for SQL that cannot be rewritten, `InvalidStatement` for rows of different lengths.
-pub fn rewrite_query(query: &mut Query, time_placeholder: Option<String>) -> Result<()> {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
+pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<&Parameters>) -> Result<()> {
+    let client = schema.client_session().map(AsRef::as_ref);
+    let sets_variables = client.is_some() && session::sets_variables(query)?;
+    if !schema.supports_jsonb() {
+        crate::syntax::jsonb::spell_as_json(query)?;
+    }
+    array_casts::spell_dimensions(query)?;
+    named_casts::rewrite_as_calls(query, schema)?;
+    if client.is_some() {
+        numeric_casts::rewrite(query, parameters)?;
+    }
     walk::change(
         query,
         &mut QueryRewriter {
             name_count: 0,
-            now_us,
-            time_placeholder,
+            client,
+            sets_variables,
+            zone: schema.time_zone(),
+            now_us: schema.now_us(),
+            time_placeholder: parameters.and_then(Parameters::statement_time),
             copies: ExprCopyBudget::new(),
             first_casts: HashMap::new(),
         },
@@ -62,7 +85,11 @@ pub fn rewrite_query(query: &mut Query, time_placeholder: Option<String>) -> Res
     arrays::rewrite_as_calls(query)
 }
 
-struct QueryRewriter {
+struct QueryRewriter<'s> {
+    client: Option<&'s ClientSession>,
+    /// Whether the query calls `set_config`.
+    sets_variables: bool,
+    zone: TimeZone,
     /// The number of names generated so far.
     name_count: usize,
     /// The statement's time, in microseconds since 1970-01-01 UTC.
@@ -74,7 +101,7 @@ struct QueryRewriter {
     first_casts: HashMap<String, String>,
 }
 
-impl walk::RewritingVisitor for QueryRewriter {
+impl walk::RewritingVisitor for QueryRewriter<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         if let Some(fetch) = query.fetch.take() {
             query.limit_clause = Some(limit_of(fetch, query.limit_clause.take())?);
@@ -132,23 +159,30 @@ impl walk::RewritingVisitor for QueryRewriter {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        catalog_casts::rewrite_as_call(expr);
         typed::cast_literal_compared_with_uuids(expr);
-        Ok(())
+        typed::name_substring_by_pattern(expr);
+        quantified::expand_array_literal(expr)
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         newlines::let_dot_match_newline(expr);
+        let digits = time_precision::take_digits(expr);
         if let Some(other) = typed::rewrite_expr(expr) {
             *expr = other;
         } else if let Some(other) = self.expression(expr)? {
             *expr = other;
         }
+        if let Some(digits) = digits {
+            *expr = time_precision::rounded(std::mem::replace(expr, null()), digits);
+        }
+        self.cast_to_client_type(expr);
         hide_row_number(expr);
         Ok(())
     }
 }
 
-impl QueryRewriter {
+impl QueryRewriter<'_> {
     fn expression(&mut self, expr: &mut Expr) -> Result<Option<Expr>> {
         Ok(match expr {
             Expr::Like { any: true, .. } | Expr::ILike { any: true, .. } => self.expand_like_list(expr)?,
@@ -177,7 +211,10 @@ impl QueryRewriter {
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
-                None => self.rewrite_row_any(left, compare_op, right)?,
+                None => match self.rewrite_row_any(left, compare_op, right)? {
+                    None => quantified::compare_with_elements(left, compare_op, right, false)?,
+                    of_rows => of_rows,
+                },
             },
             Expr::AllOp { left, compare_op, right } => match array_items(right) {
                 Some(list) => {
@@ -185,7 +222,10 @@ impl QueryRewriter {
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
-                None => self.rewrite_row_all(left, compare_op, right)?,
+                None => match self.rewrite_row_all(left, compare_op, right)? {
+                    None => quantified::compare_with_elements(left, compare_op, right, true)?,
+                    of_rows => of_rows,
+                },
             },
             Expr::BinaryOp { op, .. } if is_unsupported_operator(op) => {
                 return Err(Error::new(Code::Unsupported, format!("operator {op} is not supported")));
@@ -214,11 +254,7 @@ impl QueryRewriter {
                 None
             }
             Expr::Collate { expr: inner, collation } => {
-                let collation = collation.to_string();
-                if !BYTEWISE_COLLATIONS.contains(&collation.trim_matches('"').to_lowercase().as_str()) {
-                    let error = Error::new(Code::Unsupported, format!("collation {collation} is not supported"));
-                    return Err(error.with_hint("strings are ordered by their bytes, as in collation \"C\""));
-                }
+                check_collation(collation)?;
                 Some(inner.as_ref().clone())
             }
             Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_) if grouping::needs_expansion(expr) => {
@@ -240,7 +276,7 @@ impl QueryRewriter {
     }
 }
 
-impl QueryRewriter {
+impl QueryRewriter<'_> {
     /// Gives a CAST a distinct name, since the planner names it after its operand. A literal is not wrapped for the
     /// first type that it is cast to, so that the planner sees a constant where it requires one.
     fn cast_named(&mut self, cast: &Expr) -> Option<Expr> {
@@ -260,13 +296,13 @@ impl QueryRewriter {
 /// Whether the parser accepts the operator but DataFusion does not implement it.
 fn is_unsupported_operator(op: &BinaryOperator) -> bool {
     use BinaryOperator as O;
-    matches!(op, O::AtAt | O::AtQuestion | O::HashMinus | O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
+    matches!(op, O::AtAt | O::AtQuestion | O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
 }
 
 /// The maximum digits of a decimal. DataFusion supports longer ones, but results cannot hold them.
 const EXACT_DIGITS_MAX: usize = 38;
 
-impl QueryRewriter {
+impl QueryRewriter<'_> {
     /// Expands `a LIKE ANY (ARRAY[p, q])` with OR, and `a LIKE ALL (...)` with AND. The parser reads ALL as a function.
     fn expand_like_list(&mut self, expr: &Expr) -> Result<Option<Expr>> {
         let (Expr::Like { any, expr: value, pattern, .. } | Expr::ILike { any, expr: value, pattern, .. }) = expr
@@ -305,9 +341,6 @@ fn all_of(expr: &Expr) -> Option<&Expr> {
         _ => None,
     }
 }
-
-/// The collations that order strings by their bytes.
-const BYTEWISE_COLLATIONS: [&str; 4] = ["c", "posix", "ucs_basic", "default"];
 
 /// Whether parentheses around the expression can matter. The planner gives `a - (b - c)` and `a - b - c` the same name.
 fn is_arithmetic(expr: &Expr) -> bool {

@@ -82,7 +82,7 @@ pub fn test_each_value(row: &Expr, test: impl Fn(Box<Expr>) -> Expr) -> Option<E
     Some(chain_conditions(row.iter().map(|value| test(Box::new(value.clone()))), BinaryOperator::And, true))
 }
 
-impl QueryRewriter {
+impl QueryRewriter<'_> {
     /// Rewrites a comparison of two rows, or of a row and a single-row subquery.
     pub fn rewrite_row_comparison(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), row_of(right)) {

@@ -15,12 +15,13 @@
 
 use crate::engine::functions::{arrays, matches, zones};
 use crate::engine::rewrite::{binary, call, is_text_literal, text};
+use crate::syntax::jsonb::is_jsonb_call;
 use crate::syntax::literal;
-use crate::syntax::types::{column_type, element_of};
+use crate::syntax::types::{array_type, column_type, element_of, without_time_precision};
 use model::ColumnType;
 use sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr,
-    FunctionArguments, ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
+    AccessExpr, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
 };
 
 /// Rewrites an expression for the planner; None if it needs no change.
@@ -37,8 +38,7 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, format: None, .. } => {
             let (depth @ 1.., element) = element_of(data_type) else { return None };
             let ty = column_type(element).ok().filter(is_marked)?;
-            let array_of = |inner, _| DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(inner), None));
-            let texts = cast(value.as_ref().clone(), (0..depth).fold(DataType::Text, array_of));
+            let texts = cast(value.as_ref().clone(), array_type(DataType::Text, depth));
             let depth = literal::expression(&model::Value::Integer(depth as i64));
             call(arrays::NAME, vec![texts, text(&ty.to_string()), depth])
         }
@@ -97,6 +97,19 @@ pub fn cast_literal_compared_with_uuids(expr: &mut Expr) {
     }
 }
 
+/// Recognises `"substring"(a, 'x+'::text)`, as which `pg_dump` writes a search by a regular expression.
+pub fn name_substring_by_pattern(expr: &mut Expr) {
+    let Expr::Function(function) = expr else { return };
+    if let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+        (&mut function.name.0[..], &function.args)
+        && name.value == "substring"
+        && let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern))] = &list.args[..]
+        && matches!(pattern, Expr::Cast { data_type: DataType::Text, .. })
+    {
+        matches::SUBSTRING.clone_into(&mut name.value);
+    }
+}
+
 /// Clamps the bounds of an array slice, and fills in missing ones.
 fn clamp_slice(access: &AccessExpr) -> AccessExpr {
     let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) = access else {
@@ -152,6 +165,7 @@ fn unify_column_type(values: &mut Values, column: usize) {
     for cell in cells {
         match special {
             Some(ColumnType::Uuid) if marked_type(cell) != special => *cell = cast(cell.clone(), DataType::Uuid),
+            Some(ColumnType::Jsonb) if marked_type(cell) != special => *cell = cast(cell.clone(), DataType::JSONB),
             Some(_) if marked_type(cell) != special => *cell = cast(cell.clone(), DataType::JSON),
             Some(_) => {}
             // Strings of different declared lengths become plain text.
@@ -176,7 +190,7 @@ fn explicit_type(expr: &Expr) -> Option<Option<DataType>> {
     };
     let ty = column_type(written).ok().filter(|ty| !is_text(*ty))?;
     let is_number = ty.is_integer() || matches!(ty, ColumnType::Real | ColumnType::Double | ColumnType::Decimal { .. });
-    Some((!is_number).then(|| written.clone()))
+    Some((!is_number).then(|| without_time_precision(written)))
 }
 
 fn is_text(ty: ColumnType) -> bool {
@@ -188,15 +202,15 @@ fn marked_type(expr: &Expr) -> Option<ColumnType> {
     let ty = match expr {
         Expr::Nested(inner) => return marked_type(inner),
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => data_type,
-        _ => return None,
+        other => return is_jsonb_call(other).then_some(ColumnType::Jsonb),
     };
     column_type(ty).ok().filter(is_marked)
 }
 
 fn is_marked(ty: &ColumnType) -> bool {
-    matches!(ty, ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } | ColumnType::Varchar { .. })
+    ty.is_json() || matches!(ty, ColumnType::Uuid | ColumnType::Char { .. } | ColumnType::Varchar { .. })
 }
 
-fn cast(expr: Expr, data_type: DataType) -> Expr {
+pub fn cast(expr: Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr: Box::new(expr), data_type, array: false, format: None }
 }

@@ -3,7 +3,7 @@
 //! arguments, which `plan::semantics::shared_values` computes once.
 
 use crate::engine::functions::markers::{ARGUMENT_FUNCTION, WITH_ARGUMENTS_FUNCTION};
-use crate::engine::rewrite::{all_of, array_items, call, null, text};
+use crate::engine::rewrite::{all_of, array_items, call, is_text_literal, null, text};
 use crate::syntax::call::ExprRewriteHazards;
 use generics::walk;
 use model::Result;
@@ -19,7 +19,7 @@ fn copies_operand(expr: &Expr) -> bool {
     };
     match expr {
         Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
-            array_items(right).is_some() || is_row(left)
+            array_items(right).is_some() || is_text_literal(right) || is_row(left)
         }
         Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } => *any || all_of(pattern).is_some(),
         Expr::InList { expr, .. } | Expr::InSubquery { expr, .. } => is_row(expr),

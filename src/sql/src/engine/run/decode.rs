@@ -8,12 +8,14 @@
 //! The bytes come from disk and the network. Any input gives a batch or `Corrupted`, never a panic.
 
 use crate::cluster::{ColumnarCopyState, TupleBatch};
+use crate::engine::functions::arrays::list_of;
+use crate::engine::functions::intervals::parse_all;
 use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{
-    Array, ArrayRef, BinaryViewBuilder, BooleanBuilder, Decimal128Array, NullBufferBuilder, PrimitiveArray,
+    Array, ArrayRef, AsArray, BinaryViewBuilder, BooleanBuilder, Decimal128Array, NullBufferBuilder, PrimitiveArray,
     RecordBatch, RecordBatchOptions, StringViewBuilder,
 };
-use datafusion::arrow::buffer::NullBuffer;
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type,
     SchemaRef, Time64MicrosecondType, TimestampMicrosecondType,
@@ -206,7 +208,7 @@ fn object_length(bytes: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-/// Returns the size of an object whose length follows its marker, or of a nested one, which no column type uses.
+/// Returns the size of an object whose length follows its marker, or of an array.
 #[inline(never)]
 fn long_length(bytes: &[u8], at: usize) -> Option<usize> {
     Some(match bytes[at] {
@@ -257,7 +259,11 @@ fn decode_column(bytes: &[u8], starts: &[u32], ty: ColumnType) -> Option<ArrayRe
             let array = Decimal128Array::new(values.into(), nulls);
             Arc::new(array.with_precision_and_scale(precision, scale as i8).ok()?)
         }
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => decode_text(bytes, starts)?,
+        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Jsonb | T::Inet | T::Enum(_) => {
+            decode_text(bytes, starts)?
+        }
+        T::Interval => parse_all(decode_text(bytes, starts)?.as_string_view()).ok()?,
+        T::Array(element) => decode_arrays(bytes, starts, element.into())?,
         T::Uuid => decode_uuid(bytes, starts)?,
         T::Varbinary => decode_binary(bytes, starts)?,
     })
@@ -390,6 +396,23 @@ fn string(bytes: &[u8], at: usize) -> Option<&[u8]> {
         _ => return None,
     };
     bytes.get(at + head..at + head + length)
+}
+
+/// Finds the elements of all arrays, and decodes them as one column.
+fn decode_arrays(bytes: &[u8], starts: &[u32], element: ColumnType) -> Option<ArrayRef> {
+    let (mut elements, mut lengths) = (Vec::new(), Vec::with_capacity(starts.len()));
+    for &start in starts {
+        let (length, header) = if is_null(bytes, start) { (0, 0) } else { array_header(bytes.get(start as usize..)?)? };
+        let mut at = start as usize + header;
+        for _ in 0..length {
+            elements.push(u32::try_from(at).ok()?);
+            at += object_length(bytes, at)?;
+        }
+        lengths.push(length);
+    }
+    let values = decode_column(bytes, &elements, if element == ColumnType::Uuid { ColumnType::Text } else { element })?;
+    let nulls = starts.iter().map(|start| !is_null(bytes, *start)).collect();
+    Some(Arc::new(list_of(values, OffsetBuffer::from_lengths(lengths), Some(nulls)).ok()?))
 }
 
 fn decode_text(bytes: &[u8], starts: &[u32]) -> Option<ArrayRef> {

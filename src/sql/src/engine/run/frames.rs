@@ -24,7 +24,7 @@ use datafusion::arrow::ipc::reader::StreamDecoder;
 use datafusion::arrow::ipc::root_as_message;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_map_len, write_nil, write_str, write_uint};
-use model::{Code, Error, Result, TableId};
+use model::{Code, Error, ErrorDetails, Result, TableId};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -227,6 +227,7 @@ pub fn error_frame(error: &Error) -> Vec<u8> {
         Some(hint) => write_str(&mut frame, hint),
         None => write_nil(&mut frame),
     }
+    error.details.iter().for_each(|details| details.write(&mut frame));
     frame
 }
 
@@ -286,7 +287,9 @@ impl FrameDecoder {
                 let number = u32::try_from(reader.uint()?).map_err(|_| malformed())?;
                 let code = Code::from_number(number).unwrap_or(Code::Internal);
                 let error = Error::new(code, reader.str()?);
-                Err(if reader.take_nil() { error } else { error.with_hint(reader.str()?) })
+                let error = if reader.take_nil() { error } else { error.with_hint(reader.str()?) };
+                let details = (!reader.is_empty()).then(|| ErrorDetails::read(&mut reader)).transpose()?;
+                Err(Error { details, ..error })
             }
             _ => Err(malformed()),
         }

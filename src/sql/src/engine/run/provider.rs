@@ -3,6 +3,7 @@
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::engine::errors::{missing_parameter, to_datafusion_error};
 use crate::engine::functions::arrays::array_of;
+use crate::engine::functions::catalog::QueryCatalog;
 use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::run::ranges::{can_narrow_scan, choose_access_path};
 use crate::engine::run::scan::ScanExec;
@@ -10,7 +11,7 @@ use crate::engine::run::series::{self, Series};
 use crate::engine::run::system::SystemRows;
 use crate::engine::types::{TYPE_MARK, arrow_type, scalar_of, table_schema};
 use crate::syntax::PUBLIC_SCHEMA;
-use crate::syntax::types::{column_type, element_of};
+use crate::syntax::types::{check_no_time_rounding, column_type, element_of};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, SchemaRef};
 use datafusion::catalog::streaming::StreamingTable;
@@ -100,6 +101,7 @@ impl TypePlanner for CastTypePlanner {
             return Ok(None);
         }
         if let (depth @ 1.., element) = element_of(ty) {
+            check_no_time_rounding(element, "in an array").map_err(to_datafusion_error)?;
             let element = arrow_type(column_type(element).map_err(to_datafusion_error)?);
             return Ok(Some(Arc::new(Field::new("", array_of(element, depth), true))));
         }
@@ -107,7 +109,7 @@ impl TypePlanner for CastTypePlanner {
         let field = Field::new("", arrow_type(ty), true);
         // Add type metadata only for types that Arrow does not distinguish, because all rows of VALUES must have the
         // same metadata.
-        let is_plain = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json);
+        let is_plain = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json | T::Jsonb);
         let mark = || [(TYPE_MARK.to_owned(), ty.to_string())].into();
         Ok(Some(Arc::new(if is_plain { field } else { field.with_metadata(mark()) })))
     }
@@ -117,6 +119,8 @@ impl TypePlanner for CastTypePlanner {
 pub struct CatalogContext<'a> {
     pub state: &'a SessionState,
     pub schema: Arc<dyn Schema>,
+    pub catalog: &'a Arc<QueryCatalog>,
+    pub planners: &'a [Arc<dyn ExprPlanner>],
     pub scans: Arc<AtomicU32>,
     /// The statement's parameters, in their order.
     pub params: &'a [Value],
@@ -160,7 +164,7 @@ impl ContextProvider for CatalogContext<'_> {
         let is_whole = name.schema() == Some(HIDDEN_COLUMNS_SCHEMA);
         let in_schema = name.schema().unwrap_or(PUBLIC_SCHEMA);
         if let Some(columns) = self.schema.system_columns(in_schema, name.table()) {
-            return streaming_table(SystemRows::new(Arc::clone(&self.schema), columns, (in_schema, name.table())));
+            return streaming_table(SystemRows::new(self.catalog, columns, (in_schema, name.table())));
         }
         let qualified = name.schema().is_some_and(|schema| schema != "public" && !is_whole);
         let table = if qualified { None } else { self.schema.table(name.table()) };
@@ -186,7 +190,7 @@ impl ContextProvider for CatalogContext<'_> {
     }
 
     fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
-        self.state.expr_planners()
+        self.planners
     }
 
     fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
@@ -194,7 +198,7 @@ impl ContextProvider for CatalogContext<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.state.scalar_functions().get(name).cloned()
+        self.state.scalar_functions().get(name).cloned().or_else(|| self.catalog.function(name))
     }
 
     fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {

@@ -144,6 +144,12 @@ fn collect(table: &Table, predicate: &Expr, known: &mut BTreeMap<usize, Constrai
                 restrict(known, column, value, op);
             }
         }
+        // The predicate of a partial index.
+        Expr::Column(_) => {
+            if let Some(column) = column_of(table, predicate).filter(|at| table.columns[*at].is_key_column()) {
+                restrict(known, column, Value::Boolean(true), Operator::Eq);
+            }
+        }
         Expr::InList(InList { expr, list, negated: false }) => {
             let Some(column) = column_of(table, expr) else { return };
             let values: Option<Vec<Value>> = list.iter().map(|item| literal(table, column, item)).collect();
@@ -219,7 +225,9 @@ fn column_and_literal(table: &Table, column: &Expr, value: &Expr) -> Option<(usi
 
 fn column_of(table: &Table, expr: &Expr) -> Option<usize> {
     match expr {
-        Expr::Column(column) => table.column_position(&column.name),
+        Expr::Column(column) => {
+            table.columns.iter().position(|own| own.name == column.name && (!own.hidden || own.is_key_column()))
+        }
         _ => None,
     }
 }
@@ -235,13 +243,17 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
 /// Chooses the index that the constraints restrict most, and its ranges.
 fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> AccessPath {
     let primary = (0, &table.primary_key, true);
-    let secondary = table.indexes.iter().map(|index| (index.id, &index.columns, index.unique));
+    let secondary = table.built_indexes().map(|index| (index.id, &index.columns, index.unique));
     let mut best = (AccessPath::full(), 0);
     for (index, columns, unique) in std::iter::once(primary).chain(secondary) {
         let (ranges, pinned, tail) = ranges(columns, known);
         let is_lookup = pinned == columns.len();
         // Prefer a whole unique key, then the longest prefix of equalities, then a range on the next column.
-        let score = usize::from(is_lookup && unique) * 1000 + pinned * 10 + usize::from(tail);
+        // The predicate of a partial index may hold for most rows, so it counts least.
+        let predicate =
+            usize::from(pinned > 0 && table.indexes.iter().any(|it| it.id == index && it.predicate().is_some()));
+        let score =
+            usize::from(is_lookup && unique) * 1000 + (pinned - predicate) * 10 + usize::from(tail) * 2 + predicate;
         if score > best.1 {
             let rows_max = (is_lookup && unique).then_some(ranges.len());
             best = (AccessPath { index, ranges, buckets: None, rows_max }, score);

@@ -283,8 +283,7 @@ fn index_name(table: &Table, index: u32) -> &str {
 }
 
 fn write_ranges(f: &mut fmt::Formatter<'_>, table: &Table, access: &AccessPath) -> fmt::Result {
-    let columns: Vec<&str> =
-        index_columns(table, access.index).iter().map(|at| table.columns[*at].name.as_str()).collect();
+    let columns: Vec<&str> = index_columns(table, access.index).iter().map(|at| table.columns[*at].label()).collect();
     let shown = access.ranges.iter().filter_map(|range| show_range(&columns, range)).collect::<Vec<_>>();
     if access.ranges.is_empty() {
         return f.write_str(", ranges=[none]");

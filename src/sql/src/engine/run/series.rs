@@ -32,7 +32,10 @@ impl Series {
         let values = args.iter().map(|arg| evaluate_constant(state, arg)).collect::<DfResult<Vec<_>>>()?;
         let types: Vec<DataType> = values.iter().map(ScalarValue::data_type).collect();
         let ty = series_type(&types.iter().collect::<Vec<_>>()).ok_or_else(invalid_series_arguments)?;
-        Ok(Self { schema: Arc::new(Schema::new(vec![Field::new(NAME, ty, false)])), range: series_range(&values)? })
+        Ok(Self {
+            schema: Arc::new(Schema::new(vec![Field::new(NAME, ty, false)])),
+            range: series_range(&values, zones::TimeZone::UTC)?,
+        })
     }
 }
 

@@ -1,7 +1,9 @@
 //! System tables in FROM. Their rows are generated when the query runs, on the instance that received it.
 
-use crate::cluster::{Schema, SystemColumns};
-use crate::engine::errors::to_datafusion_error;
+use crate::cluster::SystemColumns;
+use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
+use crate::engine::functions::catalog::QueryCatalog;
+use crate::engine::functions::catalog_values::{array_from, arrow_type_of};
 use crate::engine::types::{arrow_type, scalar_of};
 use datafusion::arrow::datatypes::{DataType, Field, Schema as ArrowSchema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -12,25 +14,62 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::TryFutureExt;
 use futures::stream::iter;
-use model::Value;
+use model::{ColumnType, Value};
+use pgcatalog::relations::Relation;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct SystemRows {
     arrow: SchemaRef,
-    schema: Arc<dyn Schema>,
+    catalog: Arc<QueryCatalog>,
+    columns: SystemColumns,
     /// The schema name and the table name.
     name: (String, String),
 }
 
 impl SystemRows {
-    pub fn new(schema: Arc<dyn Schema>, columns: SystemColumns, name: (&str, &str)) -> Self {
-        let fields: Vec<Field> = columns.iter().map(|(name, ty)| Field::new(*name, arrow_type(*ty), true)).collect();
-        Self { arrow: Arc::new(ArrowSchema::new(fields)), schema, name: (name.0.to_owned(), name.1.to_owned()) }
+    pub fn new(catalog: &Arc<QueryCatalog>, columns: SystemColumns, name: (&str, &str)) -> Self {
+        let own_field = |(name, ty): &(&str, ColumnType)| Field::new(*name, arrow_type(*ty), true);
+        let fields: Vec<Field> = match columns {
+            SystemColumns::Own(own) => own.iter().map(own_field).collect(),
+            SystemColumns::Sequence => pgcatalog::sequences::COLUMNS.iter().map(own_field).collect(),
+            SystemColumns::Catalog(relation) => {
+                catalog.note_use();
+                relation.all_columns().map(|(name, ty)| Field::new(name, arrow_type_of(ty), true)).collect()
+            }
+        };
+        let (arrow, name) = (Arc::new(ArrowSchema::new(fields)), (name.0.to_owned(), name.1.to_owned()));
+        Self { arrow, catalog: Arc::clone(catalog), columns, name }
+    }
+
+    async fn rows(&self) -> DfResult<Vec<Vec<Value>>> {
+        self.catalog.schema.system_rows(&self.name.0, &self.name.1).await.map_err(to_datafusion_error)
+    }
+
+    /// The batches of most relations are cached until the schema changes.
+    async fn catalog_batch(&self, relation: &'static Relation) -> DfResult<RecordBatch> {
+        let convert = |mut rows: Vec<Vec<Value>>| -> DfResult<RecordBatch> {
+            let column = |(at, field): (usize, &Arc<Field>)| {
+                let take = |row: &mut Vec<Value>| {
+                    row.get_mut(at).map_or(Value::Null, |cell| std::mem::replace(cell, Value::Null))
+                };
+                array_from(rows.iter_mut().map(take).collect(), field.data_type())
+            };
+            let columns = self.arrow.fields().iter().enumerate().map(column).collect::<DfResult<_>>()?;
+            Ok(RecordBatch::try_new(self.arrow.clone(), columns)?)
+        };
+        if relation.describes_sessions() {
+            return convert(self.rows().await?);
+        }
+        let batch = self.catalog.open()?.rows_as(relation, |rows| convert(rows).map_err(from_datafusion_error));
+        batch.map_err(to_datafusion_error)
     }
 
     async fn batch(self) -> DfResult<RecordBatch> {
-        let rows = self.schema.system_rows(&self.name.0, &self.name.1).await.map_err(to_datafusion_error)?;
+        if let SystemColumns::Catalog(relation) = self.columns {
+            return self.catalog_batch(relation).await;
+        }
+        let rows = self.rows().await?;
         if rows.is_empty() {
             return Ok(RecordBatch::new_empty(self.arrow.clone()));
         }

@@ -91,7 +91,7 @@ pub(super) fn add_foreign_key(
     });
     let mut changes = Vec::new();
     if !table.has_index_beginning_with(&columns) {
-        let index = Index { id: 0, name: free_name(table, index_name(&name)), columns: columns.clone(), unique: false };
+        let index = index_for_foreign_key(table, &name, &columns);
         changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
     }
     let key = ForeignKey {
@@ -111,6 +111,12 @@ pub(super) fn add_foreign_key(
     Ok(changes)
 }
 
+/// The index for a foreign key whose table has none that begins with its columns.
+pub(super) fn index_for_foreign_key(table: &Table, constraint: &str, columns: &[usize]) -> Index {
+    let name = free_name(table, index_name(constraint));
+    Index { id: 0, name, columns: columns.to_vec(), unique: false, is_standalone: false, definition: None }
+}
+
 /// Errors: `InvalidStatement` if ON DELETE sets a column that is not one of the referencing columns.
 fn delete_set_parts(draft: &ForeignKeyDraft, names: NameResolver<'_>) -> Result<Vec<usize>> {
     let part = |name: &Name| {
@@ -124,7 +130,7 @@ fn delete_set_parts(draft: &ForeignKeyDraft, names: NameResolver<'_>) -> Result<
 
 /// The name of the index that is created for a foreign key. It differs from the default name of an index on the same
 /// columns, because scripts that were written for PostgreSQL create one themselves.
-fn index_name(constraint: &str) -> String {
+pub(super) fn index_name(constraint: &str) -> String {
     format!("{}_idx", shortened(constraint))
 }
 
@@ -133,7 +139,7 @@ fn shortened(name: &str) -> &str {
 }
 
 /// Appends a number to the name if a constraint or an index has it.
-fn free_name(table: &Table, base: String) -> String {
+pub(super) fn free_name(table: &Table, base: String) -> String {
     let is_free = |name: &String| !table.has_constraint(name) && table.indexes.iter().all(|index| index.name != *name);
     let numbered = (1..).map(|number| format!("{base}{number}"));
     std::iter::once(base.clone()).chain(numbered).find(is_free).unwrap_or_default()

@@ -2,9 +2,12 @@
 
 use crate::front::parse::ddl::check_text;
 use crate::front::program::{ExprContext, Form, Scope, class_of, columns_of, compile_with_cast, is_assignable};
+use crate::front::statement::DeclaredType;
 use crate::syntax::parts::quoted;
 use model::conversion::convert;
+use model::precision::{DIGITS_MAX, fit, rounded_digits};
 use model::program::Step;
+use model::types::TypeSpelling;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::Expr;
 
@@ -17,19 +20,24 @@ pub(in crate::front) fn type_change_alterations(
     table: &Table,
     original: &Table,
     at: usize,
-    ty: ColumnType,
+    &DeclaredType { ty, spelling, ref domain }: &DeclaredType,
     using: Option<&Expr>,
     form: Form,
 ) -> Result<Vec<Alteration>> {
     let column = &table.columns[at];
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
-    let using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let mut using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let digits = |spelling| rounded_digits(spelling).unwrap_or(DIGITS_MAX);
+    let is_copy = column.ty == ty && using.steps == [Step::Column(at), Step::Convert { from: Some(ty), to: ty }];
+    if !is_copy || digits(spelling) < digits(column.spelling) {
+        using.steps.extend(rounded_digits(spelling).map(Step::RoundTime));
+    }
     let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
     let is_widened = column.ty.widens_to(ty) && using.steps.iter().all(only_casts);
     let change = match is_widened {
-        true => Alteration::SetType { column: column.name.clone(), ty },
-        false => Alteration::Convert { column: column.name.clone(), ty, using },
+        true => Alteration::SetType { column: column.name.clone(), ty, spelling },
+        false => Alteration::Convert { column: column.name.clone(), ty, spelling, using },
     };
     // Basic steps do not depend on the width of a column, but an expression of the engine is planned for its types.
     let is_affected = |check: &&Check| {
@@ -38,8 +46,11 @@ pub(in crate::front) fn type_change_alterations(
     let mut after = table.clone();
     change.apply(&mut after)?;
     let mut alterations = vec![change];
-    if !is_widened {
-        alterations.extend(default(column, ty)?);
+    if !is_widened && column.has_own_default() {
+        alterations.extend(default(column, ty, spelling)?);
+    }
+    if domain.is_some() || column.domain.is_some() {
+        alterations.push(Alteration::SetDomain { column: column.name.clone(), domain: domain.clone() });
     }
     for check in table.checks.iter().filter(is_affected) {
         let Some(expr) = condition_of(check, table)? else { continue };
@@ -68,7 +79,11 @@ fn condition_of(check: &Check, table: &Table) -> Result<Option<Expr>> {
 /// conversions. Rows keep the old values there until the schema change is committed.
 fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
     let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
-        while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {
+        // A new column with a volatile default is derived too, but not from an earlier column.
+        while at >= original.columns.len()
+            && table.rewrites.derived.contains_key(&at)
+            && table.rewrites.source_column(at) < at
+        {
             at = table.rewrites.source_column(at);
         }
         (name, at, table.columns[at].ty)
@@ -77,12 +92,12 @@ fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, Colu
 }
 
 /// The column's default for the new type, if it has one.
-fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
+fn default(column: &Column, ty: ColumnType, spelling: Option<TypeSpelling>) -> Result<Option<Alteration>> {
     let unfit = || {
         let message = format!("the default of column \"{}\" cannot be converted to {ty}", column.name);
         Error::new(Code::WrongType, message).with_hint("DROP DEFAULT first, and SET DEFAULT afterwards")
     };
-    let default = column.default.clone().map(|value| convert(value, Some(column.ty), ty));
+    let default = column.default.clone().map(|value| fit(convert(value, Some(column.ty), ty)?, spelling));
     let (default, generated) = (default.transpose().map_err(|_| unfit())?, column.generated.clone());
     if generated.is_some() && !is_assignable(class_of(column.ty), ty) {
         return Err(unfit());

@@ -5,7 +5,7 @@
 use crate::cluster::{
     Authorizer, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation,
     PlacementStatement, QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
-    Schema, ScriptInput, TupleBatch,
+    Schema, ScriptInput, TableChanges, TupleBatch,
 };
 use crate::front::ddl::constraints;
 use crate::result::StatementResult;
@@ -14,6 +14,7 @@ use model::{
     AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
     TransactionModes, Value,
 };
+use postgres::session::ClientSession;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -53,6 +54,10 @@ impl DdlRecorder {
 impl Authorizer for DdlRecorder {
     fn user(&self) -> String {
         self.cluster.user()
+    }
+
+    fn client_session(&self) -> Option<Arc<ClientSession>> {
+        self.cluster.client_session()
     }
 
     fn is_admin(&self) -> bool {
@@ -132,6 +137,14 @@ impl DataWriter for DdlRecorder {
         Err(Error::internal("a batch of schema changes cannot write rows"))
     }
 
+    async fn write_together(&self, _: Vec<TableChanges>, _: Instant) -> Result<Vec<u64>> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn stage(&self, _: &Arc<Table>, _: Vec<(model::BucketId, Vec<u8>)>, _: Instant) -> Result<u64> {
+        Err(unsupported("write rows"))
+    }
+
     async fn lock_rows(&self, _: LockRequest, _: Instant) -> Result<Vec<RowLock>> {
         Err(unsupported("lock rows"))
     }
@@ -157,7 +170,7 @@ impl DataWriter for DdlRecorder {
     }
 
     fn random(&self) -> Result<[u8; 16]> {
-        Err(unsupported("generate random values"))
+        self.cluster.random()
     }
 }
 

@@ -1,9 +1,19 @@
 //! Turns parsed DDL into changes of the catalog, by resolving its names in one version of the schema.
 
+mod comments;
+mod constraint_names;
 pub(super) mod constraints;
 mod convert;
+mod dependents;
 pub(super) mod draft;
+mod extensions;
+pub(super) mod format_10;
+mod generated_columns;
+mod indexes;
+mod new_column;
 mod older_formats;
 pub(super) mod schema_change;
+mod sequences;
 mod signature;
 mod time_zones;
+mod user_types;

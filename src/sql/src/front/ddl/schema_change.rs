@@ -1,8 +1,12 @@
 //! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::ddl::time_zones::check_no_named_zones;
-use crate::front::ddl::{constraints, convert, older_formats};
+use crate::front::ddl::new_column::FillInputs;
+use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
+use crate::front::ddl::{
+    comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, indexes, new_column,
+    older_formats, sequences, user_types,
+};
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
@@ -10,6 +14,8 @@ use crate::front::program::{Form, columns_of};
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
+use model::sequence_change::SequenceChange;
+use model::types::TypeSpelling;
 use model::{Alteration, Check, Code, Column, Error, Generated, Index, Result, SchemaChange, Table, View};
 use sqlparser::ast::Expr;
 use std::sync::Arc;
@@ -22,6 +28,8 @@ pub(in crate::front) struct Context {
     pub view: Option<View>,
     /// The schema before the ALTER TABLE that the action is a part of, if other parts come before it.
     pub original: Option<Arc<dyn Schema>>,
+    /// The time of the statement, if it has several actions.
+    pub now_us: Option<i64>,
 }
 
 /// Executes an action, and returns its change; None if IF EXISTS or IF NOT EXISTS skipped it.
@@ -35,7 +43,13 @@ pub(in crate::front) async fn run(
     deadline: Instant,
 ) -> Result<Option<SchemaChange>> {
     let schema = cluster.schema();
-    let result = match change(action, context, NameResolver { schema: &*schema, text }) {
+    let names = NameResolver { schema: &*schema, text };
+    let fill = FillInputs { now_us: context.now_us.unwrap_or_else(|| schema.now_us()), cluster: &**cluster };
+    let checked = change(action, context, fill, names).and_then(|change| {
+        check_session_zone(action, &change, names)?;
+        extensions::check_installed(&change, names.schema).map(|()| change)
+    });
+    let result = match checked {
         Ok(change) => cluster.change_schema(change.clone(), deadline).await.map(|()| Some(change)),
         Err(error) => Err(error),
     };
@@ -50,13 +64,17 @@ fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
     use SchemaAction as A;
     match action {
         A::CreateTable { if_not_exists: true, .. }
+        | A::CreateExtension { if_not_exists: true, .. }
         | A::CreateIndex { if_not_exists: true, .. }
         | A::CreateSequence { if_not_exists: true, .. } => &[Code::AlreadyExists],
         A::DropTable { if_exists: true, .. }
         | A::Truncate { if_exists: true, .. }
         | A::DropView { if_exists: true, .. }
+        | A::AlterSequence { if_exists: true, .. }
+        | A::Type { if_exists: true, .. }
+        | A::RestartSequences { if_exists: true, .. }
         | A::DropSequence { if_exists: true, .. } => &[Code::NoSuchTable],
-        A::DropRoutine { if_exists: true, .. } => &[Code::NoSuchFunction],
+        A::DropRoutine { if_exists: true, .. } | A::DropExtension { if_exists: true, .. } => &[Code::NoSuchFunction],
         A::RenameIndex { if_exists: true, .. } => &[Code::NoSuchIndex],
         A::DropIndex { if_exists: true, .. } => &[Code::NoSuchTable, Code::NoSuchIndex],
         A::AlterTable { if_exists, alteration, .. } => match (if_exists, &**alteration) {
@@ -73,7 +91,12 @@ fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
     }
 }
 
-fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> Result<SchemaChange> {
+fn change(
+    action: &SchemaAction,
+    context: Context,
+    fill: FillInputs<'_>,
+    names: NameResolver<'_>,
+) -> Result<SchemaChange> {
     Ok(match action {
         SchemaAction::CreateTable { table, foreign_keys, .. } => {
             if names.schema.table(&table.name).is_some() {
@@ -85,7 +108,7 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
                 Form::Basic => older_formats::with_basic_steps(table)?,
                 Form::Sql => Table::clone(table),
             };
-            constraints::create_table(table, foreign_keys, names)?
+            constraints::create_table(generated_columns::compile_all(table)?, foreign_keys, names)?
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::DropTable { table, cascade, .. } => {
@@ -95,18 +118,29 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             constraints::truncate_with_children(names.table(table)?, names.schema)
         }
         SchemaAction::Truncate { table, .. } => SchemaChange::Truncate { table: names.table(table)?.name.clone() },
-        SchemaAction::CreateIndex { name, table, columns, unique, .. } => {
+        SchemaAction::CreateIndex { name, is_named, table, index, unique, .. } => {
             let table = names.table(table)?;
-            create_index(&table, name, columns, *unique, names)?
+            let name = match is_named {
+                true => indexes::check_name_is_free(&table, name, names).map(|()| name.text.clone())?,
+                false => constraints::free_name(&table, name.text.clone()),
+            };
+            let definition = indexes::definition(&table, index, names)?;
+            indexes::create(&table, Index::from_definition(name, definition, *unique), names)?
         }
         SchemaAction::DropIndex { name, table, .. } => {
             let table = table_of_index(name, table.as_ref(), names)?;
             SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() }
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
+            if let AlterDraft::RenameTable { to } = &**alteration
+                && names.schema.sequence(&table.text).is_some()
+            {
+                let renamed = SequenceChange::Rename { name: table.text.clone(), to: to.text.clone() };
+                return Ok(SchemaChange::Sequence(renamed));
+            }
             let table = names.table(table)?;
             let original = context.original.and_then(|schema| schema.table(&table.name));
-            alter(&table, original.as_ref().unwrap_or(&table), alteration, names)?
+            alter(&table, original.as_ref().unwrap_or(&table), alteration, fill, names)?
         }
         SchemaAction::CreateView { replace, .. } => {
             let view = context.view.ok_or_else(|| Error::internal("the view definition is missing"))?;
@@ -116,15 +150,13 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             names.require_view(name)?;
             SchemaChange::DropView { view: name.text.clone(), cascade: *cascade }
         }
-        SchemaAction::CreateSequence { name, sequence, .. } => {
-            SchemaChange::CreateSequence { name: name.text.clone(), sequence: sequence.clone() }
+        SchemaAction::CreateSequence { name, sequence, owned_by, .. } => {
+            sequences::create(name, sequence, owned_by.as_ref(), names)
         }
+        SchemaAction::AlterSequence { change, if_exists } => sequences::alter(change, *if_exists, names)?,
+        SchemaAction::RestartSequences { table, cascade, .. } => sequences::restart_owned(table, *cascade, names)?,
         SchemaAction::DropSequence { name, .. } => SchemaChange::DropSequence { name: name.text.clone() },
-        SchemaAction::RenameIndex { name, to, .. } => {
-            let table = table_of_index(name, None, names)?.name.clone();
-            let alteration = Alteration::RenameIndex { from: name.text.clone(), to: to.text.clone() };
-            SchemaChange::AlterTable { table, alteration }
-        }
+        SchemaAction::RenameIndex { name, to, .. } => rename_index(name, to, names)?,
         SchemaAction::CreateRoutine { routine, replace } => {
             SchemaChange::CreateRoutine { routine: routine.clone(), replace: *replace }
         }
@@ -136,42 +168,42 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             name.check(names.schema)?;
             SchemaChange::DropRoutine { name: name.text.clone() }
         }
+        SchemaAction::CreateExtension { extension, .. } => extensions::create_extension(*extension, names.schema)?,
+        SchemaAction::DropExtension { name, .. } => extensions::drop_extension(name, names.schema)?,
+        SchemaAction::Type { change, .. } => user_types::change(change, names.schema, fill.cluster.user())?,
+        SchemaAction::Comment { on, comment } => comments::change(on, comment.as_ref(), names)?,
     })
 }
 
-fn create_index(
+fn alter(
     table: &Table,
-    name: &Name,
-    columns: &[Name],
-    unique: bool,
+    original: &Table,
+    draft: &AlterDraft,
+    fill: FillInputs<'_>,
     names: NameResolver<'_>,
 ) -> Result<SchemaChange> {
-    if table.indexes.iter().any(|index| index.name == name.text) {
-        let message = format!("index \"{}\" on table \"{}\" already exists", name.text, table.name);
-        return Err(error_at(Code::AlreadyExists, message, names.text, name.at));
-    }
-    let columns = names.columns(table, columns)?;
-    let index = Index { id: 0, name: name.text.clone(), columns, unique };
-    if unique && !table.is_sharding_key_within(&index.columns) {
-        return Ok(constraints::batch(constraints::add_global_unique(table, index), names.schema));
-    }
-    table.validate_index(&index)?;
-    Ok(SchemaChange::CreateIndex { table: table.name.clone(), index })
-}
-
-fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolver<'_>) -> Result<SchemaChange> {
     let column = |name: &Name| names.column(table, name).map(|at| &table.columns[at]);
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
     let form = Form::of(names.schema);
     let alteration = match draft {
         AlterDraft::AddColumn { column, .. } => {
+            if let Some(written) = &column.expression {
+                return Ok(for_this_version(table, vec![generated_columns::add(table, column, written)?]));
+            }
             let mut column = column.clone();
             if form == Form::Basic {
                 older_formats::adapt_default(&mut column)?;
             }
+            if let Some(Generated::Computed(program)) = &column.generated {
+                let zone = names.schema.time_zone();
+                let alterations = new_column::with_computed_default(table, &column, program, fill, zone)?;
+                return Ok(for_this_version(table, alterations));
+            }
             Alteration::AddColumn { column }
         }
-        AlterDraft::DropColumn { column, .. } => Alteration::DropColumn { column: name_of(column)? },
+        AlterDraft::DropColumn { column, cascade, .. } => {
+            return dependents::drop_column(table, names.column(table, column)?, *cascade, names.schema);
+        }
         AlterDraft::RenameColumn { from, to } => {
             let check_texts = check_text::texts_after_column_rename(table, names.column(table, from)?, &to.text);
             Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
@@ -179,6 +211,10 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         AlterDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
         AlterDraft::SetDefault { column: name, value } => set_default(column(name)?, Some(value), form)?,
         AlterDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
+        AlterDraft::Identity { column, change } => {
+            let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
+            return Ok(SchemaChange::Sequence(SequenceChange::Identity { table, column, change }));
+        }
         AlterDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         AlterDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         AlterDraft::AddCheck { name, condition } => {
@@ -194,21 +230,18 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
             Alteration::AddPrimaryKey { columns, name: name.clone() }
         }
-        AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
-        AlterDraft::SetType { column, ty, using, .. } => {
-            using.iter().try_for_each(|using| check_no_named_zones(table, using))?;
-            let alterations = convert::type_change_alterations(
-                table,
-                original,
-                names.column(table, column)?,
-                *ty,
-                using.as_ref(),
-                form,
-            )?;
-            return Ok(for_this_version(table, alterations));
+        AlterDraft::AddKeyUsingIndex { name, index, is_primary } => {
+            return constraint_names::add_key_using_index(table, name.as_ref(), index, *is_primary, names);
         }
-        AlterDraft::SetComment { column, comment } => {
-            Alteration::SetComment { column: column.as_ref().map(name_of).transpose()?, comment: comment.clone() }
+        AlterDraft::RenameConstraint { from, to } => return Ok(constraint_names::rename(table, from, to, names)),
+        AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
+        AlterDraft::SetStorageParameters { .. } => return Err(Error::internal("storage parameters change nothing")),
+        AlterDraft::SetType { column, to, using, .. } => {
+            using.iter().try_for_each(|using| check_no_named_zones(table, using))?;
+            let at = names.column(table, column)?;
+            generated_columns::check_type_may_change(table, at)?;
+            let alterations = convert::type_change_alterations(table, original, at, to, using.as_ref(), form)?;
+            return indexes::around_type_change(table, at, alterations, names);
         }
         AlterDraft::AddUnique { name, columns } => return add_unique(table, name.as_ref(), columns, names),
         AlterDraft::AddForeignKey { key, not_valid } => {
@@ -218,7 +251,7 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         AlterDraft::AlterConstraint { name, deferral } => {
             return constraints::set_deferral(table, name, *deferral, names);
         }
-        AlterDraft::DropConstraint { name, .. } => return drop_constraint(table, name, names),
+        AlterDraft::DropConstraint { name, cascade, .. } => return drop_constraint(table, name, *cascade, names),
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
 }
@@ -231,16 +264,23 @@ fn for_this_version(table: &Table, alterations: Vec<Alteration>) -> SchemaChange
 }
 
 fn set_default(column: &Column, value: Option<&Expr>, form: Form) -> Result<Alteration> {
-    if matches!(column.generated, Some(Generated::Identity { .. })) {
-        let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
-        return Err(Error::new(Code::InvalidStatement, message));
+    if column.expression.is_some() {
+        return Err(Error::new(
+            Code::InvalidStatement,
+            format!("generated column \"{}\" cannot have a default", column.name),
+        ));
     }
-    let draft = value.map(|value| default_of(value, column.ty, form)).transpose().map_err(|mut error| {
+    if matches!(column.generated, Some(Generated::Identity { .. })) && column.spelling != Some(TypeSpelling::Serial) {
+        let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
+        return Err(Error::new(Code::InvalidStatement, message).with_hint("DROP IDENTITY first"));
+    }
+    let draft = value.map(|value| default_of(value, column.ty, form)?.rounded(column.spelling));
+    let draft = draft.transpose().map_err(|mut error| {
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error
     })?;
     let (default, generated) = match draft {
-        None => (None, None),
+        None => column.domain.as_ref().map_or((None, None), |it| (it.default.clone(), it.generated.clone())),
         Some(DefaultDraft::Constant(value)) => (Some(value).filter(|value| !value.is_null()), None),
         Some(DefaultDraft::Generated(generated)) => (None, Some(generated)),
     };
@@ -268,18 +308,24 @@ fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: NameR
         let columns: Vec<&str> = columns.iter().map(|name| name.text.as_str()).collect();
         Name { text: format!("{}_{}_key", table.name, columns.join("_")), at: None }
     };
-    create_index(table, &name.cloned().unwrap_or_else(made_up), columns, true, names)
+    let name = name.cloned().unwrap_or_else(made_up);
+    indexes::check_name_is_free(table, &name, names)?;
+    let columns = names.columns(table, columns)?;
+    let index = Index { id: 0, name: name.text, columns, unique: true, is_standalone: false, definition: None };
+    indexes::create(table, index, names)
 }
 
-fn drop_constraint(table: &Table, name: &Name, names: NameResolver<'_>) -> Result<SchemaChange> {
+fn drop_constraint(table: &Table, name: &Name, cascade: bool, names: NameResolver<'_>) -> Result<SchemaChange> {
     if let Some(key) = table.foreign_key(&name.text) {
         return Ok(constraints::batch(constraints::drop_foreign_key(table, key), names.schema));
     }
     if table.unique_indexes().any(|index| index.name == name.text) {
-        return Ok(SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() });
+        return dependents::drop_unique(table, &name.text, cascade, names.schema);
     }
     if !table.checks.iter().any(|check| check.name == name.text) {
-        refuse_primary_key(table, name)?;
+        if table.key_name().as_ref() == Some(&name.text) {
+            return dependents::drop_primary_key(table, cascade, names.schema);
+        }
         let message = format!("table \"{}\" has no constraint \"{}\"", table.name, name.text);
         return Err(error_at(Code::NoSuchIndex, message, names.text, name.at));
     }
@@ -287,13 +333,28 @@ fn drop_constraint(table: &Table, name: &Name, names: NameResolver<'_>) -> Resul
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
 }
 
+/// ALTER INDEX ... RENAME TO, which also takes the name of a primary key.
+fn rename_index(name: &Name, to: &Name, names: NameResolver<'_>) -> Result<SchemaChange> {
+    let (from, to) = (name.text.clone(), to.text.clone());
+    match names.table_of_index(name) {
+        Ok(table) => Ok(constraints::altered(&table.name, Alteration::RenameIndex { from, to })),
+        Err(error) if error.code == Code::NoSuchIndex => {
+            let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
+            let table = tables.find(|table| table.key_name().as_ref() == Some(&from)).ok_or(error)?;
+            Ok(constraints::altered(&table.name, Alteration::RenameConstraint { from, to }))
+        }
+        Err(error) => Err(error),
+    }
+}
+
 /// Errors: `Unsupported` when the name is that of the table's primary key.
 fn refuse_primary_key(table: &Table, name: &Name) -> Result<()> {
     if table.key_name().as_ref() != Some(&name.text) {
         return Ok(());
     }
-    let message = format!("\"{}\" is the primary key of table \"{}\", which cannot be changed", name.text, table.name);
-    Err(Error::new(Code::Unsupported, message).with_hint("create another table and INSERT ... SELECT into it"))
+    let message = format!("\"{}\" is the primary key of table \"{}\"", name.text, table.name);
+    Err(Error::precise(Code::Unsupported, model::sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_hint("use ALTER TABLE ... DROP CONSTRAINT"))
 }
 
 /// Finds the table that has this index: `table` if it is given, otherwise any table.

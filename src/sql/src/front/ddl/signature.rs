@@ -5,7 +5,7 @@
 
 use crate::cluster::Schema;
 use crate::front::statement::RoutineName;
-use crate::syntax::types::column_type;
+use crate::syntax::types::column_type_among;
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::DataType;
 use std::mem::discriminant;
@@ -32,10 +32,13 @@ impl RoutineName {
     }
 }
 
-/// Whether two types match. Lengths and precisions are ignored, and VARCHAR matches TEXT.
+/// Whether two types match. Lengths and precisions are ignored, VARCHAR matches TEXT, and JSONB matches JSON.
 fn is_same(written: &DataType, known: ColumnType) -> bool {
-    let family = |ty| discriminant(&if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty });
-    column_type(written).is_ok_and(|written| family(written) == family(known))
+    let family = |ty: ColumnType| {
+        discriminant(&if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty.with_jsonb_as_json() })
+    };
+    column_type_among(written, [known])
+        .is_ok_and(|written| family(written) == family(known) && family(written.scalar()) == family(known.scalar()))
 }
 
 fn list(types: &[impl ToString]) -> String {

@@ -6,10 +6,12 @@ use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{query_of, target_table_from_item};
 use crate::front::dml::{DmlExecution, coerce_to_column};
 use crate::front::names::NameResolver;
-use crate::syntax::Name;
+use crate::front::statement::IndexDraft;
+use crate::syntax::index_matching::{IndexPattern, facts_of, normal_form};
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
-use model::{Code, Error, Result, Table, Value};
+use crate::syntax::{Name, fold_case};
+use model::{Code, Error, Result, Table, Value, sqlstate};
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -50,8 +52,63 @@ impl Arbiter {
         };
         Self::all_unique_keys(table).into_iter().find(has_them).ok_or_else(|| {
             let message = "ON CONFLICT names columns that are neither the primary key nor those of a unique index";
-            Error::new(Code::InvalidStatement, message).with_hint("name all columns of one of them")
+            Error::new(Code::InvalidStatement, message)
+                .with_sqlstate(sqlstate::INVALID_COLUMN_REFERENCE)
+                .with_hint("name all columns of one of them, and the predicate of a partial index")
         })
+    }
+
+    /// The unique keys that have exactly the target's expressions, and all rows of its predicate.
+    ///
+    /// Errors: `NoSuchColumn`; `InvalidStatement` if there is none.
+    pub fn inferred(table: &Table, names: &NameResolver<'_>, target: &IndexDraft) -> Result<Vec<Self>> {
+        let name_of = |key: &Expr| if let Expr::Identifier(name) = key { Some(fold_case(name)) } else { None };
+        if let Some(columns) = target.keys.iter().map(|(key, _)| name_of(key)).collect::<Option<Vec<_>>>() {
+            names.columns(table, &columns)?;
+            if let Ok(of_all_rows) = Self::for_columns(table, names, &columns) {
+                return Ok(vec![of_all_rows]);
+            }
+        }
+        let keys: Option<Vec<Expr>> = target.keys.iter().map(|(key, _)| normal_form(key, table, None)).collect();
+        let keys = keys.unwrap_or_default();
+        let facts = target.predicate.clone().map(|mut it| facts_of(&mut it, table, None)).unwrap_or_default();
+        let mut found = Vec::new();
+        for pattern in IndexPattern::all(table).filter(|it| it.index.unique || table.global_unique(it.index).is_some())
+        {
+            let has_keys =
+                keys.iter().all(|key| pattern.keys.contains(key)) && pattern.keys.iter().all(|key| keys.contains(key));
+            let arbiter = Self { columns: pattern.index.columns.clone(), is_primary: false };
+            if has_keys && pattern.conditions.is_empty() {
+                return Ok(vec![arbiter]);
+            }
+            if has_keys && pattern.covers(&facts) && !found.contains(&arbiter) {
+                found.push(arbiter);
+            }
+        }
+        if found.is_empty() {
+            let message = "no unique index matches the expressions and the predicate of ON CONFLICT";
+            return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_COLUMN_REFERENCE, message)
+                .with_hint("write them as in CREATE UNIQUE INDEX, without parameters"));
+        }
+        Ok(found)
+    }
+
+    /// The key of a PRIMARY KEY or UNIQUE constraint. As in PostgreSQL, CREATE UNIQUE INDEX makes no constraint.
+    ///
+    /// Errors: `InvalidStatement` when the table has no such constraint.
+    pub fn of_constraint(table: &Table, name: &Name) -> Result<Self> {
+        if table.key_name().is_some_and(|known| known == name.text) {
+            return Ok(Self::primary(table));
+        }
+        let (state, fault) = match table.unique_indexes().find(|index| index.name == name.text) {
+            Some(index) if !index.is_standalone => {
+                return Ok(Self { columns: index.columns.clone(), is_primary: false });
+            }
+            None if table.has_constraint(&name.text) => (sqlstate::WRONG_OBJECT_TYPE, "is not a unique key"),
+            _ => (sqlstate::UNDEFINED_OBJECT, "does not exist"),
+        };
+        let message = format!("constraint \"{}\" of table \"{}\" {fault}", name.text, table.name);
+        Err(Error::precise(Code::InvalidStatement, state, message).with_hint("name a PRIMARY KEY or UNIQUE constraint"))
     }
 
     /// Encodes a row's key as bytes that are equal for equal keys; None when the key contains NULL.
@@ -73,7 +130,9 @@ impl Arbiter {
             return Ok(());
         }
         let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";
-        Err(Error::new(Code::InvalidStatement, message).with_hint("insert each key once"))
+        Err(Error::new(Code::InvalidStatement, message)
+            .with_sqlstate(sqlstate::CARDINALITY_VIOLATION)
+            .with_hint("insert each key once"))
     }
 }
 

@@ -31,7 +31,7 @@ pub async fn complete(
             Some(sequence) => source.next_sequence_values(sequence, count, deadline).await?,
             None => Vec::new(),
         };
-        let inputs = DefaultInputs { now_us, random: &|| source.random(), numbers };
+        let inputs = DefaultInputs { now_us, zone: zones::TimeZone::UTC, random: &|| source.random(), numbers };
         generated.push((position, inputs.values(table, position, count)?));
     }
     let rows = default_rows(table, &given.columns, &given.rows, generated).into_iter().zip(given.rows);

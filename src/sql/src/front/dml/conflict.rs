@@ -14,6 +14,7 @@ use crate::front::params::substitute;
 use crate::front::statement::Assignment;
 use crate::syntax::Name;
 use crate::syntax::parts::quoted;
+use crate::syntax::time_zone;
 use model::{Error, Result, Table, Value};
 use sqlparser::ast::{BinaryOperator, Expr, Query};
 use std::collections::HashSet;
@@ -66,7 +67,7 @@ impl ConflictUpdate {
         };
         let selection = selection.map(bound);
         let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
-            Some(value) => bound(value),
+            Some(value) => time_zone::assigned(bound(value), table.columns[*column].ty, names.schema.time_zone()),
             None => crate::front::dml::default_expression(table, *column),
         });
         let values: Vec<Expr> = values.collect();
@@ -208,11 +209,14 @@ pub(in crate::front) fn updated(
     let mut assigned = Vec::with_capacity(set.len());
     for (column, value) in set.iter().zip(new) {
         let value = coerce_to_column(table, *column, value)?;
-        if value.is_null() && !table.columns[*column].nullable {
+        if value.is_null() && !table.columns[*column].accepts_null() {
             return Err(null_violation(table, *column));
         }
         row[*column] = value.clone();
         assigned.push((*column, value));
+    }
+    if table.generated_columns().next().is_some() {
+        table.complete_row(&mut row)?;
     }
     let key = table.primary_key.iter().map(|at| old[*at].clone()).collect();
     let expected = read.iter().map(|at| (*at, old[*at].clone())).collect();

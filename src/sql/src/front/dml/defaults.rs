@@ -1,13 +1,18 @@
 //! Fills in column defaults: constants, expressions evaluated for each row, and sequence values.
 
+use crate::expression::plan_in_zone;
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
-use model::program::EvalContext;
-use model::{Code, Error, Generated, Result, Sequence, Table, Value};
+use model::expression::Evaluator;
+use model::program::{EvalContext, Step};
+use model::{Code, ColumnType, Error, Generated, Program, Result, Sequence, Table, Value, sqlstate};
+use postgres::local_time::for_assignment;
+use zones::TimeZone;
 
 /// The inputs of a column's generated values.
 pub(in crate::front) struct DefaultInputs<'a> {
     /// When the statement began, in microseconds since 1970-01-01 UTC.
     pub now_us: i64,
+    pub zone: TimeZone,
     pub random: &'a dyn Fn() -> Result<[u8; 16]>,
     /// The next values of the column's sequence, if it has one.
     pub numbers: Vec<i64>,
@@ -21,6 +26,10 @@ impl DefaultInputs<'_> {
         let column = &table.columns[position];
         match &column.generated {
             None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
+            Some(Generated::Computed(program)) if !self.zone.is_utc() && reads_local_time(program, column.ty) => {
+                let value = for_assignment(self.time_in_zone(program)?, column.ty, self.zone)?;
+                Ok(vec![coerce_to_column(table, position, value)?; count])
+            }
             Some(Generated::Computed(program)) => {
                 (0..count).map(|_| coerce_to_column(table, position, program.evaluate(self)?)).collect()
             }
@@ -29,6 +38,23 @@ impl DefaultInputs<'_> {
             }
         }
     }
+
+    /// Evaluates a default that reads the time. Its stored steps compute in UTC, so its text is planned again.
+    fn time_in_zone(&self, program: &Program) -> Result<Value> {
+        if program.steps.iter().any(|step| matches!(step, Step::Random | Step::NewUuid)) {
+            let message = format!("DEFAULT {} is supported only if the session's time zone is UTC", program.text);
+            return Err(Error::new(Code::Unsupported, message).with_hint("give the column a value"));
+        }
+        // As in the stored steps, an unused input says that the expression has `jsonb`.
+        let inputs = Vec::from_iter(program.uses_jsonb().then_some(model::ColumnType::Jsonb));
+        let operands = std::iter::once(Value::TimestampTz(self.now_us)).chain(inputs.iter().map(|_| Value::Null));
+        plan_in_zone(&program.text, &inputs, self.zone)?.evaluate(operands.collect())
+    }
+}
+
+/// Whether the time zone can affect a default. It is of no importance for a random UUID with a timestamp.
+fn reads_local_time(program: &Program, ty: ColumnType) -> bool {
+    program.steps.contains(&Step::Now) && !(ty == ColumnType::Uuid && program.steps.contains(&Step::NewUuid))
 }
 
 impl EvalContext for DefaultInputs<'_> {
@@ -49,15 +75,6 @@ impl EvalContext for DefaultInputs<'_> {
     }
 }
 
-/// A complete row, as the input of CHECK constraints.
-struct CompleteRow<'a>(&'a [Value]);
-
-impl EvalContext for CompleteRow<'_> {
-    fn column(&self, position: usize) -> Result<Value> {
-        self.0.get(position).cloned().ok_or_else(|| Error::internal("a row is shorter than its table"))
-    }
-}
-
 impl DmlExecution<'_> {
     /// The default of a column, for `count` rows.
     ///
@@ -67,7 +84,8 @@ impl DmlExecution<'_> {
             Some(sequence) => self.cluster.next_sequence_values(sequence, count, self.deadline).await?,
             None => Vec::new(),
         };
-        DefaultInputs { now_us: self.now_us, random: &|| self.cluster.random(), numbers }.values(table, position, count)
+        let inputs = DefaultInputs { now_us: self.now_us, zone: self.zone, random: &|| self.cluster.random(), numbers };
+        inputs.values(table, position, count)
     }
 
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.
@@ -85,6 +103,24 @@ impl DmlExecution<'_> {
         }
         complete_rows(table, columns, given, generated)
     }
+}
+
+/// Does the part of the assignment of given values to their columns that depends on the session's time zone.
+///
+/// Errors: `WrongType`, `ValueOutOfRange`.
+pub(in crate::front) fn apply_time_zone(
+    table: &Table,
+    columns: &[usize],
+    given: &mut [Vec<Option<Value>>],
+    zone: TimeZone,
+) -> Result<()> {
+    if zone.is_utc() {
+        return Ok(());
+    }
+    for (value, column) in given.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+        *value = value.take().map(|value| for_assignment(value, table.columns[*column].ty, zone)).transpose()?;
+    }
+    Ok(())
 }
 
 /// The sequence that gives a column its default.
@@ -109,6 +145,8 @@ pub(in crate::front) fn missing_defaults(
     given: &[Vec<Option<Value>>],
     overrides: bool,
 ) -> Result<Vec<(usize, usize)>> {
+    let has_value = |at: &usize| given.iter().any(|row| !is_missing(row, columns, *at));
+    check_assigned(table, table.generated_columns().map(|(at, _)| at).filter(has_value))?;
     let mut missing = Vec::new();
     for (position, column) in table.columns.iter().enumerate().filter(|(_, column)| column.generated.is_some()) {
         let count = given.iter().filter(|row| is_missing(row, columns, position)).count();
@@ -161,22 +199,30 @@ pub(super) fn assign(
             row[*column] = coerce_to_column(table, *column, value)?;
         }
     }
-    let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
+    check_complete_row(table, &mut row).map(|()| row)
+}
+
+/// Checks a row, and fills in its computed columns.
+///
+/// Errors: `NullViolation`, `CheckViolation`.
+pub(super) fn check_complete_row(table: &Table, row: &mut [Value]) -> Result<()> {
+    let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.accepts_null());
     if let Some(column) = broken {
         return Err(null_violation(table, column));
     }
     // Check here, because each storage checks only its own rows and the others would still write theirs.
-    if table.needs_row_checks() {
-        table.check_row(&CompleteRow(&row))?;
-    }
-    Ok(row)
+    if table.needs_row_checks() { table.complete_row(row) } else { Ok(()) }
 }
 
 fn generated_always_error(table: &Table, position: usize) -> Error {
+    if table.columns[position].expression.is_some() {
+        return table.generated_column_error(position);
+    }
     let name = &table.columns[position].name;
     let message =
         format!("column \"{name}\" of table \"{}\" is GENERATED ALWAYS AS IDENTITY and cannot be set", table.name);
     Error::new(Code::InvalidStatement, message)
+        .with_sqlstate(sqlstate::GENERATED_ALWAYS)
         .with_hint("leave it out or write DEFAULT; INSERT can also say OVERRIDING SYSTEM VALUE")
 }
 

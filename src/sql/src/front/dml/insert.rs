@@ -4,11 +4,12 @@ use crate::cluster::{RowChange, Schema};
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::returning::Returning;
 use crate::front::dml::values::{GivenRow, ValuesLayout};
-use crate::front::dml::{DmlExecution, WritePlan};
+use crate::front::dml::{DmlExecution, WritePlan, apply_time_zone};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
+use crate::syntax::time_zone::defer_instant_literal;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::sync::Arc;
@@ -37,7 +38,8 @@ impl DmlExecution<'_> {
         let qualifier = insert.alias.as_ref().unwrap_or(&insert.table).text.clone();
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
-        let given = self.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        let mut given = self.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        apply_time_zone(&table, &inserted.columns, &mut given, self.zone)?;
         let rows = self.fill_defaults(&table, &inserted.columns, given).await?;
         let arbiters = arbiters(insert, &table, &NameResolver { schema: &*schema, text: self.text })?;
         let looks_for_keys = arbiters.iter().any(|arbiter| !arbiter.is_primary);
@@ -81,7 +83,8 @@ impl DmlExecution<'_> {
                 // Without a column list, the values of trailing columns may be omitted.
                 let least = if insert.columns.is_some() { width } else { 1 };
                 let rows = self.rows_of_widths(query, least..=width).await?;
-                rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect()
+                let given = |(at, value): (usize, Value)| (!insert.default_positions.contains(&at)).then_some(value);
+                rows.into_iter().map(|row| row.into_iter().enumerate().map(given).collect()).collect()
             }
         })
     }
@@ -129,7 +132,10 @@ impl DmlExecution<'_> {
             return Err(Error::new(Code::InvalidStatement, message));
         }
         let mut rows = values.to_vec();
-        rows.iter_mut().flatten().flatten().for_each(|expr| substitute(expr, self.params));
+        for expr in rows.iter_mut().flatten().flatten() {
+            substitute(expr, self.params);
+            defer_instant_literal(expr, self.zone);
+        }
         if let Some(constants) = constants(&rows) {
             return constants.map(InsertRows::Constant);
         }
@@ -141,9 +147,21 @@ impl DmlExecution<'_> {
 ///
 /// Errors: `NoSuchColumn`, `InvalidStatement`; `Unsupported` for DO REPLACE of a key that is not the primary one.
 pub(in crate::front) fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<Vec<Arbiter>> {
-    let named =
-        insert.conflict_target.as_deref().map(|target| Arbiter::for_columns(table, names, target)).transpose()?;
-    match (&insert.on_conflict, named) {
+    let named = match &insert.conflict_index {
+        Some(target) => match Arbiter::inferred(table, names, target)? {
+            all if insert.on_conflict == OnConflict::Skip => return Ok(all),
+            mut all if all.len() == 1 => all.pop(),
+            _ => {
+                let message = "ON CONFLICT that matches several partial indexes is supported only with DO NOTHING";
+                return Err(Error::new(Code::Unsupported, message).with_hint("write the predicate of one index"));
+            }
+        },
+        None => {
+            insert.conflict_target.as_deref().map(|target| Arbiter::for_columns(table, names, target)).transpose()?
+        }
+    };
+    let constraint = insert.conflict_constraint.as_ref().map(|name| Arbiter::of_constraint(table, name)).transpose()?;
+    match (&insert.on_conflict, named.or(constraint)) {
         (OnConflict::Replace, Some(Arbiter { is_primary: false, .. })) => {
             let message = "ON CONFLICT DO REPLACE of a key that is not the primary one is not supported";
             Err(Error::new(Code::Unsupported, message).with_hint("use DO UPDATE"))

@@ -3,11 +3,9 @@
 use crate::front::parse::template::parse_query_template;
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
+pub(super) use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
 use model::{ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
-
-/// The column that numbers the rows, from 0.
-pub(super) const ROW_NUMBER_COLUMN: &str = "#";
 
 /// Builds a relation of this name from rows of a table, with an extra column for the row number. If there are no rows,
 /// it has one row of NULLs.
@@ -36,7 +34,7 @@ pub(super) fn relation<'r>(
     let mut push = |number: usize, row: &mut dyn Iterator<Item = &Value>| {
         let mut parens = pattern.clone();
         parens.content = std::iter::once(Value::Integer(number as i64)).map(|n| literal::expression(&n)).collect();
-        parens.content.extend(row.map(literal::expression));
+        parens.content.extend(row.map(literal::cast_operand));
         values.rows.push(parens);
     };
     let mut count = 0;
@@ -82,6 +80,8 @@ fn sql_type(ty: ColumnType) -> String {
         T::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
         T::Char { length } => format!("CHAR({length})"),
         T::Varchar { .. } | T::Text | T::Json | T::Uuid => "VARCHAR".into(),
+        T::Jsonb => "JSONB".into(),
+        T::Interval | T::Inet | T::Enum(_) | T::Array(_) => ty.to_string(),
         T::Varbinary => "BYTEA".into(),
         T::Date => "DATE".into(),
         T::Time => "TIME".into(),

@@ -16,10 +16,12 @@ mod arbiter;
 mod attempts;
 pub mod bulk;
 mod conflict;
+mod copy;
 mod defaults;
 mod insert;
 mod literal_rows;
 mod moved;
+mod parts;
 mod returning;
 mod select;
 mod values;
@@ -27,8 +29,9 @@ mod values;
 pub(super) use arbiter::Arbiter;
 pub use attempts::Attempts;
 pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, updated};
-pub(super) use defaults::{DefaultInputs, complete_rows, missing_defaults, sequence_of};
+pub(super) use defaults::{DefaultInputs, apply_time_zone, complete_rows, missing_defaults, sequence_of};
 pub(super) use insert::{InsertRows, arbiters, plain_change};
+pub(super) use parts::PendingWrites;
 pub(super) use returning::Returning;
 pub(super) use select::{keep_first_of_each, query_of};
 
@@ -36,16 +39,17 @@ use crate::cluster::{Cluster, RowChange};
 use crate::front::expand::{nextval, views};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
-use crate::result::RowSet;
+use crate::result::{ResultColumn, RowSet};
 use crate::stop::StopFlag;
 use crate::syntax::literal;
 pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
-use model::{Code, Error, Result, Table, Value};
+use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
+use zones::TimeZone;
 
 /// Limits on DML statements.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +79,8 @@ pub struct DmlExecution<'a> {
     pub deadline: Instant,
     /// When the statement began, in microseconds since 1970-01-01 UTC.
     pub now_us: i64,
+    /// The session's time zone.
+    pub zone: TimeZone,
     /// Whether the INSERT has OVERRIDING SYSTEM VALUE.
     pub overrides: bool,
     /// The memory limit of each of the statement's queries on each instance.
@@ -123,27 +129,17 @@ impl DmlExecution<'_> {
                 false => self.cluster.write(&plan.table, plan.changes, self.deadline).await,
             };
             match written {
-                Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
-                Err(error)
-                    if plan.looked_for_keys
-                        && error.hint.as_deref() == Some(crud::references::NEWER_DUPLICATE_HINT) =>
-                {
-                    let message = "could not serialize access: ON CONFLICT met a row that its snapshot does not have";
-                    return Err(Error::new(Code::Conflict, message).with_hint("run the transaction again"));
-                }
-                // Retry on a duplicate key: another row may have been inserted with it since the lookup.
-                Err(error) if error.code == Code::DuplicateKey && plan.looked_for_keys && attempt < DUPLICATES_MAX => {
-                    attempt += 1;
-                }
-                result => return result.map(|count| DmlResult { count, returned: plan.returned }),
+                Ok(count) => return Ok(DmlResult { count, returned: plan.returned }),
+                Err(error) => check_retry(error, plan.looked_for_keys, attempt, self.limits.retries_max)?,
             }
+            attempt += 1;
         }
     }
 
     async fn plan(&self, statement: &Statement, attempts: &mut Attempts) -> Result<WritePlan> {
         match statement {
             Statement::Insert(insert) => self.plan_insert(insert).await,
-            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement, attempts).await,
+            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement, attempts, None).await,
             other => Err(Error::internal(format!("expected INSERT, UPDATE or DELETE, found {}", other.kind()))),
         }
     }
@@ -179,16 +175,54 @@ impl DmlExecution<'_> {
         if !widths.contains(&found) {
             return Err(wrong_width_error(found, *widths.end()));
         }
-        let mut rows = Vec::new();
-        while let Some(batch) = stream.next_values().await? {
+        let (columns, mut rows) = (stream.columns().to_vec(), Vec::new());
+        while let Some(mut batch) = stream.next_values().await? {
+            batch.iter_mut().try_for_each(|row| restore_instants(row, &columns, self.zone))?;
             rows.extend(batch);
-            if rows.len() > self.limits.rows_max {
-                let message = format!("the statement changes more than {} rows", self.limits.rows_max);
-                return Err(Error::new(Code::LimitExceeded, message).with_hint("change them in several statements"));
-            }
+            self.check_row_count(rows.len())?;
         }
         Ok(rows)
     }
+
+    /// Errors: `LimitExceeded` if a statement may not change so many rows.
+    fn check_row_count(&self, count: usize) -> Result<()> {
+        if count > self.limits.rows_max {
+            let message = format!("the statement changes more than {} rows", self.limits.rows_max);
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("change them in several statements"));
+        }
+        Ok(())
+    }
+}
+
+/// Decides whether a statement is computed again after its write has failed. `attempt` counts from 0.
+///
+/// Errors: the statement's, if it is not.
+pub(super) fn check_retry(error: Error, looked_for_keys: bool, attempt: u32, retries_max: u32) -> Result<()> {
+    match error.code {
+        Code::Conflict if attempt < retries_max => Ok(()),
+        _ if looked_for_keys && error.hint.as_deref() == Some(crud::references::NEWER_DUPLICATE_HINT) => {
+            let message = "could not serialize access: ON CONFLICT met a row that its snapshot does not have";
+            Err(Error::new(Code::Conflict, message).with_hint("run the transaction again"))
+        }
+        // Another row may have been inserted with the key since the lookup.
+        Code::DuplicateKey if looked_for_keys && attempt < DUPLICATES_MAX => Ok(()),
+        _ => Err(error),
+    }
+}
+
+/// A result has its instants as strings in UTC. An assignment in another zone needs to know that they are instants.
+///
+/// Errors: `ValueOutOfRange`.
+pub(super) fn restore_instants(row: &mut [Value], columns: &[ResultColumn], zone: TimeZone) -> Result<()> {
+    for (value, column) in row.iter_mut().zip(columns) {
+        let mut types = [ColumnType::TimestampTz, ColumnType::TimestampTz.array()].into_iter();
+        if !zone.is_utc()
+            && let Some(ty) = types.find(|ty| column.ty == (*ty).into())
+        {
+            *value = std::mem::replace(value, Value::Null).coerce(ty)?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn wrong_width_error(found: usize, needed: usize) -> Error {

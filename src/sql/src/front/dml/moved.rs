@@ -16,5 +16,8 @@ pub(super) fn rekey(table: &Table, change: RowChange) -> Result<RowChange> {
     // The values of dropped columns are not written again.
     let is_dropped = |at: &usize| table.columns[*at].hidden && !table.primary_key.contains(at);
     (0..row.len()).filter(is_dropped).for_each(|at| row[at] = Value::Null);
+    if table.has_computed_columns() {
+        table.complete_row(&mut row)?;
+    }
     Ok(RowChange::Rekey { key, expected, row })
 }

@@ -103,6 +103,10 @@ impl Returning {
                 }
             }
         }
+        // The new value of a generated column is computed from these.
+        let generated = self.table.generated_columns().filter(|(at, _)| read.contains(at));
+        let inputs: Vec<usize> = generated.flat_map(|(_, program)| program.columns()).collect();
+        read.extend(inputs);
         read
     }
 

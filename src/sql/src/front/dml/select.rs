@@ -4,7 +4,7 @@ use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::rekey;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{Attempts, DmlExecution, WritePlan, default_expression};
+use crate::front::dml::{Attempts, DmlExecution, PendingWrites, WritePlan, default_expression};
 use crate::front::expand::views;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -14,11 +14,14 @@ use crate::syntax::Name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use crate::syntax::position::error_at;
+use crate::syntax::time_zone::assigned;
+use crate::syntax::whole_rows::takes_row_as_json;
 use crud::change::ChangeColumns;
 use generics::walk;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{
-    Expr, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, With,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr,
+    TableAlias, TableFactor, TableWithJoins, With,
 };
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -80,15 +83,20 @@ impl<'s> DmlClauses<'s> {
 }
 
 impl DmlExecution<'_> {
+    /// `earlier` has the changes of the earlier parts, if the statement is a part of another.
     pub(super) async fn plan_update_or_delete(
         &self,
         statement: &Statement,
         attempts: &mut Attempts,
+        earlier: Option<&PendingWrites>,
     ) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let selected = self.target_rows_query(statement, &*schema)?;
         self.catch_up(&selected.table).await?;
         let mut rows = self.rows(selected.query.clone(), selected.width()).await?;
+        if let Some(earlier) = earlier {
+            rows = earlier.unchanged_rows(&selected.table, rows)?;
+        }
         if selected.is_joined {
             keep_first_of_each(&selected.table, &mut rows);
         }
@@ -103,7 +111,7 @@ impl DmlExecution<'_> {
         for row in rows {
             let change = selected.columns.change(&selected.table, row)?;
             if selected.returning.is_some() {
-                after.push(change.known_values(&selected.table));
+                after.push(selected.columns.changed_row(&selected.table, &change)?);
             }
             changes.push(if selected.moves { rekey(&selected.table, change)? } else { change });
         }
@@ -137,7 +145,7 @@ impl DmlExecution<'_> {
         let selection = parts.selection.map(bound);
         let values = parts.assignments.iter().zip(&set).map(|((_, value), column)| match value {
             None => default_expression(&table, *column),
-            Some(value) => bound(value),
+            Some(value) => assigned(bound(value), table.columns[*column].ty, self.zone),
         });
         let values: Vec<Expr> = values.collect();
         let qualifier = parts.alias.unwrap_or(parts.table);
@@ -210,6 +218,9 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
     struct Names<'t>(&'t Table, BTreeSet<usize>);
     impl walk::ReadingVisitor for Names<'_> {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            if may_take_row(expr, self.0) {
+                self.1.extend(self.0.visible_positions().filter(|column| !self.0.primary_key.contains(column)));
+            }
             let name = match expr {
                 Expr::Identifier(ident) => Some(ident),
                 Expr::CompoundIdentifier(parts) => parts.last(),
@@ -226,6 +237,21 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
         let _ = walk::read(expr, &mut names);
     }
     names.1.into_iter().collect()
+}
+
+/// Whether an expression converts a whole row to JSON, which may be one of this table.
+fn may_take_row(expr: &Expr, table: &Table) -> bool {
+    let Expr::Function(function) = expr else { return false };
+    let FunctionArguments::List(list) = &function.args else { return false };
+    let is_row = |arg: &FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)) => true,
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) => {
+            table.column_position(&fold_case(name).text).is_none()
+        }
+        _ => false,
+    };
+    let name = function.name.0.last().and_then(ObjectNamePart::as_ident);
+    name.is_some_and(|name| takes_row_as_json(&fold_case(name).text)) && list.args.iter().any(is_row)
 }
 
 /// Builds the FROM item for the target table.

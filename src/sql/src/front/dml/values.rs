@@ -25,6 +25,8 @@ pub(in crate::front) struct ValuesLayout {
 enum CellKind {
     Literal(Discriminant<Value>),
     Cast(Discriminant<ColumnType>),
+    /// `ARRAY[...]` or a cast to an array, with the kind of its first element.
+    Array(Option<Box<CellKind>>),
     Computed,
 }
 
@@ -32,9 +34,11 @@ impl CellKind {
     fn of(cell: &Expr) -> Self {
         match (cell, literal::constant(cell)) {
             (_, Some(Ok(value))) => Self::Literal(discriminant(&value)),
-            (Expr::Cast { data_type, .. }, _) => {
-                column_type(data_type).map_or(Self::Computed, |ty| Self::Cast(discriminant(&ty)))
-            }
+            (Expr::Array(array), _) => Self::Array(array.elem.first().map(|first| Box::new(Self::of(first)))),
+            (Expr::Cast { data_type, .. }, _) => column_type(data_type).map_or(Self::Computed, |ty| {
+                let kind = Self::Cast(discriminant(&ty.scalar()));
+                if ty.element().is_some() { Self::Array(Some(Box::new(kind))) } else { kind }
+            }),
             _ => Self::Computed,
         }
     }

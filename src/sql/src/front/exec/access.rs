@@ -29,6 +29,7 @@ impl Execution<'_> {
             }
         }
         let schema = self.cluster.schema();
+        resolve_sequences(&mut change, &*schema);
         statement.routines.iter().try_for_each(|routine| routine.check(&*schema))?;
         if let (Some(cascade), AccessChange::RevokeAll { from }) = (statement.drops_owned, &change) {
             // Check first, so that nothing is dropped if the revocation would be rejected.
@@ -37,7 +38,7 @@ impl Execution<'_> {
         }
         self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
-        Ok(StatementResult::Count(0))
+        Ok(self.with_ignored_privileges(StatementResult::Count(0), &statement.ignored_privileges))
     }
 
     /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
@@ -69,6 +70,22 @@ impl Execution<'_> {
             made.chap_sha1 = None;
         }
         Ok(made)
+    }
+}
+
+/// Lets the name of a sequence stand where that of a table can, as in `ALTER TABLE name OWNER TO` of a dump.
+fn resolve_sequences(change: &mut AccessChange, schema: &dyn Schema) {
+    let targets = match change {
+        AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. } => on.as_mut_slice(),
+        AccessChange::SetOwner { of, .. } => std::slice::from_mut(of),
+        _ => return,
+    };
+    for target in targets {
+        if let PrivilegeTarget::Table(name) = &*target
+            && schema.sequence(name).is_some()
+        {
+            *target = PrivilegeTarget::Sequence(name.clone());
+        }
     }
 }
 

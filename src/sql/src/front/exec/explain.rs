@@ -72,7 +72,8 @@ pub(in crate::front) fn describe_remote_constraints(
     }
     let is_global =
         |index: &&model::Index| table.constraints.global_unique.iter().any(|unique| unique.index == index.id);
-    let global = table.indexes.iter().filter(is_global).filter(|index| gains(&index.columns));
+    let global =
+        table.indexes.iter().filter(is_global).filter(|index| gains(&Vec::from_iter(index.to_definition().columns())));
     lines.extend(global.map(|index| {
         format!("  unique index \"{}\" is global: new values are checked on all replicasets", index.name)
     }));

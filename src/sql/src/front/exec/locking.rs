@@ -10,7 +10,7 @@ use crate::front::locking::{
 use crate::front::names::NameResolver;
 use crate::front::parse::Parsed;
 use crate::front::routine::typed::walk_whole_statement;
-use crate::front::statement::{Delete, Statement, Update};
+use crate::front::statement::{Delete, Part, Statement, Update};
 use crate::result::{RowSet, StatementResult};
 use crate::syntax::literal;
 use futures::future::BoxFuture;
@@ -114,7 +114,10 @@ impl Execution<'_> {
         for exprs in written {
             let mut key = Vec::with_capacity(exprs.len());
             for (expr, column) in exprs.into_iter().zip(&table.primary_key) {
-                let value = text::assignment_cast(self.value(expr, self.params).await?, table.columns[*column].ty);
+                let ty = table.columns[*column].ty;
+                let value = self
+                    .in_zone(self.value(expr, self.params).await?, ty)
+                    .and_then(|value| text::assignment_cast(value, ty));
                 // No row has NULL in its key, or a value that does not fit the column.
                 key.extend(value.ok().filter(|value| !value.is_null()));
             }
@@ -151,8 +154,12 @@ impl Execution<'_> {
 /// Errors: `Unsupported` if the subquery cannot run by itself, because it reads a WITH query from outside.
 fn first_locking_subquery(statement: &mut Statement) -> Result<Option<Query>> {
     let mut first = FirstLocking::default();
-    if let Statement::Update(Update { with, .. }) | Statement::Delete(Delete { with, .. }) = statement {
-        first.add_ctes(with.as_ref());
+    let parts: &[Part] = if let Statement::Compound(compound) = &*statement { &compound.parts } else { &[] };
+    first.ctes.extend(parts.iter().filter_map(Part::name));
+    for part in parts.iter().map(|part| &part.statement).chain([&*statement]) {
+        if let Statement::Update(Update { with, .. }) | Statement::Delete(Delete { with, .. }) = part {
+            first.add_ctes(with.as_ref());
+        }
     }
     walk_whole_statement(statement, &mut first)?;
     let Some(query) = first.query else { return Ok(None) };

@@ -4,14 +4,18 @@
 //! (`prepare`). One that cannot be finished there arrives like any other statement, and runs on DataFusion.
 
 pub(crate) mod access;
+mod compound;
 pub(crate) mod explain;
 mod locking;
+mod no_effect;
 mod placement;
 mod prepare;
 mod routine;
+mod row_arrays;
 pub(crate) mod schema;
 pub(crate) mod slots;
 pub(crate) mod submit;
+mod table_locks;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
@@ -24,19 +28,19 @@ use crate::front::expand::{nextval, views};
 use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
-use crate::front::parse::{Parsed, parse_with};
+use crate::front::parse::{Parsed, needs_user_types, parse_in_schema, parse_with};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
 use crate::front::submission::is_task_insert;
-use crate::result::{RowSet, StatementResult};
+use crate::result::{RowSet, RowSink, StatementResult};
 use crate::stop::StopFlag;
 use model::{Code, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 /// Limits on statements and their results.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +86,8 @@ pub struct StatementContext {
     pub stop: StopFlag,
     /// The executor that the caller asked for, which EXPLAIN describes.
     pub executor: ExecutorChoice,
+    /// Takes the rows of a large query, for which the limits on the size of results then do not apply.
+    pub row_sink: Option<Arc<dyn RowSink>>,
 }
 
 impl StatementContext {
@@ -95,6 +101,7 @@ impl StatementContext {
             retry_cause: Arc::default(),
             stop: StopFlag::default(),
             executor: ExecutorChoice::Auto,
+            row_sink: None,
         }
     }
 
@@ -107,7 +114,7 @@ impl StatementContext {
 pub struct Executor {
     pub(super) engine: Arc<dyn QueryEngine>,
     limits: Limits,
-    /// Parsed statements. Parsing does not depend on the schema, so the catalog version is always 0.
+    /// Parsed statements. They do not depend on the schema, so the catalog version is always 0.
     cache: Mutex<StatementCache<Parsed>>,
     /// Compiled procedures by name, at their catalog versions.
     procedures: Mutex<StatementCache<Procedure>>,
@@ -133,7 +140,7 @@ impl Executor {
         context: &StatementContext,
     ) -> Result<StatementResult> {
         let deadline = context.deadline;
-        let parsed = self.parse_cached(text)?;
+        let mut parsed = self.parse(cluster, text)?;
         if parsed.params_count != params.len() {
             return Err(wrong_count_error(parsed.params_count, params.len()));
         }
@@ -145,10 +152,14 @@ impl Executor {
                 &with_user
             }
         };
+        // The queries within a procedure do not return their rows to the client.
+        let row_sink = context.row_sink.clone().filter(|_| matches!(parsed.statement, Statement::Query(_)));
+        let context = &StatementContext { row_sink, ..context.clone() };
         let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
             match run.execute_statement(&parsed.statement).await {
+                Err(error) if context.row_sink.as_ref().is_some_and(|sink| sink.has_rows()) => return Err(error),
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
                     cluster.undo_call(deadline).await?;
@@ -157,6 +168,10 @@ impl Executor {
                         return Err(error);
                     }
                     context.set_retry_cause(None);
+                    if matches!(parsed.statement, Statement::Schema(_)) {
+                        // Its types may have changed.
+                        parsed = self.parse(cluster, text)?;
+                    }
                 }
                 Err(error)
                     if may_be_stale_catalog(error.code)
@@ -195,6 +210,16 @@ impl Executor {
     pub fn cached_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
         let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
         procedures.get(name, version).cloned()
+    }
+
+    /// A definition that uses enums or domains depends on the schema, and is not cached.
+    fn parse(&self, cluster: &Arc<dyn Cluster>, text: &str) -> Result<Arc<Parsed>> {
+        self.parse_cached(text).or_else(|error| self.parse_again(cluster, text, error).map(Arc::new))
+    }
+
+    /// Parses a text that has failed with this error, if the types of the schema can help.
+    fn parse_again(&self, cluster: &Arc<dyn Cluster>, text: &str, error: Error) -> Result<Parsed> {
+        if needs_user_types(&error) { parse_in_schema(text, &self.limits.text, &*cluster.schema()) } else { Err(error) }
     }
 
     fn parse_cached(&self, text: &str) -> Result<Arc<Parsed>> {
@@ -259,7 +284,13 @@ impl Execution<'_> {
             }
             Statement::Query(query) => {
                 self.lock_fixed_keys(query).await?;
-                self.execute_query(self.bind_query(query).await?).await
+                let query = self.bind_query(query).await?;
+                let Some(sink) = &self.context.row_sink else { return self.execute_query(query).await };
+                self.executor
+                    .engine
+                    .stream(self.cluster, self.query_request(query), &**sink)
+                    .await
+                    .map(StatementResult::Rows)
             }
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if is_task_insert(insert, &*self.cluster.schema()) => {
@@ -273,7 +304,20 @@ impl Execution<'_> {
                     self.dml_execution(statement).run(statement, &self.context.began_writing, check).await?;
                 Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
             }
+            Statement::Compound(compound) => Box::pin(self.run_compound(statement, compound, check)).await,
+            Statement::Copy(copy) => {
+                let began_writing = &self.context.began_writing;
+                match self.dml_execution(statement).copy(copy, began_writing).await {
+                    // The data cannot be read again, so only the client can retry the statement.
+                    Err(error) if is_transient(error.code) && began_writing.load(Ordering::Relaxed) => {
+                        Err(Error { code: Code::Conflict, ..error }.with_hint("run the transaction again"))
+                    }
+                    copied => copied.map(StatementResult::Count),
+                }
+            }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
+            Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
+            Statement::LockTables(names) => self.lock_tables(names),
             Statement::Access(access) => self.execute_access(access).await,
             Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,
@@ -303,9 +347,10 @@ impl Execution<'_> {
     }
 
     pub(super) fn dml_execution(&self, statement: &Statement) -> DmlExecution<'_> {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let schema = self.cluster.schema();
         DmlExecution {
-            now_us: i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX),
+            now_us: schema.now_us(),
+            zone: schema.time_zone(),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
             cluster: self.cluster,
@@ -349,7 +394,6 @@ impl Execution<'_> {
     /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its
     /// rows.
     pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<StatementResult> {
-        let schema = self.cluster.schema();
         let unlocked = self.explain_locks(statement)?;
         if analyze && unlocked.is_some() {
             let error = Error::new(Code::Unsupported, "EXPLAIN ANALYZE of a locking clause is not supported");
@@ -362,6 +406,17 @@ impl Execution<'_> {
             false => self.explain_executor(statement, analyze)?,
         };
         lines.extend_from_slice(locks);
+        let plan = match statement {
+            Statement::Compound(compound) if !analyze => self.explain_compound(compound).await?,
+            other => self.plan_lines(other, analyze).await?,
+        };
+        lines.extend(plan);
+        Ok(StatementResult::of_texts("plan", &lines))
+    }
+
+    /// Returns the plan of a statement on DataFusion.
+    async fn plan_lines(&self, statement: &Statement, analyze: bool) -> Result<Vec<String>> {
+        let (schema, mut lines) = (self.cluster.schema(), Vec::<String>::new());
         let query = match statement {
             Statement::Query(query) => Some(self.bind_for_explain(query, &*schema)?),
             _ if analyze => {
@@ -415,6 +470,6 @@ impl Execution<'_> {
             nextval::stub_nextval(&mut query, &*schema)?;
             lines.extend(self.executor.engine.explain(self.cluster, self.query_request(query), analyze).await?);
         }
-        Ok(StatementResult::of_texts("plan", &lines))
+        Ok(lines)
     }
 }

@@ -1,7 +1,8 @@
-//! Compiles statements for the light executor, and says in EXPLAIN which executor runs a statement.
+//! Describes statements, compiles them for the light executor, and says in EXPLAIN which executor runs one.
 
 use super::{Execution, Executor, StatementContext};
 use crate::cluster::Cluster;
+use crate::front::describe::{Described, describe};
 use crate::front::params::wrong_count_error;
 use crate::front::parse::{Parsed, parse_with};
 use crate::front::point::recognise;
@@ -10,9 +11,19 @@ use crate::front::rights;
 use crate::front::statement::Statement;
 use light::planner::unsupported;
 use model::{Code, ExecutorChoice, Result, Value};
+use postgres::types::Type;
 use std::sync::Arc;
 
 impl Executor {
+    /// Infers the types of a statement's parameters and result. Needs a deep stack.
+    ///
+    /// Errors: syntax errors, missing privileges, and those of `describe::describe`.
+    pub fn describe(&self, cluster: &Arc<dyn Cluster>, text: &str, given: &[Type]) -> Result<Described> {
+        let parsed = self.parse(cluster, text)?;
+        cluster.admit(&|schema| rights::required_rights(&parsed.statement, schema))?;
+        describe(&*self.engine, &cluster.schema(), (text, &parsed), given)
+    }
+
     /// Compiles a statement for the light executor. `arguments` are those of `NormalizedText::arguments`. Needs a deep
     /// stack.
     ///
@@ -25,7 +36,10 @@ impl Executor {
         arguments: &[Value],
         context: &StatementContext,
     ) -> Result<Compiled> {
-        let (normalized, parsed) = (NormalizedText::new(text)?, parse_with(text, &self.limits.text)?);
+        let (normalized, parsed) = (
+            NormalizedText::new(text)?,
+            parse_with(text, &self.limits.text).or_else(|error| self.parse_again(cluster, text, error))?,
+        );
         let params = normalized.params_of(arguments);
         if parsed.params_count != params.len() {
             return Err(wrong_count_error(parsed.params_count, params.len()));
@@ -49,7 +63,7 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
-        let is_by_key = !analyze && recognise(&parsed, &*schema).is_some();
+        let is_by_key = !analyze && recognise(&parsed, &*schema).is_some_and(|plan| plan.suits(schema.time_zone()));
         let prepared = NormalizedText::new(self.text).and_then(|text| {
             let Parsed { params_count, uses_current_user, .. } = *self.executor.parse_cached(self.text)?;
             if analyze {

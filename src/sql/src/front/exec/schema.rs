@@ -3,19 +3,22 @@
 use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::constraints::drop_references;
 use crate::front::ddl::draft::DdlRecorder;
+use crate::front::ddl::format_10;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
-use crate::front::expand::views;
+use crate::front::expand::{nextval, views};
+use crate::front::names::NameResolver;
 use crate::front::parse::parse;
 use crate::front::rights;
 use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement};
 use crate::result::{ResultColumn, StatementResult};
 use crate::syntax::parts::quoted;
+use crate::syntax::types::{column_type, is_plain_numeric};
 use crate::syntax::{self, Name};
 use model::routine::{Language, RoutineKind};
 use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
-use sqlparser::ast::Query;
+use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -23,10 +26,22 @@ use std::time::{Duration, Instant};
 impl Execution<'_> {
     /// Applies all schema changes of the SQL text atomically.
     pub(in crate::front) async fn execute_ddl(&self, schema: &SchemaStatement) -> Result<StatementResult> {
+        let adapted = if self.cluster.schema().supports_jsonb() { None } else { Some(format_10::adapt(schema)?) };
+        let schema = adapted.as_ref().unwrap_or(schema);
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
         };
+        match self.apply_actions(schema, deadline).await {
+            Ok(result) => Ok(self.with_schema_notices(result, schema)),
+            Err(error) if error.code == Code::SchemaAborted => {
+                Err(self.find_primary_key_violation(&schema.actions, deadline).await.unwrap_or(error))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn apply_actions(&self, schema: &SchemaStatement, deadline: Instant) -> Result<StatementResult> {
         match &schema.actions[..] {
             [action] if may_request_validation(action) => {
                 self.context.began_writing.store(true, Ordering::Relaxed);
@@ -80,6 +95,7 @@ impl Execution<'_> {
         let drafting = Execution { cluster: &cluster, context: &within, ..*self };
         // The schema before each action.
         let mut schemas = Vec::with_capacity(actions.len());
+        let now_us = Some(cluster.schema().now_us());
         for (at, action) in actions.iter().enumerate() {
             schemas.push(cluster.schema());
             if let Some(parent) = dropped_table(action) {
@@ -97,7 +113,11 @@ impl Execution<'_> {
                 && let AlterDraft::SetType { actions_before, .. } = **alteration
             {
                 let original = schemas.iter().nth_back(actions_before).cloned();
-                schema_change::run(action, Context { view: None, original }, self.text, &cluster, deadline).await?;
+                let context = Context { original, ..Context::default() };
+                schema_change::run(action, context, self.text, &cluster, deadline).await?;
+            } else if adds_computed_default(action) {
+                let context = Context { now_us, ..Context::default() };
+                schema_change::run(action, context, self.text, &cluster, deadline).await?;
             } else {
                 drafting.action(action, deadline).await?;
             }
@@ -127,7 +147,14 @@ impl Execution<'_> {
     async fn action(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
         match action {
             SchemaAction::CreateTableAs { .. } => self.create_table_as(action, deadline).await,
-            SchemaAction::AlterTable { table, alteration, .. } => match &**alteration {
+            SchemaAction::AlterTable { table, alteration, if_exists } => match &**alteration {
+                AlterDraft::SetStorageParameters { .. } => {
+                    let schema = self.cluster.schema();
+                    if !if_exists {
+                        NameResolver { schema: &*schema, text: self.text }.table(table)?;
+                    }
+                    schema.require_ownership(&PrivilegeTarget::Table(table.text.clone())).map(|()| 0)
+                }
                 AlterDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column) => {
                     self.add_not_null(action, table, column, deadline).await
                 }
@@ -137,7 +164,9 @@ impl Execution<'_> {
                 RoutineKind::Procedure => {
                     match routine.language {
                         Language::Lua => self.check_lua(&Arc::new(routine.clone())).await?,
-                        Language::Sql | Language::Plpgsql => self.check_body(routine).await?,
+                        Language::Sql | Language::Plpgsql => {
+                            self.allow_missing_objects(self.check_body(routine).await)?
+                        }
                     }
                     self.apply_schema_action(action, None, deadline).await
                 }
@@ -162,7 +191,7 @@ impl Execution<'_> {
         deadline: Instant,
     ) -> Result<u64> {
         self.context.began_writing.store(true, Ordering::Relaxed);
-        schema_change::run(action, Context { view, original: None }, self.text, self.cluster, deadline).await?;
+        schema_change::run(action, Context { view, ..Context::default() }, self.text, self.cluster, deadline).await?;
         Ok(0)
     }
 
@@ -180,6 +209,7 @@ impl Execution<'_> {
         let view = views::define(name, columns, &resolved, found, &*schema)?;
         let mut probe = views::with_limit_zero(&resolved)?;
         views::expand(&mut probe, &*schema)?;
+        nextval::reject_nextval_for_each_row(&probe)?;
         let columns = self.executor.engine.query(self.cluster, self.query_request(probe)).await?.columns().to_vec();
         if *replace {
             self.check_types_unchanged(&view, &columns).await?;
@@ -212,7 +242,9 @@ impl Execution<'_> {
             Err(_) => return Ok(()),
         };
         let mut pairs = present.iter().zip(columns).zip(&view.columns);
-        let Some(((old, new), _)) = pairs.find(|((old, new), (_, name))| old.name == *name && old.ty != new.ty) else {
+        let Some(((old, new), _)) =
+            pairs.find(|((old, new), (_, name))| old.name == *name && old.ty.name() != new.ty.name())
+        else {
             return Ok(());
         };
         let message = format!(
@@ -258,7 +290,7 @@ impl Execution<'_> {
         match self.apply_schema_action(&required, None, deadline).await {
             Err(error) => {
                 self.apply_schema_action(
-                    &altered(AlterDraft::DropColumn { column: name, if_exists: true }),
+                    &altered(AlterDraft::DropColumn { column: name, if_exists: true, cascade: false }),
                     None,
                     deadline,
                 )
@@ -293,9 +325,14 @@ impl Execution<'_> {
         }
         let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
         let stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
-        let found = stream.columns().iter().map(|column| column.name.as_str()).zip(stream.stored_types());
+        let found = stream
+            .columns()
+            .iter()
+            .map(|column| column.name.as_str())
+            .zip(with_declared_scale(stream.stored_types(), query));
         let definition = definition(name, columns, found.collect(), clauses)?;
-        let Statement::Schema(created) = parse(&definition)?.statement else {
+        let parsed = self.executor.parse(self.cluster, &definition)?;
+        let Statement::Schema(created) = &parsed.statement else {
             return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
         };
         for action in &created.actions {
@@ -313,7 +350,10 @@ impl Execution<'_> {
             source: InsertSource::Query(query.clone()),
             on_conflict: OnConflict::Fail,
             conflict_target: None,
+            conflict_index: None,
             overriding: false,
+            conflict_constraint: None,
+            default_positions: Vec::new(),
             returning: None,
         });
         match self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await {
@@ -338,12 +378,18 @@ fn may_request_validation(action: &SchemaAction) -> bool {
     }
 }
 
+fn adds_computed_default(action: &SchemaAction) -> bool {
+    let SchemaAction::AlterTable { alteration, .. } = action else { return false };
+    let AlterDraft::AddColumn { column, .. } = &**alteration else { return false };
+    matches!(column.generated, Some(model::Generated::Computed(_)))
+}
+
 fn dropped_table(action: &SchemaAction) -> Option<&str> {
     if let SchemaAction::DropTable { table, .. } = action { Some(&table.text) } else { None }
 }
 
 fn has_no_value(column: &Column) -> bool {
-    column.default.is_none() && column.generated.is_none()
+    column.default.is_none() && column.generated.is_none() && column.expression.is_none()
 }
 
 pub(super) fn query_of(text: &str) -> Result<Box<Query>> {
@@ -371,4 +417,28 @@ fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)
     };
     let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
     Ok(format!("CREATE TABLE {} ({}) {clauses}", quoted(&name.text), columns.join(", ")))
+}
+
+/// Gives the columns that a query casts to NUMERIC at least the scale of a column that is declared so. The cast of a
+/// PostgreSQL client has the scale of its operand, and the column of `0::numeric` would round the rows that follow.
+fn with_declared_scale(mut types: Vec<Option<ColumnType>>, query: &Query) -> Vec<Option<ColumnType>> {
+    fn expr_of(item: &SelectItem) -> Option<&Expr> {
+        match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+            _ => None,
+        }
+    }
+    let SetExpr::Select(select) = &*query.body else { return types };
+    // The positions of the items before the first wildcard and after the last one are known.
+    let leading = (0..types.len()).zip(select.projection.iter().map_while(expr_of));
+    let trailing = (0..types.len()).rev().zip(select.projection.iter().rev().map_while(expr_of));
+    for (at, expr) in leading.chain(trailing) {
+        if let (Expr::Cast { data_type, .. }, Some(ColumnType::Decimal { scale, .. })) = (expr, &mut types[at])
+            && is_plain_numeric(data_type)
+            && let Ok(ColumnType::Decimal { scale: declared, .. }) = column_type(data_type)
+        {
+            *scale = declared.max(*scale);
+        }
+    }
+    types
 }

@@ -59,7 +59,8 @@ impl Execution<'_> {
             insert,
             &NameResolver { schema: &*schema, text: self.text },
         )?;
-        let rows = changer.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        let mut rows = changer.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        crate::front::dml::apply_time_zone(&inserted.table, &inserted.columns, &mut rows, changer.zone)?;
         let count = rows.len();
         if tasks.len() + count > TASKS_MAX {
             let message = format!("a statement or transaction can submit at most {TASKS_MAX} tasks");

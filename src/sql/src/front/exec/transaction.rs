@@ -37,7 +37,7 @@ impl Execution<'_> {
         Box::pin(async move {
             // Disable the retry on an unknown name.
             self.context.began_writing.store(true, Ordering::Relaxed);
-            let has_modes = modes != TransactionModes::default();
+            let has_modes = modes.has_effect();
             if has_modes {
                 self.cluster.begin_transaction(modes, self.deadline).await?;
             }
@@ -88,7 +88,9 @@ pub(super) async fn run_on_keys(
             continue;
         }
         let parsed = Parsed { statement: statement.clone(), params_count: params.len(), uses_current_user: false };
-        let Some(plan) = recognise(&parsed, &*schema) else { return Ok(None) };
+        let Some(plan) = recognise(&parsed, &*schema).filter(|plan| plan.suits(schema.time_zone())) else {
+            return Ok(None);
+        };
         let buckets = match &plan.layout.table.distribution {
             Distribution::Sharded { tier, .. } => schema.bucket_count(tier).unwrap_or(0),
             Distribution::Global => 0,

@@ -4,15 +4,17 @@
 //! committed. One query looks for a violation. If it finds none, a second schema change marks the constraint valid;
 //! otherwise a new constraint is dropped again.
 
-use crate::cluster::Schema;
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::ddl::constraints::{altered, batch, drop_foreign_key, table_by_id};
 use crate::front::exec::schema::query_of;
 use crate::front::exec::{Execution, is_transient};
 use crate::front::queries::QueryRequest;
+use crate::front::statement::{AlterDraft, SchemaAction};
 use crate::syntax::PUBLIC_SCHEMA;
-use crate::syntax::parts::quoted_text;
+use crate::syntax::parts::{self, quoted_text};
 use model::validation::Validation;
 use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
+use sqlparser::ast::{Query, SetExpr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,8 +27,20 @@ struct Probe {
     code: Code,
     /// The error message, without the key.
     fault: String,
+    constraint: String,
     /// The names and versions of the tables that it reads.
     tables: Vec<(String, u64)>,
+}
+
+impl Probe {
+    /// The key of an index may have hidden columns, whose schema the parser rejects in a text.
+    fn query(&self) -> Result<Box<Query>> {
+        let mut query = query_of(&self.text)?;
+        if let (SetExpr::Select(select), [(table, _)]) = (&mut *query.body, &self.tables[..]) {
+            select.from = vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, table], "t")];
+        }
+        Ok(query)
+    }
 }
 
 impl Execution<'_> {
@@ -80,6 +94,39 @@ impl Execution<'_> {
         Err(Error { code, message: format!("{}; {remains}", error.message), ..error })
     }
 
+    /// Looks for a NULL or a duplicate that explains why masters have refused a new primary key. They report only a
+    /// text, and a client must be able to tell such rows from a failure that a retry may remove.
+    pub(super) async fn find_primary_key_violation(
+        &self,
+        actions: &[SchemaAction],
+        deadline: Instant,
+    ) -> Option<Error> {
+        self.cluster.admit(&|_| Ok(Vec::new())).ok()?;
+        let schema = self.cluster.schema();
+        for (at, action) in actions.iter().enumerate() {
+            let SchemaAction::AlterTable { table, alteration, .. } = action else { continue };
+            let AlterDraft::AddPrimaryKey { name, columns } = &**alteration else { continue };
+            let changes_values = |earlier: &SchemaAction| match earlier {
+                SchemaAction::AlterTable { alteration, .. } => {
+                    !matches!(**alteration, AlterDraft::AddPrimaryKey { .. } | AlterDraft::DropConstraint { .. })
+                }
+                _ => true,
+            };
+            let table = schema.table(&table.text).filter(|_| !actions[..at].iter().any(changes_values))?;
+            let columns: Vec<usize> =
+                columns.iter().map(|name| table.column_position(&name.text)).collect::<Option<_>>()?;
+            let name = name.clone().unwrap_or_else(|| format!("{}_pkey", table.name));
+            let key = Index { id: 0, name, columns, unique: true, is_standalone: false, definition: None };
+            for probe in [nulls(&key, &table), duplicates(&key, &table)] {
+                let code = probe.code;
+                if let Err(error) = self.run_probe(probe, deadline).await {
+                    return (error.code == code).then(|| error.with_table(&table.name).with_constraint(&key.name));
+                }
+            }
+        }
+        None
+    }
+
     async fn validate_once(&self, validations: &[Validation], deadline: Instant) -> Result<()> {
         // Admitting again moves the statement to the newest schema.
         self.cluster.admit(&|_| Ok(Vec::new()))?;
@@ -100,12 +147,13 @@ impl Execution<'_> {
     async fn run_probe(&self, probe: Probe, deadline: Instant) -> Result<Vec<(String, u64)>> {
         // The result shows only a key of the user's own table, so the query needs no privilege of the user.
         let cluster = self.cluster.as_role("admin")?.unwrap_or_else(|| Arc::clone(self.cluster));
-        let request = QueryRequest { deadline, ..self.query_request(query_of(&probe.text)?) };
+        let request = QueryRequest { deadline, ..self.query_request(probe.query()?) };
         let mut stream = self.executor.engine.query(&cluster, request).await?;
         while let Some(rows) = stream.next_values().await? {
             if let Some(row) = rows.first() {
                 let key: Vec<String> = row.iter().map(Value::to_string).collect();
                 let error = Error::new(probe.code, format!("{}: ({})", probe.fault, key.join(", ")));
+                let error = error.with_table(&probe.tables[0].0).with_constraint(&probe.constraint);
                 return Err(error.with_hint("correct or delete such rows, then run the statement again"));
             }
         }
@@ -149,7 +197,9 @@ fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
             }
             SchemaChange::AlterTable { table, alteration } => {
                 let undone = match alteration {
-                    Alteration::AddColumn { column } => Alteration::DropColumn { column: column.name.clone() },
+                    Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. } => {
+                        Alteration::DropColumn { column: column.name.clone() }
+                    }
                     Alteration::AddCheck { check } => Alteration::DropCheck { name: check.name.clone() },
                     Alteration::AddForeignKey { key, .. } => Alteration::DropForeignKey { name: key.name.clone() },
                     // A global unique constraint is dropped with its index, which the same change has created.
@@ -175,7 +225,9 @@ fn probe(validation: &Validation, defined: &dyn Schema, read: &dyn Schema) -> Re
         Error::new(Code::NoSuchIndex, message)
     })?;
     let with_columns = |id, columns: &[usize]| {
-        let is_there = |table: &Table, at: usize| table.columns.get(at).is_some_and(|column| !column.hidden);
+        let is_there = |table: &Table, at: usize| {
+            table.columns.get(at).is_some_and(|column| !column.hidden || column.expression.is_some())
+        };
         table_by_id(read, id).filter(|table| columns.iter().all(|at| is_there(table, *at)))
     };
     if let Some(key) = table.foreign_key(constraint).filter(|key| !key.is_valid) {
@@ -214,7 +266,21 @@ fn orphans(key: &ForeignKey, child: &Table, parent: &Table) -> Probe {
         child.name, key.name, parent.name
     );
     let tables = [child, parent].map(|table| (table.name.clone(), table.version)).into();
-    Probe { text, code: Code::ForeignKeyViolation, fault, tables }
+    Probe { text, code: Code::ForeignKeyViolation, fault, constraint: key.name.clone(), tables }
+}
+
+fn nulls(key: &Index, table: &Table) -> Probe {
+    let columns = qualified("t", table, &key.columns);
+    let (name, present) = (quoted_text(&table.name), not_null(&columns, " AND "));
+    let text = format!("SELECT {} FROM {PUBLIC_SCHEMA}.{name} AS t WHERE NOT ({present}) LIMIT 1", columns.join(", "));
+    let fault = format!("a row of table \"{}\" has NULL in the primary key \"{}\"", table.name, key.name);
+    Probe {
+        text,
+        code: Code::NullViolation,
+        fault,
+        constraint: table.key_name().unwrap_or_default(),
+        tables: vec![(table.name.clone(), table.version)],
+    }
 }
 
 fn duplicates(index: &Index, table: &Table) -> Probe {
@@ -223,9 +289,15 @@ fn duplicates(index: &Index, table: &Table) -> Probe {
         "SELECT {key} FROM {PUBLIC_SCHEMA}.{} AS t WHERE {} GROUP BY {key} HAVING count(*) > 1 LIMIT 1",
         quoted_text(&table.name),
         not_null(&columns, " AND "),
-        key = columns.join(", ")
+        key = qualified("t", table, index.columns_of_keys()).join(", ")
     );
     let fault =
         format!("table \"{}\" has several rows with one key of the unique index \"{}\"", table.name, index.name);
-    Probe { text, code: Code::DuplicateKey, fault, tables: vec![(table.name.clone(), table.version)] }
+    Probe {
+        text,
+        code: Code::DuplicateKey,
+        fault,
+        constraint: index.name.clone(),
+        tables: vec![(table.name.clone(), table.version)],
+    }
 }

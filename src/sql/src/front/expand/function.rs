@@ -2,12 +2,12 @@
 //! the result to their declared types.
 //!
 //! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
-//! `syntax::call`.
+//! `syntax::call`. Calls of the functions of extensions are lowered here too.
 
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
 use crate::front::expand::arguments::order_arguments;
-use crate::front::expand::{variables, views};
+use crate::front::expand::{strict, variables, views};
 use crate::front::parse::body::parse_body;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
@@ -15,6 +15,7 @@ use crate::functions;
 use crate::syntax::call::{
     self, AS_NUMERIC, ExprRewriteHazards, FunctionCall, SINGLE_ROW_FUNCTION, TRIM_PADDING, builtin_call, expression_of,
 };
+use crate::syntax::extension_calls::ExtensionCall;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, literal};
 use generics::walk::{self, RewritingVisitor};
@@ -178,7 +179,9 @@ fn call_in_from<'f>(
         TableFactor::Table { name, args: Some(arguments), alias, with_ordinality: false, .. } => {
             Some((function(name, schema)?, &arguments.args, alias))
         }
-        TableFactor::Function { name, args, alias, .. } => Some((function(name, schema)?, args, alias)),
+        TableFactor::Function { name, args, alias, with_ordinality: false, .. } => {
+            Some((function(name, schema)?, args, alias))
+        }
         _ => None,
     }
 }
@@ -207,17 +210,17 @@ impl RewritingVisitor for Expansion<'_> {
     /// Names the output column of a call after the function.
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
-            if let SelectItem::UnnamedExpr(expr) = item
-                && let Some((routine, _)) = call_in(expr, self.schema)
-            {
-                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&routine.name) };
+            let SelectItem::UnnamedExpr(expr) = &*item else { continue };
+            let name = call_in(expr, self.schema).map(|(routine, _)| routine.name.clone());
+            if let Some(name) = name.or_else(|| ExtensionCall::of(expr).map(|call| call.name)) {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
             }
         }
         Ok(())
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        let Some((routine, arguments)) = call_in(expr, self.schema) else { return check_name(expr) };
+        let Some((routine, arguments)) = call_in(expr, self.schema) else { return self.lower_or_check_name(expr) };
         let Returns::Value(ty) = routine.returns else {
             let message = format!("function \"{}\" returns rows, but a single value is needed here", routine.name);
             return Err(Error::new(Code::InvalidStatement, message).with_hint("put it into FROM"));
@@ -244,6 +247,14 @@ impl RewritingVisitor for Expansion<'_> {
 }
 
 impl Expansion<'_> {
+    /// Handles an expression that calls no user-defined function.
+    fn lower_or_check_name(&self, expr: &mut Expr) -> Result<()> {
+        let Some(call) = ExtensionCall::of(expr) else { return check_name(expr) };
+        call.check_installed(|extension| self.schema.has_extension(extension))?;
+        *expr = call.lower()?;
+        Ok(())
+    }
+
     /// Builds a call with the function's query attached, and expands the calls within that query. Calls in the
     /// arguments are expanded later by the tree walk.
     fn call(&mut self, routine: &Routine, arguments: &[FunctionArg]) -> Result<FunctionCall> {
@@ -319,7 +330,9 @@ pub(in crate::front) fn definition(routine: &Routine, schema: &dyn Schema) -> Re
     {
         walk::change(query, &mut Parameters(routine.parameters.len()))?;
         let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
-        return if hides_rows { views::with_security_barrier(query.clone()) } else { Ok(query.clone()) };
+        let guarded_count = if routine.is_strict { routine.parameters.len() } else { 0 };
+        let query = strict::guarded(query.clone(), guarded_count, matches!(routine.returns, Returns::Value(_)));
+        return if hides_rows { views::with_security_barrier(query) } else { Ok(query) };
     }
     let error = Error::new(Code::Unsupported, "a function body other than one query is not supported");
     Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))

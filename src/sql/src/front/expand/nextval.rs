@@ -1,24 +1,29 @@
-//! Replaces each `nextval('sequence')` in a statement with the sequence's next value before the engine sees it.
+//! Replaces `nextval('sequence')`, `currval('sequence')` and `lastval()` with their values before the engine sees a
+//! statement.
 //!
-//! So `nextval` is allowed only where an expression is evaluated once, such as in VALUES or a SELECT without FROM. It
-//! is rejected where each row would need its own value; a column default serves that purpose.
+//! So such a `nextval` is allowed only where an expression is evaluated once, such as in VALUES or a SELECT without
+//! FROM. It is rejected where each row would need its own value; a column default serves that purpose.
+//!
+//! Only the engine can evaluate `setval` or a computed name. A query that has one is left to it, because the order of
+//! all its calls matters.
 
-use crate::cluster::{Cluster, Schema};
+use crate::cluster::{Cluster, Schema, SequenceCall, require_sequence};
 use crate::syntax::call::called_function_body;
 use crate::syntax::literal;
-use crate::syntax::nextval::nextval_of;
+use crate::syntax::nextval::{named_sequence, sequence_function_of};
+use crate::syntax::parts::quoted;
+use crate::syntax::server_functions::SequenceFunction;
 use generics::walk;
-use model::error::closest_name;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
-use sqlparser::ast::{Expr, Query, SetExpr};
+use sqlparser::ast::{Expr, Query, Select, SelectItem, SetExpr};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Replaces every `nextval` in a query with a newly allocated value.
+/// Replaces the calls in a query with their values.
 ///
-/// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where it would be evaluated per row, and those of
-/// `DataWriter::next_sequence_values`.
+/// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where `nextval` would be evaluated per row, and those
+/// of `DataWriter::next_sequence_values` and `DataReader::call_sequence`.
 pub(in crate::front) async fn evaluate_nextval(
     query: &mut Query,
     schema: &dyn Schema,
@@ -29,12 +34,19 @@ pub(in crate::front) async fn evaluate_nextval(
     if found.is_empty() {
         return Ok(());
     }
-    if !is_computed_once(&query.body) {
+    if found.iter().any(Call::is_nextval) && !is_computed_once(&query.body) {
         return Err(for_each_row());
     }
     let mut numbers = VecDeque::with_capacity(found.len());
-    for Call { sequence: name, in_function } in found {
-        let sequence = schema.sequence(&name).ok_or_else(|| no_such_sequence(&name, schema))?;
+    for Call { call, in_function } in found {
+        let name = match call {
+            SequenceCall::Next { name } => name,
+            other => {
+                numbers.push_back(cluster.call_sequence(other, deadline).await?);
+                continue;
+            }
+        };
+        let sequence = require_sequence(schema, &name)?;
         // The name may have been a parameter, which the statement's privilege check did not see. A function's
         // privileges, which may be its owner's, were checked with the statement's.
         if !in_function {
@@ -45,34 +57,31 @@ pub(in crate::front) async fn evaluate_nextval(
     walk::change(query, &mut Filler(numbers))
 }
 
-/// Replaces every `nextval` with 1, in a query that is only planned.
+/// Replaces the calls with 1, in a query that is only planned.
 ///
 /// Errors: `NoSuchTable` and `Unsupported`, as for `evaluate_nextval`.
 pub(in crate::front) fn stub_nextval(query: &mut Query, schema: &dyn Schema) -> Result<()> {
-    let number = |call: Call| match schema.sequence(&call.sequence) {
-        Some(_) => Ok(1),
-        None => Err(no_such_sequence(&call.sequence, schema)),
+    let number = |found: Call| match found.call {
+        SequenceCall::Next { name } => require_sequence(schema, &name).map(|_| 1),
+        _ => Ok(1),
     };
     let numbers = Finder::of(query, true)?.into_iter().map(number).collect::<Result<_>>()?;
     walk::change(query, &mut Filler(numbers))
 }
 
+/// Whether a query has a call that `evaluate_nextval` replaces.
 pub(in crate::front) fn has_nextval(query: &Query) -> Result<bool> {
     Ok(!Finder::of(query, true)?.is_empty())
+}
+
+/// Errors: `Unsupported` if the query calls `nextval` for each row, as every query that reads a view would.
+pub(in crate::front) fn reject_nextval_for_each_row(query: &Query) -> Result<()> {
+    Finder::of(query, true).map(drop)
 }
 
 fn for_each_row() -> Error {
     Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
         .with_hint("make it the DEFAULT of a column, or call it in VALUES or a SELECT without FROM")
-}
-
-fn no_such_sequence(name: &str, schema: &dyn Schema) -> Error {
-    let error = Error::new(Code::NoSuchTable, format!("sequence \"{name}\" does not exist"));
-    let names = schema.sequence_names();
-    match closest_name(name, names.iter().map(String::as_str)) {
-        Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
-        None => error,
-    }
 }
 
 /// Whether every expression of the query is computed for one row only.
@@ -85,29 +94,51 @@ fn is_computed_once(body: &SetExpr) -> bool {
     }
 }
 
-/// One `nextval`.
 struct Call {
-    sequence: String,
+    call: SequenceCall,
     in_function: bool,
 }
 
+impl Call {
+    fn is_nextval(&self) -> bool {
+        matches!(self.call, SequenceCall::Next { .. })
+    }
+}
+
+/// Returns the call if it needs no engine.
+fn constant_call(expr: &Expr) -> Option<SequenceCall> {
+    match sequence_function_of(expr)? {
+        (SequenceFunction::Next, arguments) => Some(SequenceCall::Next { name: named_sequence(arguments)? }),
+        (SequenceFunction::Current, arguments) => Some(SequenceCall::Current { name: named_sequence(arguments)? }),
+        (SequenceFunction::Last, []) => Some(SequenceCall::Last),
+        _ => None,
+    }
+}
+
 /// Finds the calls, in the order of the walk.
+#[derive(Default)]
 struct Finder {
     found: Vec<Call>,
     /// For each enclosing query: whether it is part of a function, and whether it is evaluated once.
     around: Vec<(bool, bool)>,
     /// Whether the next query is a function's.
     is_function_next: bool,
+    needs_engine: bool,
+    /// Whether a function calls `nextval` for each row.
+    has_repeated_nextval: bool,
 }
 
 impl Finder {
-    /// Returns the `nextval` calls of a query.
+    /// Returns the calls of a query; none if they are left to the engine.
     ///
     /// Errors: `Unsupported` for a call inside a function that would be evaluated once per row.
     fn of(query: &Query, is_function: bool) -> Result<Vec<Call>> {
-        let mut finder = Finder { found: Vec::new(), around: Vec::new(), is_function_next: is_function };
+        let mut finder = Finder { is_function_next: is_function, ..Finder::default() };
         walk::read(query, &mut finder)?;
-        Ok(finder.found)
+        if finder.needs_engine {
+            return Ok(Vec::new());
+        }
+        if finder.has_repeated_nextval { Err(for_each_row()) } else { Ok(finder.found) }
     }
 }
 
@@ -126,26 +157,47 @@ impl walk::ReadingVisitor for Finder {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         self.is_function_next |= called_function_body(expr).is_some();
-        let Some(sequence) = nextval_of(expr) else { return Ok(()) };
+        let Some(call) = constant_call(expr) else {
+            self.needs_engine |= sequence_function_of(expr).is_some();
+            return Ok(());
+        };
         let (in_function, is_once) = self.around.last().copied().unwrap_or((false, true));
-        if in_function && !is_once {
-            return Err(for_each_row());
-        }
-        self.found.push(Call { sequence, in_function });
+        let found = Call { call, in_function };
+        self.has_repeated_nextval |= found.is_nextval() && in_function && !is_once;
+        self.found.push(found);
         Ok(())
     }
 }
 
-/// Replaces the `nextval` calls with these values, in the order in which `Finder` found them.
+/// Replaces the calls with these values, in the order in which `Finder` found them.
 struct Filler(VecDeque<i64>);
 
 impl walk::RewritingVisitor for Filler {
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && let Some(name) = column_name(expr)
+            {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(name) };
+            }
+        }
+        Ok(())
+    }
+
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if nextval_of(expr).is_some()
+        if constant_call(expr).is_some()
             && let Some(number) = self.0.pop_front()
         {
             *expr = literal::expression_not_ordinal(&Value::Integer(number));
         }
         Ok(())
+    }
+}
+
+/// The name that an output column takes from a call, if it does. The name must outlast the call's replacement.
+fn column_name(expr: &Expr) -> Option<&'static str> {
+    match expr {
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => column_name(inner),
+        _ => sequence_function_of(expr).map(|(function, _)| function.name()),
     }
 }

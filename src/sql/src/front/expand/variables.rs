@@ -5,7 +5,8 @@
 
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step, Variable};
-use crate::front::statement::{Assignment, Insert, InsertSource, OnConflict, Statement};
+use crate::front::statement::{Assignment, Compound, Insert, InsertSource, OnConflict, Statement};
+use crate::syntax::parts::select;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::routine::Returns;
@@ -17,13 +18,14 @@ use std::collections::HashSet;
 ///
 /// Errors: `InvalidStatement` for a name that could also be a column.
 pub(in crate::front) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<()> {
-    let names = VariableBinder { routine: name, variables: &body.variables, schema };
+    let with_columns = &HashSet::new();
+    let names = VariableBinder { routine: name, variables: &body.variables, schema, with_columns };
     let mut left: Vec<&mut Vec<Step>> = vec![&mut body.steps];
     while let Some(steps) = left.pop() {
         for step in steps {
             match step {
                 Step::Statement { statement, .. } => names.statement(statement)?,
-                Step::Assign { value, .. } => names.bind_standalone(value)?,
+                Step::Assign { value, .. } => names.bind_standalone(&mut **value)?,
                 Step::If { branches, otherwise } => {
                     for (condition, steps) in branches {
                         names.bind_standalone(condition)?;
@@ -32,7 +34,8 @@ pub(in crate::front) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -
                     left.push(otherwise);
                 }
                 Step::Raise(raise) => {
-                    raise.arguments.iter_mut().chain(&mut raise.hint).try_for_each(|e| names.bind_standalone(e))?
+                    let options = raise.options.iter_mut().map(|(_, expr)| expr);
+                    raise.arguments.iter_mut().chain(options).try_for_each(|e| names.bind_standalone(e))?
                 }
                 Step::ReturnQuery(query) => names.bind_standalone(&mut **query)?,
                 Step::Return => {}
@@ -52,6 +55,8 @@ pub(in crate::front) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -
 struct VariableBinder<'a> {
     routine: &'a str,
     variables: &'a [Variable],
+    /// The names that the WITH queries of an enclosing `Compound` may define.
+    with_columns: &'a HashSet<String>,
     schema: &'a dyn Schema,
 }
 
@@ -64,7 +69,7 @@ impl VariableBinder<'_> {
     }
 
     fn columns(&self) -> Columns<'_> {
-        Columns { schema: self.schema, names: HashSet::new() }
+        Columns { schema: self.schema, names: self.with_columns.clone() }
     }
 
     fn statement(&self, statement: &mut Statement) -> Result<()> {
@@ -100,9 +105,26 @@ impl VariableBinder<'_> {
                 walk::change(&mut delete.selection, &mut visitor)?;
                 walk::change(&mut delete.returning, &mut visitor)
             }
+            Statement::Compound(compound) => self.compound(compound),
             Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.bind_standalone(value)),
             other => Err(Error::internal(format!("{} is not allowed in a routine body", other.kind()))),
         }
+    }
+
+    fn compound(&self, compound: &mut Compound) -> Result<()> {
+        let mut defined = self.columns();
+        for part in &mut compound.parts {
+            let with_columns = if part.reads.is_empty() { self.with_columns } else { &defined.names };
+            VariableBinder { with_columns, ..*self }.statement(&mut part.statement)?;
+            part.alias.iter().for_each(|alias| defined.alias(alias));
+            if let Statement::Query(query) = &mut part.statement {
+                defined.of(query)?;
+            } else if let Some((table, _, Some(returning))) = part.target() {
+                defined.table(&table.text, None);
+                defined.of(&mut select(returning.to_vec(), Vec::new(), None))?;
+            }
+        }
+        Ok(())
     }
 
     /// VALUES cannot see the table's columns, but ON CONFLICT and RETURNING can.
@@ -157,7 +179,7 @@ impl Columns<'_> {
     /// Adds the columns of the named system table or table function to the known column names.
     fn others(&mut self, schema: &str, name: &str) {
         if let Some(columns) = self.schema.system_columns(schema, name) {
-            self.names.extend(columns.iter().map(|(name, _)| (*name).to_owned()));
+            self.names.extend(columns.names());
         }
         if let Some(routine) = self.schema.routine(name)
             && let Returns::Rows(columns) = &routine.returns

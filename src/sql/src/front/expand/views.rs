@@ -4,12 +4,13 @@
 //! meaning that it had when it was created: its stored SQL has all column names qualified, so tables may gain columns,
 //! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
-use crate::cluster::Schema;
+use crate::cluster::{Schema, SystemColumns};
 use crate::front::expand::function;
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
+use crate::syntax::extension_calls::spell_schema;
 use crate::syntax::locks::reject_locks;
 use crate::syntax::parts::quoted;
 use crate::syntax::{Name, PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
@@ -241,6 +242,17 @@ fn to_sql(query: &Query) -> Result<String> {
     Ok(query.to_string())
 }
 
+/// Returns the query of a view with the schema in the names of its tables and functions.
+pub(in crate::front) fn qualified_text(view: &View) -> Result<String> {
+    let mut query = parse_view_query(&view.text)?;
+    spell_schema(&mut query, true)?;
+    walk_tables(&mut query, |factor, name| {
+        qualify(factor, &name);
+        Ok(())
+    })?;
+    to_sql(&query)
+}
+
 /// Builds a view definition from a query with resolved names. `found` has the internal and the user-visible name of
 /// each column.
 ///
@@ -264,10 +276,14 @@ pub(in crate::front) fn define(
     let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
     let pair = |((inner, own), given): ((String, String), Option<&String>)| (inner, given.cloned().unwrap_or(own));
     let pairs = found.into_iter().zip(given).map(pair).collect();
-    let uses = referenced_relations(query)?
-        .into_iter()
-        .filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none())
-        .collect();
+    let relations = referenced_relations(query)?;
+    let is_sequence =
+        |name: &&String| matches!(schema.system_columns(PUBLIC_SCHEMA, name), Some(SystemColumns::Sequence));
+    if let Some(sequence) = relations.iter().find(is_sequence) {
+        let message = format!("a view that reads sequence \"{sequence}\" is not supported");
+        return Err(Error::new(Code::Unsupported, message).with_hint("read pg_sequences"));
+    }
+    let uses = relations.into_iter().filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
     let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
     view.validate()?;

@@ -70,7 +70,7 @@ fn is_constant(expr: &Expr) -> bool {
             let is_user_function = matches!(expr, Expr::Function(call) if call.name.0.len() > 1);
             self.0 &= !is_user_function
                 && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
-                && crate::syntax::nextval::nextval_of(expr).is_none();
+                && crate::syntax::nextval::sequence_function_of(expr).is_none();
             Ok(())
         }
     }

@@ -74,8 +74,10 @@ impl<'s> ReplaceWithRows<'s> {
 }
 
 fn typed_null(ty: ResultType) -> Result<Expr> {
-    let name = match ty {
-        ResultType::Array => return Ok(literal::expression(&Value::Null)),
+    let name: &str = match ty {
+        ResultType::Array(Some(ty)) => &ty.to_string(),
+        ResultType::Enum(ty) => &ty.to_string(),
+        ResultType::Array(None) => return Ok(literal::expression(&Value::Null)),
         ResultType::Double => "double precision",
         other => other.name(),
     };
@@ -91,7 +93,9 @@ fn typed_null(ty: ResultType) -> Result<Expr> {
 fn typed(value: &Value, null: &Expr) -> Expr {
     let mut cast = null.clone();
     match (&mut cast, value) {
-        (Expr::Cast { expr, .. }, value) if !matches!(value, Value::Decimal(_)) => **expr = literal::expression(value),
+        (Expr::Cast { expr, .. }, value) if !matches!(value, Value::Decimal(_)) => {
+            **expr = literal::cast_operand(value)
+        }
         _ => return literal::expression(value),
     }
     cast

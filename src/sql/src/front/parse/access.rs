@@ -1,9 +1,9 @@
 //! Parses statements about users, roles and privileges: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER
 //! TO, REASSIGN OWNED and DROP OWNED.
 
-use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::routine::ROUTINES;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
+use crate::front::parse::{StatementParser, default_privileges};
 use crate::front::statement::{AccessStatement, Password, RoutineName};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, PUBLIC_SCHEMA};
@@ -19,13 +19,15 @@ pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result
     let word = |at: usize, spelled: &str| source.is_word_at(at, spelled);
     let is_role = KINDS.iter().any(|kind| word(1, kind));
     let gives_owner = || word(index_after_name(source), "OWNER") && word(index_after_name(source) + 1, "TO");
-    let mut routines = Vec::new();
+    let (mut routines, mut ignored_privileges) = (Vec::new(), Vec::new());
     let statement = if word(0, "GRANT") {
-        grant(source, &mut routines)?.into()
+        grant(source, &mut routines, &mut ignored_privileges)?.into()
     } else if word(0, "REVOKE") {
-        revoke(source, &mut routines)?.into()
+        revoke(source, &mut routines, &mut ignored_privileges)?.into()
     } else if word(0, "REASSIGN") {
         reassign(source)?.into()
+    } else if word(1, "USER") && word(2, "MAPPING") && (word(3, "FOR") || word(3, "IF")) {
+        return Err(source.unsupported("USER MAPPING", None));
     } else if word(0, "CREATE") && is_role {
         create(source)?
     } else if word(0, "ALTER") && is_role {
@@ -35,15 +37,13 @@ pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result
     } else if word(0, "DROP") && word(1, "OWNED") {
         drop_owned(source)?
     } else if word(0, "ALTER") && word(1, "DEFAULT") && word(2, "PRIVILEGES") {
-        return Err(source
-            .unsupported("ALTER DEFAULT PRIVILEGES", None)
-            .with_hint("GRANT pg_read_all_data or pg_write_all_data: they apply to future tables too"));
+        default_privileges::parse(source, &mut ignored_privileges)?.into()
     } else if word(0, "ALTER") && gives_owner() {
         set_owner(source, &mut routines)?.into()
     } else {
         return Ok(None);
     };
-    Ok(Some(AccessStatement { routines, ..statement }))
+    Ok(Some(AccessStatement { routines, ignored_privileges, ..statement }))
 }
 
 /// Returns the index of the first token after the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
@@ -64,11 +64,14 @@ fn index_after_name(source: &StatementParser) -> usize {
     }
 }
 
-fn take_any(source: &mut StatementParser, words: &[&'static str]) -> Option<&'static str> {
+pub(super) fn take_any(source: &mut StatementParser, words: &[&'static str]) -> Option<&'static str> {
     words.iter().copied().find(|word| source.take_word(word))
 }
 
-fn list<T>(source: &mut StatementParser, mut item: impl FnMut(&mut StatementParser) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn list<T>(
+    source: &mut StatementParser,
+    mut item: impl FnMut(&mut StatementParser) -> Result<T>,
+) -> Result<Vec<T>> {
     let mut items = vec![item(source)?];
     while source.parser.consume_token(&Token::Comma) {
         items.push(item(source)?);
@@ -77,7 +80,7 @@ fn list<T>(source: &mut StatementParser, mut item: impl FnMut(&mut StatementPars
 }
 
 /// Parses a role name, or CURRENT_USER or one of its synonyms.
-fn role(source: &mut StatementParser) -> Result<String> {
+pub(super) fn role(source: &mut StatementParser) -> Result<String> {
     if take_any(source, &["CURRENT_USER", "SESSION_USER", "CURRENT_ROLE"]).is_some() {
         return Ok(CURRENT_USER.into());
     }
@@ -89,7 +92,7 @@ fn grantee(source: &mut StatementParser) -> Result<String> {
     role(source)
 }
 
-fn roles(source: &mut StatementParser) -> Result<Vec<String>> {
+pub(super) fn roles(source: &mut StatementParser) -> Result<Vec<String>> {
     list(source, grantee)
 }
 
@@ -104,9 +107,21 @@ enum Granted {
     Roles(Vec<String>),
 }
 
-fn granted(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Granted> {
-    let at = source.position();
-    let names = list(source, |source| {
+fn granted(
+    source: &mut StatementParser,
+    routines: &mut Vec<RoutineName>,
+    ignored: &mut Vec<String>,
+) -> Result<Granted> {
+    let names = granted_names(source)?;
+    if !source.take_word("ON") {
+        return Ok(Granted::Roles(names.into_iter().map(|name| name.text).collect()));
+    }
+    Ok(Granted::Rights(rights_of(source, names, ignored)?, targets(source, routines)?))
+}
+
+/// Parses a list of privileges or roles.
+pub(super) fn granted_names(source: &mut StatementParser) -> Result<Vec<Name>> {
+    list(source, |source| {
         let name = source.name()?;
         if name.text == "all" {
             source.take_word("PRIVILEGES");
@@ -116,23 +131,27 @@ fn granted(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Res
             return Err(error.with_hint("create a view of these columns and grant SELECT on it"));
         }
         Ok(name)
-    })?;
-    if !source.take_word("ON") {
-        return Ok(Granted::Roles(names.into_iter().map(|name| name.text).collect()));
+    })
+}
+
+pub(super) fn rights_of(source: &StatementParser, mut names: Vec<Name>, ignored: &mut Vec<String>) -> Result<Rights> {
+    // `pg_dump` lists these two for a role that has all privileges but one. Only a table's owner has them here.
+    let is_of_owner = |name: &Name| ["references", "trigger"].contains(&name.text.as_str());
+    if !names.iter().all(is_of_owner) {
+        ignored.extend(names.extract_if(.., |name| is_of_owner(name)).map(|name| name.text.to_uppercase()));
     }
     let right = |name: &Name| {
         match name.text.as_str() {
         "all" => Ok(Rights::ALL),
         text => Rights::from_name(text).ok_or_else(|| {
-            source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at.or(at)).with_hint(
+            source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at).with_hint(
                 "the privileges are SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
                  CREATE on the schema public",
             )
         }),
     }
     };
-    let rights = names.iter().map(right).try_fold(Rights::NONE, |all, right| right.map(|right| all.with(right)))?;
-    Ok(Granted::Rights(rights, targets(source, routines)?))
+    names.iter().map(right).try_fold(Rights::NONE, |all, right| right.map(|right| all.with(right)))
 }
 
 fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Vec<PrivilegeTarget>> {
@@ -198,7 +217,7 @@ fn routine(source: &mut StatementParser, kind: &str, routines: &mut Vec<RoutineN
 }
 
 /// Parses a schema name, which must be `public`.
-fn schema(source: &mut StatementParser) -> Result<()> {
+pub(super) fn schema(source: &mut StatementParser) -> Result<()> {
     let name = source.name()?;
     if name.text == PUBLIC_SCHEMA {
         return Ok(());
@@ -207,7 +226,7 @@ fn schema(source: &mut StatementParser) -> Result<()> {
     Err(error.with_hint("there is one schema, public"))
 }
 
-fn with_option(source: &mut StatementParser, kind: &str) -> Result<bool> {
+pub(super) fn with_option(source: &mut StatementParser, kind: &str) -> Result<bool> {
     let is_written = source.take_word("WITH");
     if is_written {
         source.expect_word(kind)?;
@@ -221,9 +240,13 @@ fn refuse_granted_by(source: &StatementParser) -> Result<()> {
     source.reject_if(source.is_word("GRANTED"), "GRANTED BY")
 }
 
-fn grant(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
+fn grant(
+    source: &mut StatementParser,
+    routines: &mut Vec<RoutineName>,
+    ignored: &mut Vec<String>,
+) -> Result<AccessChange> {
     source.expect_word("GRANT")?;
-    let granted = granted(source, routines)?;
+    let granted = granted(source, routines, ignored)?;
     source.expect_word("TO")?;
     let to = roles(source)?;
     Ok(match granted {
@@ -232,12 +255,16 @@ fn grant(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Resul
     })
 }
 
-fn cascade(source: &mut StatementParser) -> Result<bool> {
+pub(super) fn cascade(source: &mut StatementParser) -> Result<bool> {
     refuse_granted_by(source)?;
     Ok(take_any(source, &["CASCADE", "RESTRICT"]) == Some("CASCADE"))
 }
 
-fn revoke(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
+fn revoke(
+    source: &mut StatementParser,
+    routines: &mut Vec<RoutineName>,
+    ignored: &mut Vec<String>,
+) -> Result<AccessChange> {
     source.expect_word("REVOKE")?;
     let option_only = (source.is_word("GRANT") || source.is_word("ADMIN")) && source.is_word_at(1, "OPTION");
     if option_only {
@@ -245,7 +272,7 @@ fn revoke(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Resu
         source.parser.next_token();
         source.expect_word("FOR")?;
     }
-    let granted = granted(source, routines)?;
+    let granted = granted(source, routines, ignored)?;
     source.expect_word("FROM")?;
     let (from, cascade) = (roles(source)?, cascade(source)?);
     Ok(match granted {
@@ -276,6 +303,11 @@ fn drop(source: &mut StatementParser) -> Result<AccessChange> {
 
 fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("ALTER")?;
+    if source.take_word("SCHEMA") {
+        schema(source)?;
+        ["OWNER", "TO"].iter().try_for_each(|word| source.expect_word(word))?;
+        return Ok(AccessChange::SetOwner { of: PrivilegeTarget::Schema, to: role(source)? });
+    }
     let at = source.position();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
     let kind = kind.ok_or_else(|| source.unsupported("OWNER TO for this kind of object", at))?;
@@ -471,7 +503,7 @@ mod tests {
             ("GRANT TRIGGER ON t TO b", "TRIGGER"),
             ("CREATE USER a SUPERUSER", "SUPERUSER"),
             ("CREATE USER a VALID UNTIL '2030-01-01'", "VALID"),
-            ("ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO a", "ALTER DEFAULT PRIVILEGES"),
+            ("ALTER DEFAULT PRIVILEGES GRANT USAGE ON TYPES TO a", "ON TYPES"),
             ("GRANT SELECT ON ALL TABLES IN SCHEMA shop TO a", "schema \"shop\""),
             ("GRANT SELECT ON t TO a GRANTED BY b", "GRANTED BY"),
             ("CREATE USER a PASSWORD 'x' USING md5", "USING"),

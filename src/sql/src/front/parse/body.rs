@@ -3,7 +3,7 @@
 //! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
 //! is rejected with an error that names it.
 
-use crate::front::body::{Body, FOUND_VARIABLE, IntoTarget, Raise, Step, Variable, has_returning};
+use crate::front::body::{Body, FOUND_VARIABLE, IntoTarget, Raise, RaiseOption, Step, Variable, has_returning};
 use crate::front::parse::scan::{TextLimits, scan};
 use crate::front::parse::tokens::current_user::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
@@ -11,9 +11,10 @@ use crate::front::statement::Statement;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::fold_case;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
-use crate::syntax::types::column_type;
+use crate::syntax::types::{check_no_time_rounding, column_type};
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result};
+use model::{Code, ColumnType, Error, Result, sqlstate};
+use postgres::conditions;
 use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -172,6 +173,7 @@ impl BodyParser<'_> {
         if parser.peek_token_ref().token != Token::EOF {
             return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
+        check_no_time_rounding(&ty, "for a variable")?;
         let ty = column_type(&ty)?;
         let mut initial = None;
         if is_start(self.token()) || self.is("default") {
@@ -277,12 +279,12 @@ impl BodyParser<'_> {
         let step = if self.take("null") {
             None
         } else if self.take("raise") {
-            Some(Step::Raise(self.raise()?))
+            Some(Step::Raise(Box::new(self.raise()?)))
         } else if self.take("return") {
             Some(self.returns()?)
         } else if let Some(to) = self.assigned() {
             self.at += 2;
-            Some(Step::Assign { to, value: self.expression(&[])? })
+            Some(Step::Assign { to, value: Box::new(self.expression(&[])?) })
         } else {
             Some(self.sql()?)
         };
@@ -321,14 +323,76 @@ impl BodyParser<'_> {
 
     /// Parses the rest of a RAISE statement.
     fn raise(&mut self) -> Result<Raise> {
-        if !self.take("exception") {
+        const OTHER_LEVELS: [&str; 5] = ["debug", "log", "info", "notice", "warning"];
+        if OTHER_LEVELS.iter().any(|level| self.is(level)) || matches!(self.token(), Token::SemiColon | Token::EOF) {
             return Err(self.unsupported("RAISE of anything but EXCEPTION"));
         }
-        let format = match self.token() {
-            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text.clone(),
+        self.take("exception");
+        let mut raise = Raise { texts: Vec::new(), arguments: Vec::new(), options: Vec::new() };
+        match self.token().clone() {
+            Token::SingleQuotedString(format) | Token::EscapedStringLiteral(format) => {
+                self.at += 1;
+                (raise.texts, raise.arguments) = self.raise_message(&format)?;
+            }
+            _ if self.is("using") => {}
+            Token::Word(_) => raise.options.push((RaiseOption::Errcode, self.raise_condition()?)),
             _ => return Err(self.expected("a message in quotes")),
+        }
+        let mut has_option = self.take("using");
+        while has_option {
+            let (option, value) = self.raise_option(&raise)?;
+            // PostgreSQL refuses a repeated option, but stored procedures may have one. The last counts.
+            raise.options.retain(|(earlier, _)| *earlier != option);
+            raise.options.push((option, value));
+            has_option = *self.token() == Token::Comma;
+            self.at += usize::from(has_option);
+        }
+        Ok(raise)
+    }
+
+    /// Parses the name of a condition, or `SQLSTATE 'code'`, as a value of ERRCODE.
+    fn raise_condition(&mut self) -> Result<Expr> {
+        let is_code = self.take("sqlstate");
+        let name = match self.token() {
+            Token::SingleQuotedString(code) if is_code && conditions::sqlstate_of(code) == Some(code.as_str()) => {
+                code.clone()
+            }
+            Token::Word(word) if !is_code => word.value.to_lowercase(),
+            _ => return Err(self.expected("a SQLSTATE of five digits or capital letters, in quotes")),
         };
+        if conditions::sqlstate_of(&name).is_none() {
+            let message = format!("there is no condition \"{name:.64}\"");
+            let error = error_at(Code::InvalidStatement, message, self.text, self.position());
+            return Err(error.with_sqlstate(sqlstate::UNDEFINED_OBJECT));
+        }
+        let literal = TokenWithSpan::new(Token::SingleQuotedString(name), self.tokens[self.at].span);
         self.at += 1;
+        self.expression_of(vec![literal])
+    }
+
+    /// Parses `option = expression`. `raise` has what precedes it.
+    fn raise_option(&mut self, raise: &Raise) -> Result<(RaiseOption, Expr)> {
+        let word = self.token().to_string().to_uppercase();
+        let option = match word.as_str() {
+            "ERRCODE" => RaiseOption::Errcode,
+            "MESSAGE" => RaiseOption::Message,
+            "DETAIL" => RaiseOption::Detail,
+            "HINT" => RaiseOption::Hint,
+            _ => return Err(self.unsupported(&format!("RAISE ... USING {word}"))),
+        };
+        if option == RaiseOption::Message && !raise.texts.is_empty() {
+            return Err(syntax_error("the message of RAISE is given twice", self.text, self.position()));
+        }
+        self.at += 1;
+        if !matches!(self.token(), Token::Eq | Token::Assignment) {
+            return Err(self.expected("="));
+        }
+        self.at += 1;
+        Ok((option, self.argument()?))
+    }
+
+    /// Splits the message of RAISE at its placeholders, and parses their values.
+    fn raise_message(&mut self, format: &str) -> Result<(Vec<String>, Vec<Expr>)> {
         let mut texts = vec![String::new()];
         let mut chars = format.chars().peekable();
         while let Some(sign) = chars.next() {
@@ -350,30 +414,7 @@ impl BodyParser<'_> {
                 format!("the message has {} % placeholders, but {} values follow", texts.len() - 1, arguments.len());
             return Err(syntax_error(what, self.text, place));
         }
-        let mut hint = None;
-        if self.take("using") {
-            loop {
-                let word = self.token().to_string().to_lowercase();
-                if !["hint", "errcode", "detail"].contains(&word.as_str()) {
-                    return Err(self.unsupported(&format!("RAISE ... USING {}", word.to_uppercase())));
-                }
-                self.at += 1;
-                if !matches!(self.token(), Token::Eq | Token::Assignment) {
-                    return Err(self.expected("="));
-                }
-                self.at += 1;
-                let value = self.argument()?;
-                // ERRCODE is ignored: the error always has the code PROCEDURE.
-                if word != "errcode" {
-                    hint = Some(value);
-                }
-                if *self.token() != Token::Comma {
-                    break;
-                }
-                self.at += 1;
-            }
-        }
-        Ok(Raise { texts, arguments, hint })
+        Ok((texts, arguments))
     }
 
     /// Parses one expression of a comma-separated list.
@@ -420,7 +461,7 @@ impl BodyParser<'_> {
             return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise the caller"));
         }
         current_user::replace_with_parameter(&mut tokens, self.current_user);
-        parse_tokens(self.text, tokens, false, false)
+        parse_tokens(self.text, tokens, false, false, None)
     }
 
     /// Parses an SQL statement with an optional INTO.
@@ -429,13 +470,14 @@ impl BodyParser<'_> {
         let into = self.into()?;
         let statement = self.sql_of(start)?;
         match &statement {
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)
+            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Compound(_)
                 if into.is_some() && !has_returning(&statement) =>
             {
                 let what = format!("INTO takes a row, and this {} has no RETURNING", statement.kind());
                 return Err(syntax_error(what, self.text, place));
             }
             Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {}
+            Statement::Compound(_) => {}
             Statement::Call(_) if into.is_none() => {}
             other => {
                 let what = format!("{} is not supported in a procedure", other.kind());
@@ -459,7 +501,8 @@ impl BodyParser<'_> {
     fn into(&mut self) -> Result<Option<IntoTarget>> {
         let start = self.at;
         let is_target = |tokens: &[TokenWithSpan], at: usize| {
-            word_is(tokens.get(at), "into") && !word_is(tokens.get(at.wrapping_sub(1)), "insert")
+            let follows = |verb: &&str| word_is(tokens.get(at.wrapping_sub(1)), verb);
+            word_is(tokens.get(at), "into") && !["insert", "merge"].iter().any(follows)
         };
         loop {
             self.until(&["into"]);
@@ -517,6 +560,7 @@ pub(in crate::front) fn block(text: &str) -> Result<Routine> {
         body: text.to_owned(),
         place: None,
         as_owner: false,
+        is_strict: false,
         needs: Vec::new(),
         version: 0,
     })

@@ -6,14 +6,15 @@ use crate::front::names::{Relation, unknown_schema};
 use crate::functions;
 use crate::syntax::literal;
 use crate::syntax::locks::misplaced_lock_error;
+use crate::syntax::operators::replace_named_operator;
 use crate::syntax::parts::quoted;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type, limit_cast_precision};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
-    AccessExpr, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
-    SelectFlavor, TableAlias, TableFactor, With,
+    AccessExpr, CastKind, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query,
+    Select, SelectFlavor, TableAlias, TableFactor, With,
 };
 
 /// Rejects unsupported clauses, and qualifies calls of unlisted functions with the schema name. Calls in `stored` SQL
@@ -124,6 +125,10 @@ impl walk::RewritingVisitor for Clauses {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        replace_named_operator(expr);
+        if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {
+            limit_cast_precision(data_type);
+        }
         match expr {
             // The parser reads `public.f(x)[1]` as a field of `public`.
             Expr::CompoundFieldAccess { root, access_chain } => {
@@ -173,7 +178,7 @@ impl walk::RewritingVisitor for Clauses {
             TableFactor::Table {
                 name,
                 alias: known_as,
-                args: _,
+                args,
                 with_hints,
                 version,
                 with_ordinality,
@@ -186,7 +191,7 @@ impl walk::RewritingVisitor for Clauses {
                     return Err(unknown_schema(name));
                 }
                 refuse(sample.is_some(), "TABLESAMPLE")?;
-                refuse(*with_ordinality, "WITH ORDINALITY")?;
+                refuse(*with_ordinality && args.is_none(), "WITH ORDINALITY after a table")?;
                 refuse(!with_hints.is_empty() || !index_hints.is_empty(), "a hint after a table")?;
                 refuse(version.is_some(), "a version of a table")?;
                 refuse(!partitions.is_empty(), "PARTITION")?;
@@ -197,8 +202,7 @@ impl walk::RewritingVisitor for Clauses {
                 refuse(sample.is_some(), "TABLESAMPLE")?;
                 alias(known_as.as_ref())
             }
-            TableFactor::Function { lateral: _, name: _, args: _, with_ordinality, alias: known_as } => {
-                refuse(*with_ordinality, "WITH ORDINALITY")?;
+            TableFactor::Function { lateral: _, name: _, args: _, with_ordinality: _, alias: known_as } => {
                 alias(known_as.as_ref())
             }
             TableFactor::UNNEST {
@@ -206,9 +210,8 @@ impl walk::RewritingVisitor for Clauses {
                 array_exprs: _,
                 with_offset,
                 with_offset_alias,
-                with_ordinality,
+                with_ordinality: _,
             } => {
-                refuse(*with_ordinality, "WITH ORDINALITY")?;
                 refuse(*with_offset || with_offset_alias.is_some(), "WITH OFFSET")?;
                 alias(known_as.as_ref())
             }
@@ -252,8 +255,7 @@ mod tests {
             ("CREATE VIEW v AS SELECT a FROM t FOR UPDATE", "FOR UPDATE"),
             ("CREATE TABLE u AS SELECT (SELECT a FROM t FOR KEY SHARE)", "FOR KEY SHARE"),
             ("SELECT 1 INTO u FROM t", "SELECT INTO"),
-            ("SELECT * FROM generate_series(1, 3) WITH ORDINALITY", "WITH ORDINALITY"),
-            ("SELECT * FROM unnest(ARRAY[1]) WITH ORDINALITY", "WITH ORDINALITY"),
+            ("SELECT * FROM t WITH ORDINALITY", "WITH ORDINALITY after a table"),
         ] {
             let error = parse(text).unwrap_err();
             assert_eq!(error.code, Code::Unsupported, "{text}: {error}");

@@ -5,7 +5,9 @@
 use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::balance::balance;
-use crate::syntax::{Name, fold_case, has_only_body, parts};
+use crate::syntax::parts::attach_with;
+use crate::syntax::position::Position;
+use crate::syntax::{Name, fold_case, has_only_body};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
@@ -63,7 +65,15 @@ impl StatementParser<'_> {
         };
         let columns: Result<Vec<Name>> = insert.columns.iter().map(|name| self.unqualified_name(name)).collect();
         let columns = Some(columns?).filter(|columns| !columns.is_empty());
-        let (on_conflict, conflict_target) = self.on_conflict(insert.on)?;
+        let conflict_constraint =
+            constraint_of(insert.on.as_ref()).map(|name| self.unqualified_name(name)).transpose()?;
+        let (on_conflict, mut conflict_target) = self.on_conflict(insert.on)?;
+        let conflict_index = conflict_target.as_mut().and_then(|columns| {
+            let at = columns.first()?.at;
+            let (_, index) = self.conflict_indexes.iter().find(|(location, _)| Position::of(*location) == at)?;
+            columns.clear();
+            Some(Box::new(index.clone()))
+        });
         let source = match insert.source {
             None => InsertSource::Defaults,
             Some(query) => self.insert_source(query)?,
@@ -75,7 +85,10 @@ impl StatementParser<'_> {
             source,
             on_conflict,
             conflict_target,
+            conflict_index,
             overriding: self.overriding,
+            conflict_constraint,
+            default_positions: Vec::new(),
             returning: returning(insert.returning),
         })
     }
@@ -86,18 +99,15 @@ impl StatementParser<'_> {
             Some(ast::OnInsert::OnConflict(conflict)) => conflict,
             Some(_) => return Err(self.unsupported("ON DUPLICATE KEY", None).with_hint("use ON CONFLICT")),
         };
+        let has_target = conflict.conflict_target.is_some();
         let target = match conflict.conflict_target {
-            None => None,
+            None | Some(ast::ConflictTarget::OnConstraint(_)) => None,
             Some(ast::ConflictTarget::Columns(columns)) => Some(columns.iter().map(fold_case).collect()),
-            Some(ast::ConflictTarget::OnConstraint(_)) => {
-                let error = self.unsupported("ON CONFLICT ON CONSTRAINT", None);
-                return Err(error.with_hint("name the columns of the primary key: ON CONFLICT (id)"));
-            }
         };
         match (conflict.action, self.replaces) {
             (ast::OnConflictAction::DoNothing, true) => Ok((OnConflict::Replace, target)),
             (ast::OnConflictAction::DoNothing, false) => Ok((OnConflict::Skip, target)),
-            (ast::OnConflictAction::DoUpdate(_), _) if target.is_none() => {
+            (ast::OnConflictAction::DoUpdate(_), _) if !has_target => {
                 let message = "ON CONFLICT DO UPDATE must name the conflicting columns";
                 Err(Error::new(Code::InvalidStatement, message).with_hint("for example ON CONFLICT (id) DO UPDATE"))
             }
@@ -150,7 +160,7 @@ impl StatementParser<'_> {
     }
 
     /// Splits the assignments into one per column.
-    fn assignments(&self, written: Vec<ast::Assignment>) -> Result<Vec<Assignment>> {
+    pub(super) fn assignments(&self, written: Vec<ast::Assignment>) -> Result<Vec<Assignment>> {
         let mut assignments = Vec::with_capacity(written.len());
         for assignment in written {
             match assignment.target {
@@ -242,6 +252,11 @@ impl StatementParser<'_> {
     }
 }
 
+fn constraint_of(on: Option<&ast::OnInsert>) -> Option<&ast::ObjectName> {
+    let ast::OnInsert::OnConflict(conflict) = on? else { return None };
+    if let Some(ast::ConflictTarget::OnConstraint(name)) = &conflict.conflict_target { Some(name) } else { None }
+}
+
 /// Whether RETURNING or ON CONFLICT contains a subquery.
 fn has_subquery_after_write(statement: &ast::Statement) -> bool {
     let (returning, on) = match statement {
@@ -263,22 +278,13 @@ fn has_query(tree: &impl walk::Tree) -> bool {
     walk::read(tree, &mut Queries).is_err()
 }
 
-/// Attaches a WITH clause to a query, nesting the query if it already has one.
-fn attach_with(query: Box<Query>, with: Option<With>) -> Box<Query> {
-    match with {
-        None => query,
-        Some(_) if query.with.is_none() => Box::new(Query { with, ..*query }),
-        Some(_) => Box::new(Query { with, ..parts::query(SetExpr::Query(query)) }),
-    }
-}
-
 fn returning(mut items: Option<Vec<SelectItem>>) -> Option<Vec<SelectItem>> {
     items.iter_mut().flatten().for_each(balance);
     items
 }
 
 /// An expression; None for DEFAULT, which the parser takes for a name.
-fn default_or(expr: Expr) -> Option<Expr> {
+pub(super) fn default_or(expr: Expr) -> Option<Expr> {
     match expr {
         Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default") => None,
         other => Some(other),

@@ -7,40 +7,53 @@
 pub(crate) mod access;
 pub(crate) mod body;
 pub(crate) mod clauses;
+mod compound;
+pub(crate) mod copy;
 pub(crate) mod ddl;
+mod default_privileges;
 pub(crate) mod dml;
+mod maintenance;
+mod merge;
 pub mod redact;
 pub mod scan;
 pub mod secrets;
 pub(crate) mod syntax_errors;
+mod table_locks;
 pub(crate) mod template;
 pub mod tokens;
+mod type_scope;
 
-use crate::cluster::PlacementStatement;
-use crate::front::control::leading_modes;
+use crate::cluster::{PlacementStatement, Schema};
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
 use crate::front::parse::scan::{TextLimits, TokenizedSql, scan};
+use crate::front::parse::tokens::catalog_names;
+use crate::front::parse::tokens::conflict_targets::take_conflict_targets;
 use crate::front::parse::tokens::current_user;
+use crate::front::parse::tokens::empty_select;
 use crate::front::parse::tokens::identity_options::order_options;
 use crate::front::parse::tokens::interval_precision;
 use crate::front::parse::tokens::locking::normalize_locking_clauses;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
+use crate::front::parse::tokens::only::remove_only;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
 use crate::front::parse::tokens::set_columns::move_set_columns;
-use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
+use crate::front::statement::{IndexDraft, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::{Code, Error, Result, Routine, TransactionModes};
+use postgres::control::leading_modes;
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::parser::{IsOptional, Parser, ParserError};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::sync::Arc;
+use type_scope::TypeScope;
+pub use type_scope::needs_user_types;
 
 /// The parser's recursion limit: about 20 nested queries or 45 nested parentheses. A higher limit would let hostile
 /// statements take exponential time, because the parser tries some constructs in more than one way.
@@ -68,23 +81,29 @@ pub fn parse(text: &str) -> Result<Parsed> {
 
 /// Like `parse`, with custom limits.
 pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
-    parse_text(text, limits).map_err(|error| secrets::mask_parse_error(text, error))
+    parse_text(text, limits, None).map_err(|error| secrets::mask_parse_error(text, error))
 }
 
-fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
+/// Like `parse_with`, for definitions that use enums or domains. The result holds only for this schema.
+pub fn parse_in_schema(text: &str, limits: &TextLimits, schema: &dyn Schema) -> Result<Parsed> {
+    parse_text(text, limits, Some(&TypeScope::new(schema))).map_err(|error| secrets::mask_parse_error(text, error))
+}
+
+fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
     let scanned = scan(text, limits)?;
     match block(&scanned.tokens) {
         Some(inner) => {
             end_of_block(text, &scanned.tokens)?;
             let TokenizedSql { text, tokens, params_count, .. } = scan(inner, limits)?;
-            let plain = begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true));
+            let plain =
+                begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true, types));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
                 _ => Statement::Do(Arc::new(body::block(text)?)),
             };
             Ok(Parsed { statement, params_count, uses_current_user: false })
         }
-        None => parse_scanned(scanned),
+        None => parse_scanned(scanned, types),
     }
 }
 
@@ -119,12 +138,13 @@ pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
 }
 
 /// Like `parse`, for text that `scan` has accepted.
-pub fn parse_scanned(scanned: TokenizedSql<'_>) -> Result<Parsed> {
+fn parse_scanned(scanned: TokenizedSql<'_>, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
     let TokenizedSql { text, mut tokens, simple, params_count } = scanned;
+    current_user::name_output_columns(&mut tokens);
     let uses_current_user = current_user::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
-        Some(body_start) => transaction(text, tokens, body_start, false)?,
-        None => parse_tokens(text, tokens, simple, false)?,
+        Some(body_start) => transaction(text, tokens, body_start, false, types)?,
+        None => parse_tokens(text, tokens, simple, false, types)?,
     };
     if uses_current_user && let Statement::Schema(schema) = &statement {
         let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
@@ -133,6 +153,7 @@ pub fn parse_scanned(scanned: TokenizedSql<'_>) -> Result<Parsed> {
             return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
         }
     }
+    let params_count = if ddl::standard_body::only_creates_routines(&statement) { 0 } else { params_count };
     Ok(Parsed { statement, params_count, uses_current_user })
 }
 
@@ -142,9 +163,14 @@ pub(super) fn parse_tokens(
     mut tokens: Vec<TokenWithSpan>,
     simple: bool,
     is_stored: bool,
+    types: Option<&TypeScope<'_>>,
 ) -> Result<Statement> {
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
+    remove_only(&mut tokens);
+    catalog_names::remove_schemas(&mut tokens);
+    catalog_names::unquote_types(&mut tokens);
+    empty_select::add_column(&mut tokens);
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
@@ -154,8 +180,16 @@ pub(super) fn parse_tokens(
     take_exclude(text, &mut tokens)?;
     check_periods(text, &tokens)?;
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
-    let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
-    let mut source = StatementParser { text, parser, replaces, overriding, is_stored };
+    let parser_of = |tokens, conflict_indexes| {
+        let parser =
+            Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
+        StatementParser { text, parser, replaces, overriding, is_stored, conflict_indexes, types }
+    };
+    let mut conflict_indexes = Vec::new();
+    for (location, target) in take_conflict_targets(&mut tokens) {
+        conflict_indexes.push((location, ddl::index::conflict_target(&mut parser_of(target, Vec::new()))?));
+    }
+    let mut source = parser_of(tokens, conflict_indexes);
     source.all().map_err(|error| syntax_errors::refine_error(error, text, source.parser, recursion_max))
 }
 
@@ -176,7 +210,7 @@ fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
 /// Errors: those of `parse`.
 pub fn parse_stored(text: &str) -> Result<Statement> {
     let TokenizedSql { text, tokens, .. } = scan(text, &TextLimits::default())?;
-    parse_tokens(text, tokens, false, true)
+    parse_tokens(text, tokens, false, true, None)
 }
 
 /// The maximum number of statements in a transaction.
@@ -201,7 +235,13 @@ fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
 
 /// Parses the statements between BEGIN and COMMIT. In a DO block, no semicolon follows BEGIN. Either all statements are
 /// DDL, or none is.
-fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in_block: bool) -> Result<Statement> {
+fn transaction(
+    text: &str,
+    mut tokens: Vec<TokenWithSpan>,
+    body_start: usize,
+    in_block: bool,
+    types: Option<&TypeScope<'_>>,
+) -> Result<Statement> {
     if in_block && let Some(next) = tokens.get(body_start).map(|token| token.span) {
         tokens.insert(body_start, TokenWithSpan::new(Token::SemiColon, next));
     }
@@ -234,9 +274,13 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in
             let message = format!("a transaction has at most {TRANSACTION_STATEMENTS_MAX} statements");
             return Err(Error::new(Code::LimitExceeded, message));
         }
-        match parse_tokens(text, part.to_vec(), false, false)? {
+        match parse_tokens(text, part.to_vec(), false, false, types)? {
             Statement::Schema(next) if statements.is_empty() => schema.get_or_insert_default().append(next),
-            rows @ (Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
+            rows @ (Statement::Query(_)
+            | Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::Compound(_))
                 if schema.is_none() =>
             {
                 statements.push(rows)
@@ -341,6 +385,10 @@ pub(super) struct StatementParser<'a> {
     pub overriding: bool,
     /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
     pub is_stored: bool,
+    /// The targets that `take_conflict_targets` has taken out.
+    pub conflict_indexes: Vec<(Location, IndexDraft)>,
+    /// None if the text is parsed without the catalog.
+    types: Option<&'a TypeScope<'a>>,
 }
 
 impl<'a> StatementParser<'a> {
@@ -404,6 +452,12 @@ impl<'a> StatementParser<'a> {
     pub fn object_name(&mut self) -> Result<Name> {
         let name = self.parse_with(|p| p.parse_object_name(false))?;
         self.unqualified_name(&name)
+    }
+
+    /// Parses `(name, ...)`, if it comes next.
+    pub fn column_list(&mut self) -> Result<Vec<Name>> {
+        let names = self.parse_with(|p| p.parse_parenthesized_column_list(IsOptional::Optional, false))?;
+        Ok(names.iter().map(fold_case).collect())
     }
 
     pub fn unqualified_name(&self, name: &ObjectName) -> Result<Name> {
@@ -480,6 +534,8 @@ impl<'a> StatementParser<'a> {
             _ => return self.expected("a statement"),
         };
         match keyword {
+            Keyword::MERGE => self.merge(),
+            Keyword::WITH if self.is_merge_after_with() => self.merge(),
             Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
                 let mut statement = self.parse_with(Parser::parse_statement)?;
@@ -488,6 +544,9 @@ impl<'a> StatementParser<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                if let Some(change) = ddl::user_type::statement(self)? {
+                    return Ok(Statement::Schema(change));
+                }
                 if let Some(placement) = placement::statement(self)? {
                     return Ok(Statement::Placement(placement));
                 }
@@ -497,6 +556,11 @@ impl<'a> StatementParser<'a> {
                 }
             }
             Keyword::CALL => call(self),
+            Keyword::COPY => copy::copy(self),
+            _ if self.is_word("LOCK") => table_locks::lock_tables(self),
+            _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
+                maintenance::maintenance(self)
+            }
             _ => match access_statement(self)? {
                 Some(access) => Ok(Statement::Access(access)),
                 None => Err(self.unknown_statement()),
@@ -507,13 +571,23 @@ impl<'a> StatementParser<'a> {
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
         clauses::reject_unsupported_in_statement(&mut query, self.is_stored)?;
+        let Some(with) = query.with.take_if(|with| compound::changes_rows(with)) else {
+            return self.convert_query(*query);
+        };
+        let mut parts = self.with_parts(with.cte_tables)?;
+        parts.push((None, self.convert_query(*query)?));
+        Ok(Statement::Compound(Box::new(self.compound(parts, with.recursive)?)))
+    }
+
+    /// The parser also returns an INSERT, an UPDATE or a DELETE after WITH as a query.
+    fn convert_query(&self, mut query: Query) -> Result<Statement> {
         match *query.body {
             SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
                 balance(&mut query.with);
                 self.convert_dml(change, query.with)
             }
             body => {
-                query = Box::new(Query { body: Box::new(body), ..*query });
+                let mut query = Box::new(Query { body: Box::new(body), ..query });
                 balance(&mut query);
                 Ok(Statement::Query(query))
             }
@@ -524,10 +598,13 @@ impl<'a> StatementParser<'a> {
         self.expect_word("EXPLAIN")?;
         let mut analyze = self.take_word("ANALYZE");
         if !analyze && self.parser.peek_token_ref().token == Token::LParen && !self.is_query_in_parentheses() {
-            let options = self.parse_with(Parser::parse_utility_options)?;
-            match &options[..] {
-                [option] if option.arg.is_none() && option.name.value.eq_ignore_ascii_case("analyze") => analyze = true,
-                _ => return Err(self.unsupported("EXPLAIN with options other than ANALYZE", None)),
+            for option in self.parse_with(Parser::parse_utility_options)? {
+                match option.to_string().to_ascii_uppercase().as_str() {
+                    "ANALYZE" | "ANALYZE TRUE" | "ANALYZE ON" => analyze = true,
+                    "ANALYZE FALSE" | "ANALYZE OFF" => analyze = false,
+                    "FORMAT TEXT" => {}
+                    _ => return Err(self.unsupported("EXPLAIN with options other than ANALYZE and FORMAT TEXT", None)),
+                }
             }
         }
         let at = self.position();
@@ -536,7 +613,13 @@ impl<'a> StatementParser<'a> {
                 Ok(Statement::Placement(PlacementStatement { is_dry_run: true, ..change }))
             }
             Statement::Placement(_) => Err(self.unsupported("EXPLAIN ANALYZE of a change of tiers or rules", at)),
-            Statement::Explain { .. } | Statement::Schema(_) | Statement::Access(_) | Statement::Call(_) => {
+            Statement::Explain { .. }
+            | Statement::Schema(_)
+            | Statement::Access(_)
+            | Statement::Call(_)
+            | Statement::Copy(_)
+            | Statement::LockTables(_)
+            | Statement::Maintenance(_) => {
                 Err(syntax_error("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
             }
             statement => Ok(Statement::Explain { analyze, statement: Box::new(statement) }),
@@ -565,31 +648,34 @@ impl<'a> StatementParser<'a> {
             "SELECT", "INSERT", "UPDATE", "DELETE", "EXPLAIN", "CREATE", "ALTER", "DROP", "TRUNCATE", "VALUES",
             "GRANT", "REVOKE", "CALL",
         ];
-        const OTHERS: [&str; 20] = [
+        const OTHERS: [&str; 22] = [
             "SHOW",
             "SET",
             "BEGIN",
             "START",
             "COMMIT",
             "ROLLBACK",
-            "MERGE",
-            "COPY",
             "DO",
             "PREPARE",
             "EXECUTE",
             "DEALLOCATE",
             "DECLARE",
             "FETCH",
-            "LOCK",
-            "ANALYZE",
-            "VACUUM",
             "USE",
             "DESCRIBE",
             "COMMENT",
+            "CHECKPOINT",
+            "CLUSTER",
+            "REINDEX",
+            "LOAD",
+            "IMPORT FOREIGN SCHEMA",
+            "REFRESH MATERIALIZED VIEW",
+            "SECURITY LABEL",
         ];
         let word = self.parser.peek_token_ref().to_string();
-        if OTHERS.iter().any(|other| other.eq_ignore_ascii_case(&word)) {
-            return self.unsupported(&format!("the statement {}", word.to_uppercase()), None);
+        let is_next = |name: &&str| name.split(' ').enumerate().all(|(at, part)| self.is_word_at(at, part));
+        if let Some(name) = OTHERS.into_iter().find(is_next) {
+            return self.unsupported(&format!("the statement {name}"), None);
         }
         let error = syntax_error(format!("no statement begins with \"{word}\""), self.text, self.position());
         match closest_name(&word, OURS) {

@@ -5,7 +5,7 @@
 //! that they can form. It also identifies flat statements, which a fiber may parse. The parser gets the same tokens
 //! that were checked, so the two cannot disagree about what is a string or a comment.
 
-use crate::front::parse::tokens::parentheses;
+use crate::front::parse::tokens::{parentheses, question_marks};
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use model::{Code, Error, Result};
@@ -84,6 +84,7 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<TokenizedSql<'a>> 
         let message = format!("the statement has {} tokens; at most {} are allowed", tokens.len(), limits.tokens_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("split it, or pass the values as parameters"));
     }
+    question_marks::mark_operators(&mut tokens);
     let params_count = number_params(&mut tokens, text, limits)?;
     let shape = shape_of(&tokens, text, limits)?;
     let simple = text.len() <= SIMPLE_BYTES_MAX && shape.is_simple(&tokens);

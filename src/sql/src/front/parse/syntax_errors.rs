@@ -38,10 +38,6 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
         Some(error_at(Code::Unsupported, format!("{what} is not supported"), text, at).with_hint(hint))
     };
     match (&tokens.first()?.token, &tokens.get(1)?.token) {
-        (Token::Placeholder(_), Token::SingleQuotedString(_)) => refuse("the JSON operator ?", JSON_KEYS),
-        (Token::Placeholder(_), sign @ (Token::Pipe | Token::Ampersand)) if keyword(tokens.get(2)) == K::ARRAY => {
-            refuse(&format!("the JSON operator ?{sign}"), JSON_KEYS)
-        }
         (Token::Word(event), Token::Word(set))
             if (event.keyword, set.keyword) == (K::UPDATE, K::SET)
                 && matches!(keyword(tokens.get(2)), K::NULL | K::DEFAULT)
@@ -61,8 +57,6 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
         },
     }
 }
-
-const JSON_KEYS: &str = "? stands for a parameter; write value -> 'key' IS NOT NULL";
 
 /// Returns the error of the subquery in which the parser stopped. For a subquery in FROM, the parser discards the real
 /// error, rereads the parenthesis as a join of a table called SELECT, and reports why that fails.

@@ -61,8 +61,8 @@ impl BoundPlan {
     fn read_params(&mut self, bytes: &[u8], wanted: usize) -> Result<()> {
         self.params.clear();
         self.params_start = 0;
-        if bytes.is_empty() && wanted == 0 {
-            return Ok(());
+        if bytes.is_empty() {
+            return if wanted == 0 { Ok(()) } else { Err(wrong_count_error(wanted, 0)) };
         }
         let mut reader = Reader::new(bytes);
         let given =

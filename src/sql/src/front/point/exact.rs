@@ -63,7 +63,8 @@ fn is_compared_exactly(ty: ColumnType, value: &Value) -> bool {
     // A double cannot distinguish adjacent integers above this.
     const DOUBLE_INTEGER_MAX: i64 = 1 << 53;
     match (ty, value) {
-        (T::Char { .. } | T::Json, _) | (T::Varbinary | T::Decimal { .. }, Value::Text(_)) => false,
+        (T::Char { .. } | T::Json | T::Jsonb | T::Interval | T::Array(_), _)
+        | (T::Varbinary | T::Decimal { .. }, Value::Text(_)) => false,
         (T::SmallInt | T::Integer | T::BigInt | T::Unsigned, Value::Double(d)) => d.abs() <= DOUBLE_INTEGER_MAX as f64,
         (T::Decimal { .. }, Value::Double(_)) | (T::Real | T::Double, Value::Decimal(_)) => false,
         (T::Real | T::Double, Value::Integer(i)) => i.unsigned_abs() <= DOUBLE_INTEGER_MAX.unsigned_abs(),

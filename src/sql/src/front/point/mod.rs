@@ -96,6 +96,11 @@ impl PointPlan {
         !matches!(self.action, PointAction::Select(_))
     }
 
+    /// Whether a session in this time zone may use the plan, which reads all times in UTC.
+    pub fn suits(&self, zone: zones::TimeZone) -> bool {
+        zone.is_utc() || self.layout.table.columns.iter().all(|column| column.ty.scalar() != ColumnType::TimestampTz)
+    }
+
     /// The columns of the result; None for a statement that returns a count.
     pub fn columns(&self) -> Option<&ResultColumns> {
         match &self.action {

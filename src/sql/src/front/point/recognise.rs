@@ -108,7 +108,11 @@ fn assigned_value(expr: Option<&Expr>, table: &Table, column: usize) -> Option<V
         None => column.default.clone().unwrap_or(Value::Null),
         Some(expr) => match param(expr) {
             Some(at) => return Some(ValueSource::Param(at)),
-            None => text::assignment_cast(literal::constant(expr)?.ok()?, column.ty).ok()?,
+            None => match literal::constant(expr)?.ok()? {
+                // The result depends on the session's time zone.
+                Value::TimestampTz(_) if column.ty != ColumnType::TimestampTz => return None,
+                value => text::assignment_cast(value, column.ty).ok()?,
+            },
         },
     };
     if value.is_null() && !column.nullable {
@@ -300,7 +304,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointActi
     // Without a target, DO NOTHING applies to all unique keys.
     let is_about_all = insert.conflict_target.is_none() && insert.on_conflict == OnConflict::Skip;
     let has_others = table.unique_indexes().next().is_some();
-    if !is_about_key || is_about_all && has_others || values.len() > ROWS_MAX {
+    if !is_about_key || insert.conflict_constraint.is_some() || is_about_all && has_others || values.len() > ROWS_MAX {
         return None;
     }
     let mut rows = Vec::with_capacity(values.len());

@@ -30,6 +30,9 @@ impl Schema for Tables {
     fn supports_ddl_batches(&self) -> bool {
         true
     }
+    fn supports_jsonb(&self) -> bool {
+        true
+    }
     fn supports_sql_expressions(&self) -> bool {
         true
     }
@@ -37,6 +40,12 @@ impl Schema for Tables {
         unreachable!("the schema is not changed")
     }
     fn has_views(&self) -> bool {
+        false
+    }
+    fn views(&self) -> Vec<Arc<View>> {
+        Vec::new()
+    }
+    fn has_extension(&self, _: model::Extension) -> bool {
         false
     }
     fn sequence(&self, _name: &str) -> Option<Sequence> {

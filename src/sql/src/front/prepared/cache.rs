@@ -1,7 +1,7 @@
 //! The cache of prepared statements, bounded in bytes.
 //!
 //! A lookup takes two steps. The entry of the normalized text says where each argument occurs. That gives the key of
-//! the plan: the text, with the type or the value of each argument that the plan depends on.
+//! the plan: the text and the session's dialect, with the type or the value of each argument that the plan depends on.
 
 use super::Prepared;
 use super::parameterize::{Dependency, Usage};
@@ -10,6 +10,7 @@ use crate::front::cache::StatementCache;
 use crate::syntax::parameter::ParameterType;
 use light::planner::unsupported;
 use model::{Error, Result, Value};
+use postgres::dialect::Dialect;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -95,13 +96,20 @@ impl PlanCache {
     }
 
     /// Finds the plan for these arguments. With `may_skip`, a text that keeps being refused is not compiled every time.
-    pub fn get(&mut self, text: &NormalizedText<'_>, arguments: &[Value], version: u64, may_skip: bool) -> Lookup {
+    pub fn get(
+        &mut self,
+        text: &NormalizedText<'_>,
+        dialect: Option<Dialect>,
+        arguments: &[Value],
+        version: u64,
+        may_skip: bool,
+    ) -> Lookup {
         let Some(of_text) = self.entries.get(&text.key, version).cloned() else { return Lookup::Miss };
         let Entry::Text { usages, backoff } = &*of_text else { return Lookup::Miss };
         if usages.len() + 1 != arguments.len() {
             return Lookup::Miss;
         }
-        if let Err(reason) = write_key(&text.key, usages, arguments, &mut self.key) {
+        if let Err(reason) = write_key(&text.key, dialect, usages, arguments, &mut self.key) {
             return Lookup::Refused(reason);
         }
         match self.entries.get(&self.key, version).map(AsRef::as_ref) {
@@ -112,9 +120,15 @@ impl PlanCache {
         }
     }
 
-    pub fn insert(&mut self, text: &NormalizedText<'_>, arguments: &[Value], compiled: Compiled) {
+    pub fn insert(
+        &mut self,
+        text: &NormalizedText<'_>,
+        dialect: Option<Dialect>,
+        arguments: &[Value],
+        compiled: Compiled,
+    ) {
         let Compiled { version, usages, statement } = compiled;
-        let has_key = write_key(&text.key, &usages, arguments, &mut self.key).is_ok();
+        let has_key = write_key(&text.key, dialect, &usages, arguments, &mut self.key).is_ok();
         // Unusual values, such as an empty array, change the usages. Lookups must use those that made this key.
         let has_these_usages =
             |entry: &&Arc<Entry>| matches!(&***entry, Entry::Text { usages: known, .. } if *known == usages);
@@ -139,9 +153,19 @@ impl PlanCache {
 /// Builds the key of a plan. No normalized text contains the NUL that separates its parts.
 ///
 /// Errors: `Unsupported` if the plan depends on large values.
-pub(super) fn write_key(text: &str, usages: &[Usage], arguments: &[Value], key: &mut String) -> Result<()> {
+pub(super) fn write_key(
+    text: &str,
+    dialect: Option<Dialect>,
+    usages: &[Usage],
+    arguments: &[Value],
+    key: &mut String,
+) -> Result<()> {
     key.clear();
     key.push_str(text);
+    key.push('\0');
+    if let Some(dialect) = dialect {
+        dialect.write_key(key);
+    }
     key.push('\0');
     let digit = |number: u8| char::from(b'0' + number);
     let mut bytes_left = VALUE_BYTES_MAX;

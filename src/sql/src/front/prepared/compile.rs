@@ -3,6 +3,7 @@
 //! INSERT, UPDATE and DELETE are resolved by `dml`, into the same queries that DataFusion would run.
 
 use super::cache::write_key;
+use super::index_values::IndexedExpressions;
 use super::insert::{self, Cell, Conflicts, Source, Update};
 use super::parameterize::parameterize;
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
@@ -20,10 +21,11 @@ use crate::syntax::literal;
 use crate::syntax::locks::reject_locks;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::parameter::Parameters;
+use crate::syntax::time_zone::defer_instant_literal;
 use crud::change::ChangeColumns;
 use light::planner::unsupported;
 use light::{KeyLookup, Plan, Projection};
-use model::{Code, Engine, Result, Table, TableId, Value};
+use model::{Code, ColumnType, Engine, Result, Table, TableId, Value};
 use sqlparser::ast::{self, Expr, Query};
 use std::sync::Arc;
 
@@ -54,11 +56,14 @@ impl Compiled {
             });
         }
         let needs = required_rights(&statement, &**schema);
+        let converted = columns_converted_in_zone(&statement, &**schema);
+        let indexed = IndexedExpressions::new(needs.as_deref().unwrap_or_default(), &**schema);
         let attempt = |keeps_values| -> Result<Self> {
             let mut statement = statement.clone();
-            let (parameters, usages) = parameterize(&mut statement, text, arguments, keeps_values)?;
+            let (parameters, usages) =
+                parameterize(&mut statement, text, arguments, keeps_values, &converted, &indexed)?;
             let compile = || {
-                write_key("", &usages, arguments, &mut String::new())?;
+                write_key("", None, &usages, arguments, &mut String::new())?;
                 let action = Compiler { dml, schema, parameters }.action(&statement)?;
                 let needs = needs.clone()?;
                 Ok(Arc::new(Prepared { action, needs, backoff: Default::default(), authorized: Default::default() }))
@@ -74,6 +79,18 @@ impl Compiled {
         // Placeholders can make a valid statement invalid: `HAVING a + $2 > 0` does not match `GROUP BY a + $1`.
         attempt(true)
     }
+}
+
+/// The names of the columns of a statement's table that read strings in the session's time zone, unless that is UTC.
+fn columns_converted_in_zone(statement: &Statement, schema: &dyn Schema) -> Vec<String> {
+    let table = match statement {
+        _ if schema.time_zone().is_utc() => None,
+        Statement::Insert(insert) => schema.table(&insert.table.text),
+        Statement::Update(update) => schema.table(&update.table.text),
+        _ => None,
+    };
+    let columns = table.iter().flat_map(|table| &table.columns);
+    columns.filter(|column| column.ty.scalar() == ColumnType::TimestampTz).map(|column| column.name.clone()).collect()
 }
 
 /// Checks that the light executor can write to a table.
@@ -109,7 +126,7 @@ impl Compiler<'_> {
         reject_locks(&query).map_err(|_| unsupported("it locks rows"))?;
         views::expand(&mut query, &**self.schema)?;
         if nextval::has_nextval(&query)? {
-            return Err(unsupported("it calls nextval elsewhere than as a value of INSERT"));
+            return Err(unsupported("it calls nextval elsewhere than as a value of INSERT, or currval or lastval"));
         }
         let (query, columns) = self.dml.engine.lower_query(self.schema, &query, &self.parameters)?;
         Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns))
@@ -162,7 +179,15 @@ impl Compiler<'_> {
             insert.returning.as_deref().map(|items| dml::Returning::new(items, &table, qualifier, self.dml.params));
         let returning = returning.map(|returning| self.returning(&returning?)).transpose()?;
         let conflicts = self.conflicts(insert, &table, qualifier)?;
-        Ok(insert::Insert { table, columns, source, conflicts, overrides: insert.overriding, returning })
+        Ok(insert::Insert {
+            table,
+            columns,
+            source,
+            conflicts,
+            overrides: insert.overriding,
+            returning,
+            zone: self.dml.zone,
+        })
     }
 
     fn values(&self, rows: &[Vec<Option<Expr>>]) -> Result<Source> {
@@ -174,6 +199,7 @@ impl Compiler<'_> {
                 return Ok(Cell::NextValue(sequence));
             }
             substitute(&mut expr, self.dml.params);
+            defer_instant_literal(&mut expr, self.dml.zone);
             if let Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) = &expr
                 && let Some(argument) = self.parameters.argument(name)
             {

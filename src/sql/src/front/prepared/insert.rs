@@ -22,6 +22,7 @@ pub(super) struct Insert {
     /// Whether the statement has OVERRIDING SYSTEM VALUE.
     pub overrides: bool,
     pub returning: Option<Returning>,
+    pub zone: zones::TimeZone,
 }
 
 #[derive(Debug)]
@@ -177,18 +178,19 @@ impl Insert {
 
     fn complete_rows(
         &self,
-        given: Vec<Vec<Option<Value>>>,
+        mut given: Vec<Vec<Option<Value>>>,
         arguments: &[Value],
         host: &dyn Host,
     ) -> Outcome<Vec<Vec<Value>>> {
         let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
+        dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
         let mut generated = Vec::new();
         for (position, count) in dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)? {
             let numbers = match dml::sequence_of(&self.table, position) {
                 Some(sequence) => host.next_sequence_values(sequence, count)?,
                 None => Vec::new(),
             };
-            let inputs = DefaultInputs { now_us, random: &|| host.random(), numbers };
+            let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };
             generated.push((position, inputs.values(&self.table, position, count)?));
         }
         dml::complete_rows(&self.table, &self.columns, given, generated).map_err(|error| match &self.source {

@@ -9,6 +9,7 @@
 
 mod cache;
 mod compile;
+mod index_values;
 mod insert;
 mod parameterize;
 mod run;
@@ -16,6 +17,7 @@ mod text;
 
 pub use crate::front::dml::Attempts;
 pub use cache::{Backoff, Compiled, Lookup, PlanCache};
+pub(super) use parameterize::literal_locations;
 pub use run::Host;
 pub use text::{NormalizedText, is_dml_or_query};
 

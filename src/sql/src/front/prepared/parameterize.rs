@@ -4,6 +4,7 @@
 //! Everywhere else, as in `ORDER BY 2` or `date_trunc('day', at)`, the value stays in the statement and becomes part of
 //! the key of its plan. NULL always does.
 
+use super::index_values::IndexedExpressions;
 use super::text::{NormalizedText, negated};
 use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
 use crate::syntax::literal;
@@ -101,23 +102,28 @@ impl Usage {
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
 /// Returns the new placeholders' types, and the usage of each argument but the statement's time. With `keeps_values`,
-/// nothing is replaced.
+/// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored.
 pub(super) fn parameterize(
     statement: &mut Statement,
     text: &NormalizedText<'_>,
     arguments: &[Value],
     keeps_values: bool,
+    converted: &[String],
+    indexed: &IndexedExpressions,
 ) -> Result<(Parameters, Vec<Usage>)> {
     let arguments = &arguments[..arguments.len().saturating_sub(1)];
     let params_count = arguments.len() - text.literals.len();
     let mut visitor = Parameterizer {
         arguments,
         parameters: Parameters { skipped: params_count, types: Vec::new() },
-        literals: locations(text).zip(params_count..).collect(),
+        literals: literal_locations(text).zip(params_count..).collect(),
         usages: vec![Usage::default(); arguments.len()],
         classified: HashSet::new(),
         pinned: HashSet::new(),
         keeps_values,
+        converted,
+        indexed,
+        indexed_depth: 0,
         has_set_operation: false,
     };
     visitor.statement(statement)?;
@@ -133,7 +139,7 @@ pub(super) fn parameterize(
 }
 
 /// The line and the column of each literal, as the tokenizer counts them.
-fn locations(text: &NormalizedText<'_>) -> impl Iterator<Item = Location> {
+pub(in crate::front) fn literal_locations(text: &NormalizedText<'_>) -> impl Iterator<Item = Location> {
     let (mut location, mut counted) = (Location::new(1, 1), 0);
     text.literals.iter().map(move |(offset, _)| {
         for character in text.text[counted..*offset].chars() {
@@ -158,6 +164,10 @@ struct Parameterizer<'a> {
     /// The literals that must stay, because the planner matches their expressions with others in the same query.
     pinned: HashSet<Location>,
     keeps_values: bool,
+    converted: &'a [String],
+    indexed: &'a IndexedExpressions,
+    /// The depth within an expression that keeps its values for the sake of an index; 0 outside.
+    indexed_depth: usize,
     has_set_operation: bool,
 }
 
@@ -167,7 +177,9 @@ impl Parameterizer<'_> {
             Statement::Query(query) => query.change(self),
             Statement::Insert(insert) => {
                 match &mut insert.source {
-                    InsertSource::Values(rows) => rows.iter_mut().flatten().try_for_each(|value| self.stored(value))?,
+                    InsertSource::Values(rows) => {
+                        rows.iter_mut().flatten().try_for_each(|value| self.stored(value, Place::Stored))?
+                    }
                     InsertSource::Query(query) => query.change(self)?,
                     InsertSource::Defaults => {}
                 }
@@ -193,11 +205,13 @@ impl Parameterizer<'_> {
     }
 
     fn assignments(&mut self, assignments: &mut [Assignment]) -> Result<()> {
-        assignments.iter_mut().try_for_each(|(_, value)| self.stored(value))
+        assignments.iter_mut().try_for_each(|(column, value)| {
+            self.stored(value, if self.converted.contains(&column.text) { Place::Scalar } else { Place::Stored })
+        })
     }
 
-    fn stored(&mut self, value: &mut Option<Expr>) -> Result<()> {
-        value.iter_mut().for_each(|value| self.offer(value, Place::Stored));
+    fn stored(&mut self, value: &mut Option<Expr>, place: Place) -> Result<()> {
+        value.iter_mut().for_each(|value| self.offer(value, place));
         value.change(self)
     }
 
@@ -345,6 +359,10 @@ impl RewritingVisitor for Parameterizer<'_> {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         use BinaryOperator as Op;
+        if self.indexed_depth > 0 || self.indexed.may_match(expr) {
+            self.indexed_depth += 1;
+            return Ok(());
+        }
         let replacement = match expr {
             Expr::AnyOp { left, compare_op: Op::Eq, right, .. } => self.equality_with_element(left, right),
             Expr::AllOp { left, compare_op: Op::NotEq, right } => {
@@ -388,6 +406,11 @@ impl RewritingVisitor for Parameterizer<'_> {
             _ => return Ok(()),
         };
         operands.into_iter().for_each(|operand| self.offer(operand, place));
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, _: &mut Expr) -> Result<()> {
+        self.indexed_depth = self.indexed_depth.saturating_sub(1);
         Ok(())
     }
 

@@ -89,9 +89,11 @@ impl Change {
         }
         let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::of_assignment));
         let changes = changes.collect::<Outcome<Vec<_>>>()?;
-        let changed_rows = changes.iter().map(|change| change.known_values(&self.table));
-        let returned =
-            self.returning.as_ref().map(|returning| returning.evaluate(changed_rows, arguments)).transpose()?;
+        let returned = self.returning.as_ref().map(|returning| {
+            let rows = changes.iter().map(|change| self.columns.changed_row(&self.table, change));
+            returning.evaluate(rows.collect::<model::Result<Vec<_>>>()?.into_iter(), arguments)
+        });
+        let returned = returned.transpose()?;
         let count = if handled == Changes::Applied { changes.len() as u64 } else { write(&self.table, changes, host)? };
         Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
     }

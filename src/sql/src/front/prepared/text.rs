@@ -25,8 +25,8 @@ pub struct NormalizedText<'t> {
     pub(super) literals: Vec<(usize, Value)>,
 }
 
-/// Returns None unless the text begins like a query, an INSERT, an UPDATE or a DELETE. Otherwise returns whether it is
-/// one of the last three.
+/// Returns None unless the text begins like a query, an INSERT, an UPDATE, a DELETE or a MERGE. Otherwise returns
+/// whether it is one of the last four.
 pub fn is_dml_or_query(mut text: &str) -> Option<bool> {
     loop {
         text = text.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '(');
@@ -37,9 +37,9 @@ pub fn is_dml_or_query(mut text: &str) -> Option<bool> {
         }
     }
     let word = &text[..text.bytes().take(8).take_while(u8::is_ascii_alphabetic).count()];
-    let is_one_of = |words: [&str; 3]| words.iter().any(|known| word.eq_ignore_ascii_case(known));
-    let is_dml = is_one_of(["insert", "update", "delete"]);
-    (is_dml || is_one_of(["select", "with", "values"])).then_some(is_dml)
+    let is_one_of = |words: &[&str]| words.iter().any(|known| word.eq_ignore_ascii_case(known));
+    let is_dml = is_one_of(&["insert", "update", "delete", "merge"]);
+    (is_dml || is_one_of(&["select", "with", "values"])).then_some(is_dml)
 }
 
 fn is_word_byte(byte: u8) -> bool {
@@ -101,6 +101,17 @@ impl<'t> NormalizedText<'t> {
     /// The text without its comments and plain literals. It can still contain other literals.
     pub fn key(&self) -> &str {
         &self.key
+    }
+
+    /// A letter for each literal, which is the same for those that have the same type in PostgreSQL.
+    pub fn literal_types(&self) -> impl Iterator<Item = char> {
+        self.literals.iter().map(|(_, value)| match value {
+            Value::Integer(integer) if i32::try_from(*integer).is_ok() => 'i',
+            // This one is an INTEGER after a minus that has stayed in the key.
+            Value::Integer(0x8000_0000) => 'm',
+            Value::Integer(_) => 'b',
+            _ => 'o',
+        })
     }
 
     /// The parameters among the arguments.

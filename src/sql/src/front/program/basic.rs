@@ -9,7 +9,7 @@ use super::{
 use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use crate::syntax::fold_case;
 use crate::syntax::literal;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type, time_rounding};
 use model::program::{Comparison, Step};
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
@@ -36,7 +36,7 @@ struct Compiler<'a> {
 /// A representative type of this class.
 fn example_of(class: TypeClass) -> Option<ColumnType> {
     Some(match class {
-        TypeClass::Null => return None,
+        TypeClass::Null | TypeClass::Interval | TypeClass::Array => return None,
         TypeClass::Boolean => ColumnType::Boolean,
         TypeClass::Number => ColumnType::Double,
         TypeClass::Text => ColumnType::Text,
@@ -95,7 +95,7 @@ impl Compiler<'_> {
                 self.expr(inner, like)
             }
             Expr::Value(_) => match variable(expr).and_then(|at| Some((at, *self.scope.variables.get(at)?))) {
-                Some((at, ty)) => self.push(Step::Column(at), class_of(ty)),
+                Some((at, ty)) => self.input(at, ty),
                 None => Err(self.unsupported(expr)),
             },
             Expr::Identifier(ident) => self.column(&fold_case(ident).text),
@@ -143,7 +143,10 @@ impl Compiler<'_> {
                 data_type,
                 format: None,
                 array: false,
-            } => self.cast(inner, column_type(data_type)?),
+            } if time_rounding(data_type).is_none() => match column_type(data_type)? {
+                ColumnType::Interval | ColumnType::Inet | ColumnType::Array(_) => Err(self.unsupported(expr)),
+                to => self.cast(inner, to),
+            },
             Expr::Trim { expr, trim_where: None, trim_what: None, trim_characters: None } => {
                 self.expect_class(expr, TypeClass::Text)?;
                 self.push(Step::Trim, TypeClass::Text)
@@ -199,6 +202,15 @@ impl Compiler<'_> {
 
     fn column(&mut self, name: &str) -> Result<TypeClass> {
         let (position, ty) = self.scope.column(name)?;
+        self.input(position, ty)
+    }
+
+    /// Pushes a column or a variable.
+    fn input(&mut self, position: usize, ty: ColumnType) -> Result<TypeClass> {
+        if ty.needs_format_11() {
+            // Basic steps would compare and concatenate it as text.
+            return Err(Error::new(Code::Unsupported, format!("a value of type {ty} is not supported here")));
+        }
         self.push(Step::Column(position), class_of(ty))
     }
 

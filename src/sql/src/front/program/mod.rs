@@ -10,9 +10,10 @@ mod sql;
 pub(super) use sql::to_sql;
 
 use crate::cluster::Schema;
+use crate::expression::reads_time_zone;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type_among, time_rounding};
 use model::program::{STEPS_MAX, Step};
 use model::{Code, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::{self, CastKind, Expr};
@@ -94,7 +95,7 @@ pub(super) enum ExprContext {
     Condition,
     /// The default of a column, which reads no other columns.
     Default,
-    /// The new value of a column that changes its type. It must be deterministic.
+    /// The new value of a column that changes its type, or a computed one. It must be deterministic.
     Conversion,
     Procedure,
 }
@@ -111,6 +112,8 @@ pub(super) enum TypeClass {
     Date,
     Time,
     Timestamp,
+    Interval,
+    Array,
 }
 
 /// Compiles a condition.
@@ -129,7 +132,12 @@ pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
 ///
 /// Errors: as `condition`.
 pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, TypeClass)> {
-    let (steps, class) = steps_of(expr, None, scope)?;
+    compile_for(expr, None, scope)
+}
+
+/// Like `compile`, for the value of a column. Casts may name the enum of that `target` type.
+pub(super) fn compile_for(expr: &Expr, target: Option<ColumnType>, scope: Scope<'_>) -> Result<(Program, TypeClass)> {
+    let (steps, class) = steps_of(expr, target, scope)?;
     Ok((Program { text: to_sql(expr.clone())?, steps }, class))
 }
 
@@ -143,23 +151,57 @@ pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -
     Ok(Program { text: format!("{expr} as {ty}"), steps })
 }
 
+/// Compiles an expression that must give the same value for a row in every session and at every time. Returns its
+/// steps, which convert the value to `to` if that is given, and the type of their result.
+///
+/// Errors: as `condition`.
+pub(super) fn immutable(expr: &Expr, to: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, ColumnType)> {
+    let mutable = |cause: &str| {
+        let message = format!("{expr} is not immutable: it depends on {cause}");
+        Error::precise(Code::InvalidStatement, model::sqlstate::INVALID_OBJECT_DEFINITION, message)
+    };
+    let (mut steps, from) = sql::compile(expr, to, scope).map_err(|error| match scope.check_volatile() {
+        Err(volatile) if volatile == error => mutable("the time or on random values"),
+        _ => error,
+    })?;
+    let untyped =
+        || Error::new(Code::Unsupported, format!("{expr} has no type that a column can have")).with_hint("CAST it");
+    let to = to.or(from).ok_or_else(untyped)?;
+    if from != Some(to) {
+        check_conversion(expr, from.map_or(TypeClass::Null, class_of), to)
+            .map_err(|error| error.with_hint("CAST it"))?;
+    }
+    let reads_zone = |step: &Step| matches!(step, Step::Sql(sql) if reads_time_zone(sql.text(), sql.inputs()));
+    let converts_instant =
+        from.is_some_and(|from| (from == ColumnType::TimestampTz) != (to == ColumnType::TimestampTz));
+    if converts_instant || steps.iter().any(reads_zone) {
+        return Err(mutable("the session's time zone").with_hint("use AT TIME ZONE, and give each literal an offset"));
+    }
+    steps.push(Step::Convert { from, to });
+    Ok((steps, to))
+}
+
 /// Returns the operand, if the expression is a cast to this type.
 fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
     match expr {
         Expr::Nested(inner) => operand_of_cast(inner, ty),
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None, array: false } => {
-            column_type(data_type).is_ok_and(|target| target == ty).then_some(&**expr)
+            column_type_among(data_type, [ty])
+                .is_ok_and(|target| target == ty && time_rounding(data_type).is_none())
+                .then_some(&**expr)
         }
         _ => None,
     }
 }
 
-/// Compiles an expression, and its conversion to the type `to` if that is given.
-fn steps_of(expr: &Expr, to: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, TypeClass)> {
+/// Compiles an expression, and its conversion to the `target` type if that is given.
+fn steps_of(expr: &Expr, target: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, TypeClass)> {
+    // A default is converted when it is assigned.
+    let to = target.filter(|_| scope.context != ExprContext::Default);
     if scope.form == Form::Basic || literal::constant(expr).is_some() {
         return basic::compile(expr, to, scope);
     }
-    let planned = sql::compile(expr, scope).and_then(|(mut steps, from)| {
+    let planned = sql::compile(expr, target, scope).and_then(|(mut steps, from)| {
         let class = from.map_or(TypeClass::Null, class_of);
         let Some(to) = to else { return Ok((steps, class)) };
         check_conversion(expr, class, to)?;
@@ -195,7 +237,9 @@ pub(super) fn class_of(ty: ColumnType) -> TypeClass {
         T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double | T::Decimal { .. } => {
             TypeClass::Number
         }
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => TypeClass::Text,
+        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Jsonb | T::Inet | T::Enum(_) => TypeClass::Text,
+        T::Interval => TypeClass::Interval,
+        T::Array(_) => TypeClass::Array,
         T::Varbinary => TypeClass::Bytes,
         T::Uuid => TypeClass::Uuid,
         T::Date => TypeClass::Date,
@@ -221,7 +265,7 @@ fn converts_to(class: TypeClass, ty: ColumnType) -> bool {
         | (TypeClass::Number, TypeClass::Boolean)
         | (TypeClass::Timestamp, TypeClass::Time) => true,
         (TypeClass::Boolean, TypeClass::Number) => ty.is_integer(),
-        (_, TypeClass::Text) => class != TypeClass::Bytes && ty != ColumnType::Json,
+        (_, TypeClass::Text) => class != TypeClass::Bytes && model::text::is_text(ty),
         _ => is_assignable(class, ty),
     }
 }
@@ -278,5 +322,7 @@ fn name_of(class: TypeClass) -> &'static str {
         TypeClass::Date => "a date",
         TypeClass::Time => "a time",
         TypeClass::Timestamp => "a timestamp",
+        TypeClass::Interval => "an interval",
+        TypeClass::Array => "an array",
     }
 }

@@ -7,7 +7,10 @@ use super::{ExprContext, Scope, check_size, variable};
 use crate::expression;
 use crate::functions::is_callable_by_users;
 use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
+use crate::syntax::extension_calls::{self, ExtensionCall, name_in_public};
 use crate::syntax::fold_case;
+use crate::syntax::jsonb::needs_jsonb;
+use crate::syntax::types::column_type_among;
 use generics::walk::{self, RewritingVisitor};
 use model::expression::SqlExpression;
 use model::program::Step;
@@ -20,7 +23,11 @@ use sqlparser::ast::{
 /// Returns the steps of an expression and its type, unless that is an untyped NULL.
 ///
 /// Errors: as `super::condition`.
-pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Vec<Step>, Option<ColumnType>)> {
+pub(super) fn compile(
+    expr: &Expr,
+    target: Option<ColumnType>,
+    scope: Scope<'_>,
+) -> Result<(Vec<Step>, Option<ColumnType>)> {
     let explained = |error: Error| match error.code {
         Code::Unsupported => {
             let message = format!("\"{expr}\" is not supported {}: {}", scope.place(), error.message);
@@ -28,11 +35,24 @@ pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Vec<Step>, Optio
         }
         _ => error,
     };
-    let (mut bound, mut binder) = (expr.clone(), Binder { scope, inputs: Vec::new(), node_count: 0 });
+    let (mut bound, mut binder) =
+        (expr.clone(), Binder { scope, inputs: Vec::new(), node_count: 0, target, named_types: Vec::new() });
+    // The calls of a procedure have been lowered with the help of the schema.
+    if scope.context != ExprContext::Procedure {
+        walk::change(&mut bound, &mut ExtensionLowering).map_err(explained)?;
+    }
     walk::change(&mut bound, &mut binder).map_err(explained)?;
-    let (mut steps, types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
+    let (mut steps, mut types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
     if let (Expr::Identifier(_), [ty]) = (&bound, &types[..]) {
         return Ok((steps, Some(*ty)));
+    }
+    // An expression is planned without the catalog, and knows only the types of its inputs: see also
+    // `SqlExpression::uses_jsonb`.
+    for ty in binder.named_types {
+        if !types.contains(&ty) {
+            steps.push(Step::Constant(Value::Null));
+            types.push(ty);
+        }
     }
     // The length of a VARCHAR does not affect any expression, so widening the column leaves the steps as they are.
     let unlimited = |ty| if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty };
@@ -45,12 +65,32 @@ pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Vec<Step>, Optio
     Ok((steps, planned.ty))
 }
 
+/// Lowers the calls of extensions' functions. `ddl::extensions` checks later that these are installed.
+struct ExtensionLowering;
+
+impl RewritingVisitor for ExtensionLowering {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Function(function) = &*expr
+            && name_in_public(&function.name).is_some_and(|(name, _)| extension_calls::INTERNAL.contains(&&*name))
+        {
+            return Err(unsupported(format!("{} is not a built-in function", function.name)));
+        }
+        if let Some(lowered) = ExtensionCall::of(expr).map(|call| call.lower()) {
+            *expr = lowered?;
+        }
+        Ok(())
+    }
+}
+
 /// Replaces the inputs of an expression with their names, and rejects what a query needs a catalog for.
 struct Binder<'a> {
     scope: Scope<'a>,
     /// The step that pushes each input, and its type, in the order of their first occurrence.
     inputs: Vec<(Step, ColumnType)>,
     node_count: usize,
+    target: Option<ColumnType>,
+    /// The types of format 11 that casts and functions need.
+    named_types: Vec<ColumnType>,
 }
 
 fn unsupported(reason: impl Into<String>) -> Error {
@@ -68,14 +108,16 @@ impl Binder<'_> {
         let input = match fold_case(name).text.as_str() {
             "gen_random_uuid" | "uuid" if is_plain => (Step::NewUuid, ColumnType::Uuid),
             "random" | "rand" if is_plain => (Step::Random, ColumnType::Double),
-            "nextval" => return Err(unsupported("nextval cannot be used in this place")),
+            name @ ("nextval" | "setval" | "currval" | "lastval") => {
+                return Err(unsupported(format!("{name} cannot be used in this place")));
+            }
             // Every instance checks the rows of a global table, and all must agree during an upgrade too.
             "version" if matches!(self.scope.context, ExprContext::Condition | ExprContext::Conversion) => {
                 return Err(unsupported("the version may differ between instances"));
             }
             // Inlined functions have these.
             AS_NUMERIC | TRIM_PADDING if self.scope.context == ExprContext::Procedure => return Ok(None),
-            name if is_callable_by_users(name) => return Ok(None),
+            name if is_callable_by_users(name) || extension_calls::INTERNAL.contains(&name) => return Ok(None),
             _ => return Err(not_built_in()),
         };
         self.scope.check_volatile().map(|()| Some(input))
@@ -83,6 +125,18 @@ impl Binder<'_> {
 
     fn column(&self, name: &Ident) -> Result<(Step, ColumnType)> {
         self.scope.column(&fold_case(name).text).map(|(position, ty)| (Step::Column(position), ty))
+    }
+
+    /// Returns the type of format 11 that this node of an expression needs.
+    fn named_type(&self, expr: &Expr) -> Option<ColumnType> {
+        if needs_jsonb(expr) {
+            return Some(ColumnType::Jsonb);
+        }
+        let Expr::Cast { data_type, .. } = expr else { return None };
+        let known =
+            self.scope.columns.iter().map(|(.., ty)| ty).chain(self.scope.variables).copied().chain(self.target);
+        let ty = column_type_among(data_type, known).ok()?.scalar();
+        matches!(ty, ColumnType::Inet | ColumnType::Enum(_)).then_some(ty)
     }
 
     /// The type of a plain column or variable.
@@ -126,6 +180,7 @@ impl RewritingVisitor for Binder<'_> {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         self.cast_strings_compared_with_uuid(expr);
+        self.named_types.extend(self.named_type(expr));
         self.node_count += 1;
         check_size(self.node_count)
     }

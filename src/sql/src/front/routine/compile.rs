@@ -17,6 +17,7 @@ use crate::front::routine::{column_count_error, procedure, read};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::ResultColumns;
+use crate::syntax::jsonb::spell_as_json;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, plain_select};
 use crud::Layout;
@@ -169,11 +170,14 @@ impl<'a> Compiler<'a> {
                     ends.into_iter().for_each(|at| self.go_to(at, end));
                 }
                 body::Step::Raise(raise) => {
-                    raise.arguments.iter().chain(&raise.hint).try_for_each(|value| self.expression_rights(value))?;
+                    raise.expressions().try_for_each(|value| self.expression_rights(value))?;
                     let arguments = raise.arguments.iter().map(|value| self.program(value, None, frame));
                     let arguments = arguments.collect::<Result<_>>()?;
-                    let hint = raise.hint.as_ref().map(|hint| self.program(hint, None, frame)).transpose()?;
-                    self.push(Step::Raise { texts: raise.texts.clone(), arguments, hint })?;
+                    let mut options = Vec::with_capacity(raise.options.len());
+                    for (option, value) in &raise.options {
+                        options.push((*option, self.program(value, None, frame)?));
+                    }
+                    self.push(Step::Raise { texts: raise.texts.clone(), arguments, options })?;
                 }
                 body::Step::Return => {
                     let end = self.push(Step::Go { to: 0 })?;
@@ -204,7 +208,7 @@ impl<'a> Compiler<'a> {
         let types = self.types(frame);
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
-        function::inline(&mut expr)?;
+        self.inline(&mut expr)?;
         let program = condition(&expr, scope(row, &types, self.schema))?;
         Ok(self.relocate(program, frame))
     }
@@ -236,8 +240,14 @@ impl<'a> Compiler<'a> {
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
         walk::change(&mut expr, &mut NextvalReplacer { compiler: self, variables: frame.types.len() })?;
-        function::inline(&mut expr)?;
+        self.inline(&mut expr)?;
         Ok(expr)
+    }
+
+    /// Inlines expanded calls. Before format 11 JSONB then becomes JSON, as it is on the older instances.
+    fn inline(&self, expr: &mut Expr) -> Result<()> {
+        function::inline(expr)?;
+        if self.schema.supports_jsonb() { Ok(()) } else { spell_as_json(expr) }
     }
 
     fn number(&mut self, sequence: Sequence) -> usize {
@@ -453,6 +463,9 @@ impl<'a> Compiler<'a> {
             return Err(not_on_keys("a script cannot submit tasks"));
         }
         let table = self.table(&insert.table)?;
+        if insert.conflict_constraint.is_some() {
+            return Err(not_on_keys("INSERT with ON CONFLICT ON CONSTRAINT is not a single-key statement"));
+        }
         if insert.returning.is_some() || insert.overriding {
             return Err(not_on_keys("INSERT with RETURNING or OVERRIDING is not supported in a script"));
         }

@@ -36,8 +36,8 @@ pub struct Procedure {
     pub(super) transaction: Option<Vec<Statement>>,
     /// Whether the procedure consists of exactly one statement, counting those of the procedures that it calls.
     pub(super) is_single: bool,
-    /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
-    pub(super) needs_transaction: bool,
+    /// Whether the body writes, and is neither one statement nor one transaction.
+    writes_in_steps: bool,
 }
 
 impl Procedure {
@@ -57,8 +57,18 @@ impl Procedure {
             Err(error) if error.code == Code::Unsupported => None,
             result => Some(result?),
         };
-        let needs_transaction = script.is_none() && transaction.is_none() && counts.writes > 0 && !is_single;
-        Ok(Procedure { routine, body, script, transaction, is_single, needs_transaction })
+        let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
+        Ok(Procedure { routine, body, script, transaction, is_single, writes_in_steps })
+    }
+
+    /// The script for a caller in this time zone. A script computes in UTC, so for others the body is interpreted.
+    pub(super) fn script_for(&self, zone: zones::TimeZone) -> Option<&Script> {
+        self.script.as_ref().filter(|_| zone.is_utc())
+    }
+
+    /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
+    pub(super) fn needs_transaction(&self, zone: zones::TimeZone) -> bool {
+        self.writes_in_steps && self.script_for(zone).is_none()
     }
 }
 
@@ -76,6 +86,9 @@ fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     let mut body = parse_body(&routine.body, routine.language, &routine.parameters).map_err(in_routine)?;
     if routine.language == Language::Sql && matches!(routine.returns, Returns::Rows(_)) {
         return_last_query(&mut body);
+    }
+    if !schema.supports_jsonb() {
+        body.variables.iter_mut().for_each(|variable| variable.ty = variable.ty.with_jsonb_as_json());
     }
     variables::bind(&mut body, &routine.name, schema).map_err(in_routine)?;
     Ok(body)

@@ -4,7 +4,7 @@
 //! terminates. The procedures that it calls are inlined.
 
 use crate::cluster::ScriptInput;
-use crate::front::body::{Raise, display_text};
+use crate::front::body::{Raise, RaiseOption};
 use crate::front::dml::coerce_to_column;
 use crate::front::routine::{coerce_variable, unpadded};
 use crate::result::{ResultColumns, RowSet, StatementResult};
@@ -67,7 +67,7 @@ pub(super) enum Step {
     Raise {
         texts: Vec<String>,
         arguments: Vec<Program>,
-        hint: Option<Program>,
+        options: Vec<(RaiseOption, Program)>,
     },
 }
 
@@ -303,13 +303,13 @@ impl ScriptRun<'_> {
                     let value = self.value(value, None)?;
                     self.assign(*to, value)?;
                 }
-                Step::Raise { texts, arguments, hint } => {
+                Step::Raise { texts, arguments, options } => {
                     let values: Vec<Value> = arguments.iter().map(|a| self.value(a, None)).collect::<Result<_>>()?;
-                    let error = Error::new(Code::Procedure, Raise::message(texts, &values));
-                    return Err(match hint.as_ref().map(|hint| self.value(hint, None)).transpose()? {
-                        None | Some(Value::Null) => error,
-                        Some(hint) => error.with_hint(display_text(&hint)),
-                    });
+                    let mut given = Vec::with_capacity(options.len());
+                    for (option, value) in options {
+                        given.push((*option, self.value(value, None)?));
+                    }
+                    return Err(Raise::error(texts, &values, &given));
                 }
                 Step::Statement { found, action } => {
                     let is_found = self.action(action)?;

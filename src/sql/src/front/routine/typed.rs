@@ -5,7 +5,9 @@
 
 use crate::front::expand::function::cast;
 use crate::front::program::variable;
-use crate::front::statement::{InsertSource, OnConflict, Statement};
+use crate::front::statement::Statement;
+use crate::front::statement::traversal::walk_statement;
+pub(in crate::front) use crate::front::statement::traversal::walk_whole_statement;
 use crate::syntax::literal;
 use generics::walk::{self, RewritingVisitor};
 use model::{ColumnType, Result, Value, text};
@@ -19,50 +21,6 @@ pub(in crate::front) fn with_types(statement: &Statement, types: &[ColumnType], 
     let mut computed = assigned.into_iter().filter(|value| variable(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
     Ok(statement)
-}
-
-/// Visits all expressions and queries of a SELECT, INSERT, UPDATE, DELETE or CALL.
-pub(in crate::front) fn walk_whole_statement(
-    statement: &mut Statement,
-    changer: &mut dyn RewritingVisitor,
-) -> Result<()> {
-    walk_statement(statement, changer)?.into_iter().try_for_each(|value| walk::change(value, changer))
-}
-
-/// Visits the expressions of a statement, except those assigned to a column or a parameter, which are returned instead.
-fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn RewritingVisitor) -> Result<Vec<&'s mut Expr>> {
-    let mut assigned: Vec<&mut Expr> = Vec::new();
-    match statement {
-        Statement::Query(query) => walk::change(query, changer)?,
-        Statement::Insert(insert) => {
-            match &mut insert.source {
-                InsertSource::Defaults => {}
-                InsertSource::Query(query) => walk::change(query, changer)?,
-                InsertSource::Values(rows) => assigned.extend(rows.iter_mut().flatten().flatten()),
-            }
-            if let OnConflict::Update { assignments, selection } = &mut insert.on_conflict {
-                assigned.extend(assignments.iter_mut().filter_map(|(_, value)| value.as_mut()));
-                walk::change(selection, changer)?;
-            }
-            walk::change(&mut insert.returning, changer)?;
-        }
-        Statement::Update(update) => {
-            assigned.extend(update.assignments.iter_mut().filter_map(|(_, value)| value.as_mut()));
-            walk::change(&mut update.with, changer)?;
-            walk::change(&mut update.from, changer)?;
-            walk::change(&mut update.selection, changer)?;
-            walk::change(&mut update.returning, changer)?;
-        }
-        Statement::Delete(delete) => {
-            walk::change(&mut delete.with, changer)?;
-            walk::change(&mut delete.using, changer)?;
-            walk::change(&mut delete.selection, changer)?;
-            walk::change(&mut delete.returning, changer)?;
-        }
-        Statement::Call(call) => assigned.extend(call.arguments.iter_mut().map(|(_, value)| value)),
-        _ => {}
-    }
-    Ok(assigned)
 }
 
 /// The way in which an expression uses its operands.
@@ -120,7 +78,8 @@ impl RewritingVisitor for Casts<'_> {
             // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
             // other side's type, as a quoted literal does.
             ty if text::is_text(*ty) => value.is_null() && place != Some(Usage::Comparison),
-            ColumnType::Json | ColumnType::Uuid | ColumnType::Real => true,
+            ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid | ColumnType::Real => true,
+            ColumnType::Interval | ColumnType::Inet | ColumnType::Enum(_) | ColumnType::Array(_) => true,
             ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Usage::Arithmetic),
             _ => value.is_null(),
         };

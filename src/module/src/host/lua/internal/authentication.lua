@@ -9,44 +9,53 @@ jit.off(true, true)
 
 local authentication = {}
 
---- Failed logins by user and address: their count and the time of the last. There are two generations; the older one is
---- dropped when the newer is full.
-local failures, older_failures, failures_count = {}, {}, 0
+--- Returns a table of failed logins by user and address: their count and the time of the last. It has two generations;
+--- the older one is dropped when the newer is full.
+local function new_failures()
+    return {newer = {}, older = {}, count = 0}
+end
+
+--- Unknown names are delayed as users are, or the delay would reveal which names exist. They are counted in a table of
+--- their own, so that they cannot push out the failures of users.
+local failures_of_users, failures_of_unknown = new_failures(), new_failures()
+--- No user has a name of this length.
+local NAME_BYTES_KEPT = 256
 local FAILURES_FREE, FAILURES_MAX, FAILURE_S, DELAY_S_MAX = 5, 10000, 600, 30
 --- An instance must get the refusal of a wrong secret before its handshake times out, or it would retry forever. A
 --- longer delay would not slow down guessing, because the right secret is answered at once.
 local INSTANCE_DELAY_S_MAX = 0.5
 
-local function recent_failures(key)
-    local failure = failures[key] or older_failures[key]
+local function recent_failures(failures, key)
+    local failure = failures.newer[key] or failures.older[key]
     return failure ~= nil and fiber.clock() - failure.at <= FAILURE_S and failure.count or 0
 end
 
 --- Returns the delay of the next login response: 1 s from the sixth wrong password on, doubling each time. Nobody is
 --- locked out.
-local function delay_of(key, delay_s_max)
-    local count = recent_failures(key)
+local function delay_of(failures, key, delay_s_max)
+    local count = recent_failures(failures, key)
     return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), delay_s_max)
 end
 
-local function count_login(key, is_known)
+local function count_login(failures, key, is_known)
     if is_known then
-        failures[key], older_failures[key] = nil, nil
+        failures.newer[key], failures.older[key] = nil, nil
         return
     end
-    local failure = {count = recent_failures(key) + 1, at = fiber.clock()}
-    if failures[key] == nil then
-        if failures_count >= FAILURES_MAX then
-            failures, older_failures, failures_count = {}, failures, 0
+    local failure = {count = recent_failures(failures, key) + 1, at = fiber.clock()}
+    if failures.newer[key] == nil then
+        if failures.count >= FAILURES_MAX then
+            failures.newer, failures.older, failures.count = {}, failures.newer, 0
         end
-        failures_count = failures_count + 1
+        failures.count = failures.count + 1
     end
-    failures[key] = failure
+    failures.newer[key] = failure
 end
 
 --- The number of delayed responses, by user and address, and in total. Each holds one of Tarantool's message slots.
 local delayed, delayed_count = {}, 0
 local DELAYED_OF_ONE_MAX, DELAYED_MAX = 32, 1000
+local TOO_MANY_DELAYED = 'too many log-ins are waiting after wrong passwords: try again later'
 
 local function sleep_in_slot(key, delay)
     delayed[key], delayed_count = (delayed[key] or 0) + 1, delayed_count + 1
@@ -55,6 +64,22 @@ local function sleep_in_slot(key, delay)
     if not is_over then
         error(failure)
     end
+end
+
+--- Counts a login, and sleeps if wrong passwords preceded it. Returns the delay, or nil if too many logins wait.
+local function throttle(name, exists, is_known, peer, delay_s_max)
+    local failures = exists and failures_of_users or failures_of_unknown
+    local key = name:sub(1, NAME_BYTES_KEPT) .. ' ' .. peer:gsub(':%d+$', '')
+    local delay = delay_of(failures, key, delay_s_max)
+    -- This applies to any password, so that an immediate response reveals nothing about it.
+    if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
+        return nil
+    end
+    count_login(failures, key, is_known)
+    if delay > 0 then
+        sleep_in_slot(key, delay)
+    end
+    return delay
 end
 
 --- Called after a password from the address `peer` was checked. Raises if the catalog rejects the login.
@@ -74,16 +99,10 @@ local function on_login(name, is_known, peer)
         return box.space._user.index.name:get(name)
     end
     local user = box.session.su('admin', find)
-    -- All unknown names share one key, so that they cannot fill the table of failures.
-    local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
-    local delay = delay_of(key, is_instance and INSTANCE_DELAY_S_MAX or DELAY_S_MAX)
-    -- This applies to any password, so that an immediate response reveals nothing about it.
-    if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
-        refuse('too many log-ins are waiting after wrong passwords: try again later')
-    end
-    count_login(key, is_known)
-    if delay > 0 then
-        sleep_in_slot(key, delay)
+    local delay = throttle(name, user ~= nil, is_known, peer, is_instance and INSTANCE_DELAY_S_MAX or DELAY_S_MAX)
+    if delay == nil then
+        refuse(TOO_MANY_DELAYED)
+    elseif delay > 0 then
         local now = box.session.su('admin', find)
         -- Tarantool continues with the user that it found before the delay.
         local is_same = now == nil and user == nil or now ~= nil and user ~= nil and now.id == user.id
@@ -123,6 +142,11 @@ function authentication.log_in(name, hash, peer)
         return {id = user.id}
     end
     return {refusal = is_accepted and 'the user name or the password is wrong' or tostring(reason)}
+end
+
+--- Counts and delays a login that was checked against the catalog alone. Returns {}, or {reason} to refuse it.
+function authentication.throttle(name, exists, is_known, peer)
+    return throttle(name, exists, is_known, peer, DELAY_S_MAX) and {} or {TOO_MANY_DELAYED}
 end
 
 --- Returns the user and address of the running fiber's connection; nothing for other fibers.

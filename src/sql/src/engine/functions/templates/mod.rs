@@ -19,6 +19,7 @@ mod write_time;
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::convert::convert_array;
+use crate::engine::functions::local_time::zone_argument;
 use crate::engine::functions::{Function, each_row, is_text, nullable, out_of_range, text, wrong_types, wrong_value};
 use crate::engine::types::arrow_type;
 use datafusion::arrow::array::{
@@ -63,7 +64,13 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
+/// An instant may have the name of a time zone after its template.
 fn to_char_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    if let [DataType::Timestamp(_, Some(_)), template, zone] = types
+        && is_text(template)
+    {
+        return Ok(vec![arrow_type(ColumnType::TimestampTz), DataType::Utf8View, zone.clone()]);
+    }
     let [value, template] = types else { return wrong_types("to_char") };
     let value = match value {
         DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
@@ -84,8 +91,8 @@ fn two_texts(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Coerces the arguments of `to_timestamp`: a string and a template, or one value (seconds since 1970, a string or a
-/// time).
+/// Coerces the arguments of `to_timestamp`: a string, a template and optionally a time zone, or one value (seconds
+/// since 1970, a string or a time).
 fn text_or_seconds(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [seconds] if seconds.is_numeric() || seconds.is_null() => Ok(vec![DataType::Float64]),
@@ -93,6 +100,7 @@ fn text_or_seconds(types: &[DataType]) -> DfResult<Vec<DataType>> {
         [DataType::Timestamp(_, zone)] => Ok(vec![DataType::Timestamp(TimeUnit::Microsecond, zone.clone())]),
         [DataType::Date32] => Ok(vec![arrow_type(ColumnType::Timestamp)]),
         [_] => wrong_types("to_timestamp"),
+        [_, _, zone] => two_texts(&types[..2]).map(|texts| [texts, vec![zone.clone()]].concat()),
         types => two_texts(types),
     }
 }
@@ -132,7 +140,7 @@ fn fields_of(template: &str) -> model::Result<Vec<TimeTemplatePart>> {
     Ok(fields::parse(template))
 }
 
-fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+fn to_char(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let value = &args[0];
     let ty = value.data_type();
     if ty.is_numeric() {
@@ -158,13 +166,13 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             Ok(())
         });
     }
-    let mut templates = TemplateCache::new(&args[1], fields_of);
+    let (mut templates, time_zone) = (TemplateCache::new(&args[1], fields_of), zone_argument(call, 2)?);
     each_row(args, |row, texts| {
         let template = templates.for_row(row)?;
         let shown = match ty {
             DataType::Timestamp(_, zone) => {
                 let micros = value.as_primitive::<TimestampMicrosecondType>().value(row);
-                TimeParts::timestamp(micros, if zone.is_some() { "UTC" } else { "" })
+                TimeParts::timestamp(micros, zone.is_some().then_some(time_zone))
             }
             DataType::Time64(_) => TimeParts::interval(0, 0, value.as_primitive::<Time64MicrosecondType>().value(row)),
             _ => {
@@ -214,9 +222,10 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
         })?
     } else {
         let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], fields_of));
+        let zone = zone_argument(call, 2)?;
         read_each(args, |row| {
             read_time::read(texts.value(row), templates.for_row(row)?)
-                .and_then(|parsed_time| parsed_time.timestamp())
+                .and_then(|parsed_time| parsed_time.instant(zone))
                 .map_err(to_datafusion_error)
         })?
     };

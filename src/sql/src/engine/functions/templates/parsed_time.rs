@@ -198,6 +198,12 @@ impl ParsedTime {
         Ok(days)
     }
 
+    /// Like `timestamp`, but a time without an offset is a local time of the zone.
+    pub fn instant(&self, zone: zones::TimeZone) -> Result<i64> {
+        let micros = self.timestamp()?;
+        if self.sign == 0 { postgres::local_time::to_instant(micros, zone) } else { Ok(micros) }
+    }
+
     /// Returns the microseconds since 1970 in UTC.
     ///
     /// Errors: `ValueOutOfRange`.

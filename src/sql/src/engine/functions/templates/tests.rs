@@ -9,7 +9,7 @@ use model::temporal::{format_timestamp, parse_timestamp};
 
 #[test]
 fn times_are_formatted_according_to_a_template() {
-    let at = TimeParts::timestamp(parse_timestamp("2024-02-03 13:05:06.789").unwrap(), "UTC");
+    let at = TimeParts::timestamp(parse_timestamp("2024-02-03 13:05:06.789").unwrap(), Some(zones::TimeZone::UTC));
     for (template, text) in [
         ("YYYY-MM-DD HH24:MI:SS.MS", "2024-02-03 13:05:06.789"),
         ("yyyy-mm-dd hh24:mi", "2024-02-03 13:05"),

@@ -5,6 +5,7 @@ use crate::engine::functions::templates::fields::{
 };
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
 use model::{Code, Error, Result};
+use zones::TimeZone;
 
 /// The Julian day of 1970-01-01, counted from 4714 BC.
 pub const JULIAN_OF_1970: i64 = 2_440_588;
@@ -20,20 +21,26 @@ pub struct TimeParts {
     micros: i64,
     /// Days since 1970; None for an interval, which has no date.
     days: Option<i64>,
-    /// The name of the zone, which is always UTC.
-    zone: &'static str,
+    /// The zone and the instant, unless the value is a local time.
+    instant: Option<(TimeZone, i64)>,
 }
 
 impl TimeParts {
-    /// Splits a timestamp, in microseconds since 1970, into fields.
-    pub fn timestamp(micros: i64, zone: &'static str) -> Self {
+    /// Splits a timestamp, in microseconds since 1970, into fields. With a zone it is an instant.
+    pub fn timestamp(micros: i64, zone: Option<TimeZone>) -> Self {
+        let instant = zone.map(|zone| (zone, micros));
+        let micros = zone.and_then(|zone| zone.to_local(micros)).unwrap_or(micros);
         let days = micros.div_euclid(MICROS_PER_DAY);
         let (year, month, day) = civil_from_days(days);
-        Self { year, month, day, micros: micros.rem_euclid(MICROS_PER_DAY), days: Some(days), zone }
+        Self { year, month, day, micros: micros.rem_euclid(MICROS_PER_DAY), days: Some(days), instant }
     }
 
     pub fn interval(months: i64, days: i64, micros: i64) -> Self {
-        Self { year: months / 12, month: months % 12, day: days, micros, days: None, zone: "" }
+        Self { year: months / 12, month: months % 12, day: days, micros, days: None, instant: None }
+    }
+
+    fn offset_s(&self) -> i32 {
+        self.instant.map_or(0, |(zone, at)| zone.offset_s(at))
     }
 
     /// Returns the days since 1970. Fails for an interval.
@@ -136,19 +143,20 @@ impl TimeParts {
         match pattern.field {
             Field::Zone => {
                 self.days(pattern)?;
-                out.push_str(&pattern.case.apply(self.zone));
+                let name = self.instant.map(|(zone, at)| zone.abbreviation(at));
+                out.push_str(&pattern.case.apply(&name.unwrap_or_default()));
             }
-            Field::Offset => {
+            Field::Offset | Field::OffsetHours | Field::OffsetMinutes => {
                 self.days(pattern)?;
-                out.push_str(if pattern.is_fill_mode { "+0" } else { "+00" });
-            }
-            Field::OffsetHours => {
-                self.days(pattern)?;
-                out.push_str("+00");
-            }
-            Field::OffsetMinutes => {
-                self.days(pattern)?;
-                out.push_str("00");
+                let (sign, minutes) =
+                    (if self.offset_s() < 0 { '-' } else { '+' }, self.offset_s().unsigned_abs() / 60);
+                let (hours, minutes, width) = (minutes / 60, minutes % 60, fill(2));
+                out.push_str(&match pattern.field {
+                    Field::OffsetHours => format!("{sign}{hours:02}"),
+                    Field::OffsetMinutes => format!("{minutes:02}"),
+                    _ if minutes == 0 => format!("{sign}{hours:0width$}"),
+                    _ => format!("{sign}{hours:0width$}:{minutes:02}"),
+                });
             }
             Field::YearWithComma => {
                 let year = self.displayed_year();

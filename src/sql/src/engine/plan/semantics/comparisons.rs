@@ -6,8 +6,9 @@
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
+use crate::engine::functions::intervals::parse_interval_expr;
 use crate::engine::functions::markers::padded_parameter;
-use crate::engine::functions::{convert, floats, interval_length, trim_padding};
+use crate::engine::functions::{arrays, convert, floats, interval_length, trim_padding};
 use crate::engine::plan::unnest::has_subquery;
 use crate::engine::types::{column_type_from_metadata, column_type_of, text_parameter};
 use crate::syntax::parameter::fraction_digits;
@@ -49,15 +50,37 @@ pub fn coerce_comparison(left: Expr, right: Expr, schema: &DFSchema) -> DfResult
         (Some(ColumnType::Char { .. }), _) | (_, Some(ColumnType::Char { .. })) => {
             Ok((unpadded(left, schema), unpadded(right, schema)))
         }
-        (Some(ColumnType::Uuid), _) => Ok((left, as_uuid(right)?)),
-        (_, Some(ColumnType::Uuid)) => Ok((as_uuid(left)?, right)),
+        _ if is_text(l.data_type()) && is_uuid(&left, schema) => Ok((left, as_uuid(right)?)),
+        _ if is_text(r.data_type()) && is_uuid(&right, schema) => Ok((as_uuid(left)?, right)),
         _ => match (l.data_type(), r.data_type()) {
             (DataType::Date32, DataType::Timestamp(..)) => Ok((at_midnight(left, schema), right)),
             (DataType::Timestamp(..), DataType::Date32) => Ok((left, at_midnight(right, schema))),
+            (array @ DataType::List(_), text) if literal_fraction_digits(&right).is_some() => {
+                Ok((left, arrays::rewrite_cast(&right, text, array).unwrap_or(right)))
+            }
             (DataType::Interval(_), DataType::Interval(_)) => Ok((interval_length(left), interval_length(right))),
+            (DataType::Interval(_), _) if literal_fraction_digits(&right).is_some() => {
+                Ok((interval_length(left), interval_length(parse_interval_expr(right))))
+            }
+            (_, DataType::Interval(_)) if literal_fraction_digits(&left).is_some() => {
+                Ok((interval_length(parse_interval_expr(left)), interval_length(right)))
+            }
             _ => coerce_operands(left, right, &l, &r),
         },
     }
+}
+
+/// Converts a string literal that ANY or ALL compares with an array to the type of its elements.
+///
+/// Errors: `WrongType` if a value cannot be compared with them.
+pub fn coerce_for_elements(value: Expr, array: &Expr, schema: &DFSchema) -> DfResult<Expr> {
+    let Ok(ty @ DataType::List(_)) = array.get_type(schema) else { return Ok(value) };
+    let element = lit(ScalarValue::try_new_null(arrays::leaf_of(&ty).1)?);
+    if matches!(arrays::leaf_of(&ty).1, DataType::Interval(_)) && literal_fraction_digits(&value).is_some() {
+        return Ok(parse_interval_expr(value));
+    }
+    let (converted, _) = coerce_comparison(value.clone(), element, schema)?;
+    Ok(if literal_fraction_digits(&value).is_some() { converted } else { value })
 }
 
 /// Pads a literal that is compared with CHAR(n), so that an index can be used. A longer literal equals no value.
@@ -66,6 +89,20 @@ fn pad_literal(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
     match (length as usize).checked_sub(text.chars().count()) {
         Some(missing) => (column, lit(text + &" ".repeat(missing))),
         None => (trim_padding(column), lit(text)),
+    }
+}
+
+/// Whether a value is a UUID. CASE and the functions that choose one of their arguments do not keep the type mark.
+fn is_uuid(expr: &Expr, schema: &DFSchema) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) if matches!(call.name(), "coalesce" | "greatest" | "least") => {
+            call.args.iter().all(|arg| is_uuid(arg, schema))
+        }
+        Expr::Case(case) => {
+            let results = case.when_then_expr.iter().map(|(_, then)| then);
+            results.chain(&case.else_expr).all(|result| is_uuid(result, schema))
+        }
+        _ => field_of(expr, schema).is_some_and(|field| column_type_from_metadata(&field) == Some(ColumnType::Uuid)),
     }
 }
 
@@ -137,6 +174,20 @@ pub fn coerce_literals(values: &mut [Expr], schema: &DFSchema) -> Option<()> {
         };
     }
     Some(())
+}
+
+/// Converts the string literals among the results of a CASE to arrays, if another result is one.
+pub fn coerce_array_literals(case: &mut Case, schema: &DFSchema) {
+    let thens = case.when_then_expr.iter_mut().map(|(_, then)| &mut **then);
+    let mut results: Vec<&mut Expr> = thens.chain(case.else_expr.as_deref_mut()).collect();
+    let has_literal = results.iter().any(|result| literal_fraction_digits(result).is_some());
+    if has_literal && results.iter().any(|result| matches!(result.get_type(schema), Ok(DataType::List(_)))) {
+        let mut values: Vec<Expr> = results.iter_mut().map(|result| std::mem::take(&mut **result)).collect();
+        coerce_literals(&mut values, schema);
+        for (result, value) in results.into_iter().zip(values) {
+            *result = value;
+        }
+    }
 }
 
 /// Rejects a comparison of a string with a number or a boolean.

@@ -1,28 +1,49 @@
-//! Widens a decimal column of VALUES for the string literals in its cells, as in `coalesce(price, '1.255')`. The
-//! planner has chosen the column's type without them (see `rewrite::untyped`), and DataFusion never revises it.
+//! Widens a column of VALUES whose cells have more digits than the planner saw. It has chosen the column's type without
+//! the string literals in `coalesce(price, '1.255')` (see `rewrite::untyped`), and from the first branch of a CASE.
+//! DataFusion never revises it.
 
 use crate::engine::functions::markers::UNTYPED_FUNCTION;
 use crate::engine::plan::semantics::expressions::apply_type_rules_to_constant;
 use crate::engine::plan::semantics::float_values::before_cast;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Values, cast};
 use generics::Tree;
 
-/// Returns None if no decimal cell has such a literal.
-pub fn widen_for_literals(values: &Values) -> DfResult<Option<LogicalPlan>> {
+/// Returns None if no cell needs a wider type.
+pub fn widen_columns(values: &Values) -> DfResult<Option<LogicalPlan>> {
     let schema = DFSchema::empty();
-    let is_decimal = |at: &usize| values.schema.field(*at).data_type().is_decimal();
     let is_untyped = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.name() == UNTYPED_FUNCTION);
+    let may_be_retyped = |part: &Expr| matches!(part, Expr::Case(_) | Expr::ScalarSubquery(_));
     let mut rows: Option<Vec<Vec<Expr>>> = None;
-    for at in (0..values.schema.fields().len()).filter(is_decimal) {
+    for (at, field) in values.schema.fields().iter().enumerate() {
+        let planned = field.data_type();
+        if !planned.is_decimal() && !planned.is_integer() {
+            continue;
+        }
         for (number, row) in values.values.iter().enumerate() {
-            if row[at].exists(&mut |part| Ok(is_untyped(part)))? {
-                let (cell, _) = before_cast(&row[at], &schema);
-                let ty = apply_type_rules_to_constant(cell.clone())?.get_type(&schema)?;
+            let has_literal = planned.is_decimal() && row[at].exists(&mut |part| Ok(is_untyped(part)))?;
+            if !has_literal && !row[at].exists(&mut |part| Ok(may_be_retyped(part)))? {
+                continue;
+            }
+            let (cell, _) = before_cast(&row[at], &schema);
+            // An error is reported when the rules are applied to the cell in its place.
+            let typed = apply_type_rules_to_constant(cell.clone());
+            let Ok(ty) = typed.and_then(|typed| typed.get_type(&schema)) else { continue };
+            if has_literal || drops_fraction(planned, &ty) {
                 rows.get_or_insert_with(|| values.values.clone())[number][at] = cast(cell.clone(), ty);
             }
         }
     }
     rows.map(|rows| LogicalPlanBuilder::values(rows)?.build()).transpose()
+}
+
+/// Whether a column of integers or decimals has fewer digits after the point than a cell.
+fn drops_fraction(column: &DataType, cell: &DataType) -> bool {
+    match (column, cell) {
+        (DataType::Decimal128(_, kept), DataType::Decimal128(_, needed)) => needed > kept,
+        (_, DataType::Decimal128(_, needed)) => column.is_integer() && *needed > 0,
+        _ => column.is_integer() && cell.is_floating(),
+    }
 }

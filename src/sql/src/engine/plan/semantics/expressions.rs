@@ -31,12 +31,14 @@
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::concat::concatenated;
 use crate::engine::functions::{
-    arithmetic, byte_length, convert, floats, interval_length, is_own_function, json_build, markers, wrong_types,
+    arithmetic, byte_length, catalog, convert, floats, interval_length, is_own_function, json_build, markers,
+    quantified, wrong_types,
 };
 use crate::engine::limits::value_size::with_size_limit;
 use crate::engine::plan::semantics::comparisons::{
-    check_comparable, coerce_comparison, coerce_literals, coerce_to_common_float, field_of, in_list, in_subquery,
-    null_if, padded_type, quantified_comparison, restore_type_mark, unpadded,
+    check_comparable, coerce_array_literals, coerce_comparison, coerce_for_elements, coerce_literals,
+    coerce_to_common_float, field_of, in_list, in_subquery, null_if, padded_type, quantified_comparison,
+    restore_type_mark, unpadded,
 };
 use crate::engine::plan::semantics::range_frames;
 use crate::engine::plan::semantics::set_operations;
@@ -67,7 +69,7 @@ use std::sync::Arc;
 const ROUNDS_MAX: usize = 8;
 
 /// Functions whose CHAR(n) arguments keep their padding.
-const KEEP_PADDING: [&str; 4] = ["octet_length", "convert_to", "only_row", "trim_padding"];
+const KEEP_PADDING: [&str; 5] = ["domain_value", "octet_length", "convert_to", "only_row", "trim_padding"];
 
 /// Functions whose arguments are all of one type.
 const SAME_TYPE_FUNCTIONS: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
@@ -123,7 +125,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             _ => node,
         };
         let node = match &node {
-            LogicalPlan::Values(values) => decimal_values::widen_for_literals(values)?.unwrap_or(node),
+            LogicalPlan::Values(values) => decimal_values::widen_columns(values)?.unwrap_or(node),
             _ => node,
         };
         let schema = merge_schema(&node.inputs());
@@ -210,7 +212,8 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             // Drop the metadata that records the type as it was written.
             None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
         })),
-        Expr::Case(case) => {
+        Expr::Case(mut case) => {
+            coerce_array_literals(&mut case, schema);
             let (case, mark) = rewrite_case(case, schema)?;
             let settled = arithmetic::unify_case_branches(case, schema)?;
             let is_changed = settled.transformed || mark.is_some();
@@ -303,8 +306,14 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
 fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
-    if markers::CHOOSING_FUNCTIONS.contains(&func.name()) {
+    // DataFusion would round a string literal in an array to the scale of the other elements.
+    let is_decimal = |arg: &Expr| arg.get_type(schema).is_ok_and(|ty| ty.is_decimal());
+    if markers::CHOOSING_FUNCTIONS.contains(&func.name()) || func.name() == "make_array" && args.iter().any(is_decimal)
+    {
         coerce_literals(&mut args, schema);
+    }
+    if let (quantified::NAME, [value, array, ..]) = (func.name(), &mut args[..]) {
+        *value = coerce_for_elements(std::mem::take(value), array, schema)?;
     }
     if let Some(other) = replacement_for_call(&func, &args, schema)? {
         return Ok(other);
@@ -325,7 +334,8 @@ fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema
         _ => args.collect(),
     };
     // DataFusion's planner inserts its own function instances, which have no size limit yet.
-    let func = if is_own_function(func.name()) { func } else { with_size_limit(&func) };
+    let is_own = is_own_function(func.name()) || catalog::Operation::of(&func).is_some();
+    let func = if is_own { func } else { with_size_limit(&func) };
     let function = Expr::ScalarFunction(ScalarFunction { func, args });
     Ok(restore_type_mark(arithmetic::replan_arithmetic(function, schema)?.data, mark))
 }
@@ -518,7 +528,7 @@ fn boolean(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
     }
 }
 
-fn is_comparison(op: Operator) -> bool {
+pub(super) fn is_comparison(op: Operator) -> bool {
     use Operator as O;
     matches!(op, O::Eq | O::NotEq | O::Lt | O::LtEq | O::Gt | O::GtEq | O::IsDistinctFrom | O::IsNotDistinctFrom)
 }

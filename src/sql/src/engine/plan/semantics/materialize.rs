@@ -7,6 +7,7 @@
 //! table of the plan.
 
 use crate::engine::plan::unnest::outer_columns_of;
+use crate::syntax::server_functions::effect_of;
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::TableReference;
@@ -69,7 +70,7 @@ fn is_nondeterministic_call(function: &Function) -> bool {
     let name = function.name.to_string().to_lowercase();
     let name = name.as_str();
     match &function.over {
-        _ if RANDOM_FUNCTIONS.contains(&name) => true,
+        _ if RANDOM_FUNCTIONS.contains(&name) || effect_of(name).is_some() => true,
         None => ORDER_SENSITIVE_AGGREGATES.contains(&name),
         Some(WindowType::WindowSpec(spec)) => {
             let goes_by_rows = spec.window_frame.as_ref().is_some_and(|frame| frame.units == WindowFrameUnits::Rows);

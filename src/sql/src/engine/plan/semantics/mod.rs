@@ -1,14 +1,19 @@
 //! Rewrites that give a plan PostgreSQL's semantics: type rules, evaluation order, security barriers, and single
 //! evaluation of volatile values.
 
+pub mod catalog_types;
 pub mod comparisons;
 mod decimal_values;
+pub mod dialect;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;
+pub mod marked_types;
 pub mod materialize;
 pub mod range_frames;
 pub mod recursive_types;
 pub mod security_barriers;
 pub mod set_operations;
 pub mod shared_values;
+pub mod stored_arrays;
+pub mod time_zones;

@@ -7,6 +7,7 @@
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::ranks::row_number;
+use crate::engine::functions::sort_keys::comparable;
 use crate::engine::functions::{convert, floats, trim_padding};
 use crate::engine::plan::semantics::comparisons::{is_text, type_category};
 use crate::engine::types::{column_type_from_metadata, column_type_of};
@@ -173,11 +174,15 @@ pub fn coerce_intersect_or_except(join: Join) -> DfResult<Transformed<Join>> {
     if !left.transformed && !right.transformed {
         return Ok(Transformed::no(join));
     }
-    let columns = |plan: &LogicalPlan| plan.schema().columns().into_iter().map(Expr::Column).collect::<Vec<_>>();
-    let on = columns(&left.data).into_iter().zip(columns(&right.data)).collect();
+    let on = row_keys(&left.data).into_iter().zip(row_keys(&right.data)).collect();
     let (left, right) = (Arc::new(left.data), Arc::new(right.data));
     let Join { filter, join_type, join_constraint, null_equality, null_aware, .. } = join;
     Join::try_new(left, right, on, filter, join_type, join_constraint, null_equality, null_aware).map(Transformed::yes)
+}
+
+/// Returns the expressions by which the rows of a plan are compared.
+fn row_keys(plan: &LogicalPlan) -> Vec<Expr> {
+    plan.schema().columns().into_iter().map(|column| comparable(Expr::Column(column), plan.schema())).collect()
 }
 
 /// Converts the columns of an input to these types, keeping their names.
@@ -277,8 +282,9 @@ fn is_set_operation(join: &Join) -> bool {
 /// Makes a join respect duplicate counts: the n-th copy of a row on the left matches only its n-th copy on the right.
 pub fn join_duplicates_one_to_one(join: Join) -> DfResult<LogicalPlan> {
     let columns = join.left.schema().columns();
-    let (left, left_number) = number_duplicates(&join.left)?;
-    let (right, right_number) = number_duplicates(&join.right)?;
+    let (left_keys, right_keys) = join.on.iter().cloned().unzip();
+    let (left, left_number) = number_duplicates(&join.left, left_keys)?;
+    let (right, right_number) = number_duplicates(&join.right, right_keys)?;
     let mut on = join.on;
     on.push((Expr::Column(left_number), Expr::Column(right_number)));
     let joined = Join::try_new(
@@ -295,9 +301,8 @@ pub fn join_duplicates_one_to_one(join: Join) -> DfResult<LogicalPlan> {
     plan.project(columns.into_iter().map(Expr::Column))?.build()
 }
 
-fn number_duplicates(input: &Arc<LogicalPlan>) -> DfResult<(LogicalPlan, Column)> {
-    let columns = input.schema().columns().into_iter().map(Expr::Column).collect::<Vec<_>>();
-    let number = row_number().partition_by(columns).build()?.alias(OCCURRENCE);
+fn number_duplicates(input: &Arc<LogicalPlan>, keys: Vec<Expr>) -> DfResult<(LogicalPlan, Column)> {
+    let number = row_number().partition_by(keys).build()?.alias(OCCURRENCE);
     let plan = LogicalPlanBuilder::from(input.as_ref().clone()).window(vec![number])?.build()?;
     Ok((plan, Column::new_unqualified(OCCURRENCE)))
 }

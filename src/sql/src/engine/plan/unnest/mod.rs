@@ -24,6 +24,7 @@ mod outer_refs;
 mod outer_types;
 mod predicate;
 mod push;
+mod recursive;
 mod short_circuit;
 mod simple;
 
@@ -55,7 +56,7 @@ use std::sync::Arc;
 /// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
 /// materialized before the plan runs, in order: each may read the earlier ones.
 ///
-/// Errors: `Unsupported` for correlated subqueries within WITH RECURSIVE.
+/// Errors: `Unsupported` for the few plan nodes that a subquery cannot be correlated through.
 pub fn unnest(plan: LogicalPlan) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
@@ -331,7 +332,8 @@ impl Unnester {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
         let source = short_circuit::smallest_subplan_for_columns(input, &columns);
-        let domain = DistinctOuterValues { outer, plan: self.distinct_values(source, column_exprs(&columns))? };
+        let values = self.distinct_values(source, column_exprs(&columns))?;
+        let domain = DistinctOuterValues { outer, plan: values, work_tables: Vec::new() };
         let (pushed, keys): DecorrelatedPlan = self.push_dependent_join(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }

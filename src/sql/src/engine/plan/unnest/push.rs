@@ -9,6 +9,7 @@ use crate::engine::functions::ranks::row_number;
 use crate::engine::plan::unnest::outer_refs::{
     OuterColumn, lateral_of, outer_columns_of, rename_outer_columns, subquery_of, with_subquery,
 };
+use crate::engine::plan::unnest::recursive::KeyedWorkTable;
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -26,10 +27,13 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Outer columns, and a plan of their distinct values.
+#[derive(Clone)]
 pub struct DistinctOuterValues {
     pub outer: Vec<OuterColumn>,
     /// A plan of the distinct values of the outer query's columns in `outer`, in that order.
     pub plan: LogicalPlan,
+    /// The work tables of the enclosing recursive queries. Their rows depend on the outer values too.
+    pub work_tables: Vec<KeyedWorkTable>,
 }
 
 /// An uncorrelated plan, and its columns that hold the outer values.
@@ -41,6 +45,11 @@ impl DistinctOuterValues {
     }
 
     fn is_referenced_by(&self, plan: &LogicalPlan) -> DfResult<bool> {
+        for table in &self.work_tables {
+            if table.is_needed_by(plan)? {
+                return Ok(true);
+            }
+        }
         Ok(outer_columns_of(plan)?.iter().any(|(_, column)| self.position(column).is_some()))
     }
 
@@ -157,6 +166,11 @@ impl Unnester {
             LogicalPlan::Unnest(unnest) => {
                 let (input, keys) = self.push_dependent_join(&unnest.input, domain)?;
                 Ok((unnest_with_options(input, unnest.exec_columns.clone(), unnest.options.clone())?, keys))
+            }
+            LogicalPlan::RecursiveQuery(query) => self.push_recursive(query, domain),
+            LogicalPlan::TableScan(scan) => {
+                let keyed = domain.work_tables.iter().find(|table| table.replaces(scan));
+                keyed.map(|table| table.scan.clone()).ok_or_else(|| unsupported(plan))
             }
             other => Err(unsupported(other)),
         }

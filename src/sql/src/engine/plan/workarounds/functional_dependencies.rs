@@ -5,12 +5,15 @@
 //! It then drops a necessary DISTINCT, grouping column or join, and silently returns wrong rows. So such a grouping is
 //! followed by a projection that wraps `a` in `apart(a)`, an identity function that is opaque to the optimiser. The
 //! wrapper is removed after optimisation.
+//!
+//! DataFusion also assumes that a grouping key stays unique above `unnest`, which repeats it for each element.
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::Function;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, LogicalPlan, Projection, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
 };
@@ -52,14 +55,15 @@ impl OptimizerRule for HideFalseDependencies {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
-        if count_groupings(&plan)? < 2 { Ok(Transformed::no(plan)) } else { hide_dependencies(plan, None) }
+        if count_groupings_and_unnests(&plan)? < 2 { Ok(Transformed::no(plan)) } else { hide_dependencies(plan, None) }
     }
 }
 
-fn count_groupings(plan: &LogicalPlan) -> DfResult<usize> {
+fn count_groupings_and_unnests(plan: &LogicalPlan) -> DfResult<usize> {
     let mut count = 0;
     plan.apply_deep(&mut |node| {
-        count += usize::from(matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_)));
+        count +=
+            usize::from(matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Unnest(_)));
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(count)
@@ -98,6 +102,13 @@ fn hide_dependencies(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfR
             let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, columns, Vec::new())?);
             Ok(Transformed::yes(hide_in_grouping(grouped, passed)?.data))
         }
+        LogicalPlan::Unnest(unnest) if !unnest.input.schema().functional_dependencies().is_empty() => {
+            let (schema, columns) = (unnest.input.schema(), unnest.input.schema().columns());
+            let keys = schema.functional_dependencies().iter().flat_map(|dependency| &dependency.source_indices);
+            let keys = keys.filter_map(|at| columns.get(*at).cloned()).collect();
+            let input = hide_columns(Arc::unwrap_or_clone(unnest.input), &keys)?;
+            unnest_with_options(input, unnest.exec_columns, unnest.options).map(Transformed::yes)
+        }
         plan => hide_in_grouping(plan, passed),
     })
 }
@@ -116,12 +127,16 @@ fn hide_in_grouping(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfRe
     if !doubtful.iter().any(comes_out) {
         return Ok(Transformed::no(plan));
     }
-    let put = |column: Column| match doubtful.contains(&column) {
+    hide_columns(plan, &doubtful).map(Transformed::yes)
+}
+
+fn hide_columns(plan: LogicalPlan, hidden: &HashSet<Column>) -> DfResult<LogicalPlan> {
+    let put = |column: Column| match hidden.contains(&column) {
         true => hide_from_optimizer(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
         false => Expr::Column(column),
     };
     let exprs = plan.schema().columns().into_iter().map(put).collect();
-    Projection::try_new(exprs, Arc::new(plan)).map(LogicalPlan::Projection).map(Transformed::yes)
+    Projection::try_new(exprs, Arc::new(plan)).map(LogicalPlan::Projection)
 }
 
 /// Returns the grouping columns that DataFusion wrongly assumes to determine all others.

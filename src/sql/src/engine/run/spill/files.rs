@@ -1,4 +1,4 @@
-//! The temporary files of operators that spill, and the limit on their total size.
+//! The temporary files of operators that spill and of unread results, and the limit on their total size.
 //!
 //! A file holds one sorted run as an Arrow IPC stream. It is open only while it is written or read, and is deleted when
 //! its operator drops it, however the query ends. All I/O is done on worker threads. DataFusion's own files are not
@@ -16,7 +16,8 @@ use futures::stream::{self, BoxStream};
 use model::{Code, Error, Result};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -91,20 +92,27 @@ struct RunFactory {
 
 impl TempFileFactory for RunFactory {
     fn create_temp_file(&self, _: &str) -> DfResult<Arc<dyn SpillFile>> {
-        let folder = self.folder.clone();
-        in_datafusion(DirBuilder::new().recursive(true).mode(0o700).create(&folder.path))?;
-        let path = folder.path.join(format!("{}.run", folder.next_file.fetch_add(1, Ordering::Relaxed)));
-        let file = TemporaryFile { folder, path, bytes: AtomicU64::new(0), workers: Handle::current() };
+        let file = in_datafusion(TemporaryFile::new(self.folder.clone()))?;
         Ok(Arc::new(Run { file: Arc::new(file), pool: self.pool.clone() }))
     }
 }
 
 /// A file that is deleted when dropped.
+#[derive(Debug)]
 struct TemporaryFile {
     folder: Arc<SpillFolder>,
     path: PathBuf,
     bytes: AtomicU64,
     workers: Handle,
+}
+
+impl TemporaryFile {
+    /// Chooses a name, without creating the file.
+    fn new(folder: Arc<SpillFolder>) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder.path)?;
+        let path = folder.path.join(format!("{}.run", folder.next_file.fetch_add(1, Ordering::Relaxed)));
+        Ok(Self { folder, path, bytes: AtomicU64::new(0), workers: Handle::current() })
+    }
 }
 
 impl Drop for TemporaryFile {
@@ -121,6 +129,35 @@ impl Drop for TemporaryFile {
             Ok(_) => delete(),
             Err(_) => drop(self.workers.spawn(async { delete() })),
         }
+    }
+}
+
+/// The encoded rows of a result that its reader has not fetched yet.
+#[derive(Debug)]
+pub struct ResultFile(TemporaryFile);
+
+impl ResultFile {
+    pub(in crate::engine) fn create(folder: Arc<SpillFolder>) -> Result<Self> {
+        TemporaryFile::new(folder).map(Self).map_err(file_error)
+    }
+
+    /// Writes bytes at the end, and returns their place.
+    ///
+    /// Errors: `LimitExceeded` when the folder or the disk is full; `Storage`.
+    pub fn append(&self, bytes: &[u8]) -> Result<Range<u64>> {
+        let length = bytes.len() as u64;
+        self.0.folder.reserve(length)?;
+        let start = self.0.bytes.fetch_add(length, Ordering::Relaxed);
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.0.path);
+        file.and_then(|file| file.write_all_at(bytes, start)).map_err(file_error)?;
+        Ok(start..start + length)
+    }
+
+    /// Errors: `Storage`.
+    pub fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        File::open(&self.0.path).and_then(|file| file.read_exact_at(&mut bytes, range.start)).map_err(file_error)?;
+        Ok(bytes)
     }
 }
 

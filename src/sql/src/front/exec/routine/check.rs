@@ -45,7 +45,7 @@ impl Execution<'_> {
                         }
                         left.push(otherwise);
                     }
-                    Step::Raise(raise) => exprs.extend(raise.arguments.iter().chain(&raise.hint)),
+                    Step::Raise(raise) => exprs.extend(raise.expressions()),
                     Step::Return => {}
                 }
             }
@@ -95,8 +95,12 @@ pub(super) fn sample_value(ty: ColumnType) -> Value {
         ColumnType::Real | ColumnType::Double => Value::Double(1.0),
         ColumnType::Decimal { .. } => Value::Decimal(Decimal::from(1)),
         ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Text => Value::Text("1".into()),
-        ColumnType::Json => Value::Text("{}".into()),
+        ColumnType::Json | ColumnType::Jsonb => Value::Text("{}".into()),
         ColumnType::Varbinary => Value::Bytes(vec![1]),
+        ColumnType::Interval => Value::Text("1 day".into()),
+        ColumnType::Inet => Value::Text("::1".into()),
+        ColumnType::Enum(ty) => ty.labels.first().cloned().map_or(Value::Null, Value::Text),
+        ColumnType::Array(_) => Value::Array(Vec::new()),
         ColumnType::Uuid => Value::Uuid([1; 16]),
         ColumnType::Date => Value::Date(1),
         ColumnType::Time => Value::Time(1),

@@ -3,6 +3,7 @@
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
 use crate::front::exec::routine::check::sample_value;
+use crate::front::exec::routine::unchecked::add_missing_functions;
 use crate::front::expand::function::{definition, expand_call, with_columns};
 use crate::front::expand::{nextval, views};
 use crate::front::rights;
@@ -40,10 +41,19 @@ impl Execution<'_> {
             let message = "an aggregate or a window function in a function without FROM is not supported";
             return Err(Error::new(Code::Unsupported, message));
         }
-        let needs = rights::required_rights(&Statement::Query(query), &*schema)?;
+        let mut needs = rights::required_rights(&Statement::Query(query.clone()), &*schema)?;
+        if !self.checks_function_bodies() {
+            add_missing_functions(&query, &*schema, &mut needs)?;
+        }
         check_calls(routine, &needs, &*schema)?;
+        self.allow_missing_objects(self.plan_call(routine, &needs).await)?;
+        Ok(Routine { needs, ..routine.clone() })
+    }
+
+    async fn plan_call(&self, routine: &Routine, needs: &[RequiredRights]) -> Result<()> {
+        let (engine, schema) = (&self.executor.engine, self.cluster.schema());
         // Planning may compute subqueries.
-        self.cluster.authorize(&needs)?;
+        self.cluster.authorize(needs)?;
         let samples = routine.parameters.iter().map(|parameter| {
             let value = literal::expression(&sample_value(parameter.ty));
             FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
@@ -63,8 +73,7 @@ impl Execution<'_> {
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
         let probe = views::with_limit_zero(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
-        engine.query(self.cluster, self.query_request(probe)).await?;
-        Ok(Routine { needs, ..routine.clone() })
+        engine.query(self.cluster, self.query_request(probe)).await.map(drop)
     }
 }
 

@@ -4,3 +4,4 @@ mod check;
 mod check_function;
 mod lua;
 mod run;
+mod unchecked;

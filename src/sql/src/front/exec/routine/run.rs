@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, ScriptInput};
 use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
+use crate::front::dml::restore_instants;
 use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
@@ -13,15 +14,17 @@ use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::as_task_insert;
 use crate::result::{ResultColumns, RowSet, StatementResult};
 use crate::syntax::literal;
+use crate::syntax::time_zone::defer_instant_literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
 use model::routine::{Language, Returns, Routine};
 use model::{Code, ColumnType, Error, Result, TransactionModes, Value, text};
+use postgres::local_time::for_assignment;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
+use zones::TimeZone;
 
 impl Execution<'_> {
     /// Executes a CALL statement.
@@ -34,7 +37,7 @@ impl Execution<'_> {
                 Some(expr) => self.value(expr, self.params).await?,
                 None => parameter.default.clone().unwrap_or(Value::Null),
             };
-            arguments.push(coerce_argument(value, parameter)?);
+            arguments.push(coerce_argument(self.in_zone(value, parameter.ty)?, parameter)?);
         }
         if routine.language == Language::Lua {
             return self.call_lua(&routine, arguments, schema.definitions_version()).await;
@@ -57,7 +60,9 @@ impl Execution<'_> {
         definitions: u64,
     ) -> Result<StatementResult> {
         let routine = &procedure.routine;
-        let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
+        let Some(script) = procedure.script_for(self.time_zone()) else {
+            return self.body(routine, procedure, arguments).await;
+        };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
         match (self.script(routine, script, arguments, definitions).await, again) {
             // The rows span several replicasets of a cluster that is being upgraded, and none was written. A single
@@ -81,7 +86,7 @@ impl Execution<'_> {
             let owner = role.as_ref().map(|role| self.cluster.as_role(role)).transpose()?.flatten();
             owner.as_ref().unwrap_or(self.cluster).authorize(needs)?;
         }
-        let (user, now_us) = (self.cluster.user(), now_us());
+        let (user, now_us) = (self.cluster.user(), self.cluster.schema().now_us());
         let mut input = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
         for _ in 0..script.uuid_count() {
             input.uuids.extend(self.cluster.random()?);
@@ -101,7 +106,7 @@ impl Execution<'_> {
         let cluster = cluster.unwrap_or_else(|| Arc::clone(self.cluster));
         values.extend([Value::Boolean(false), Value::Text(cluster.user())]);
         let mut transaction = self.transaction;
-        if procedure.needs_transaction && transaction.is_none() {
+        if procedure.needs_transaction(self.time_zone()) && transaction.is_none() {
             let modes = transaction.insert(TransactionModes::default());
             self.cluster.begin_transaction(*modes, self.deadline).await?;
         }
@@ -109,9 +114,10 @@ impl Execution<'_> {
             execution: &Execution { transaction, ..*self },
             cluster,
             routine,
+            last_step: procedure.body.steps.last(),
             types: procedure.body.variables.iter().map(|variable| variable.ty).collect(),
             values,
-            now_us: now_us(),
+            now_us: self.cluster.schema().now_us(),
             changed: 0,
             rows: Vec::new(),
             count: 0,
@@ -135,15 +141,29 @@ impl Execution<'_> {
     pub(in crate::front::exec) async fn value(&self, expr: &Expr, params: &[Value]) -> Result<Value> {
         let mut expr = expr.clone();
         substitute(&mut expr, params);
+        defer_instant_literal(&mut expr, self.time_zone());
         if let Some(value) = literal::constant(&expr) {
             return value;
         }
         let query = select_expression(expr)?;
         let row = match self.execute_query(self.bind_query(&query).await?).await? {
-            StatementResult::Rows(set) if set.count == 1 => first_row(&set)?,
+            StatementResult::Rows(set) if set.count == 1 => self.first_row(&set)?,
             _ => Vec::new(),
         };
         only(row)
+    }
+
+    fn time_zone(&self) -> TimeZone {
+        self.cluster.schema().time_zone()
+    }
+
+    /// Does the part of an assignment to the type `ty` that depends on the session's time zone.
+    pub(in crate::front::exec) fn in_zone(&self, value: Value, ty: ColumnType) -> Result<Value> {
+        for_assignment(value, ty, self.time_zone())
+    }
+
+    fn first_row(&self, set: &RowSet) -> Result<Vec<Value>> {
+        read_row(&mut Reader::new(&set.rows), set, self.time_zone())
     }
 }
 
@@ -151,14 +171,9 @@ fn only(row: Vec<Value>) -> Result<Value> {
     row.into_iter().next().ok_or_else(|| Error::new(Code::InvalidStatement, "an expression has no value"))
 }
 
-fn now_us() -> i64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
-}
-
-fn first_row(set: &RowSet) -> Result<Vec<Value>> {
-    match Reader::new(&set.rows).value()? {
-        Value::Array(row) => Ok(row),
+fn read_row(reader: &mut Reader<'_>, set: &RowSet, zone: TimeZone) -> Result<Vec<Value>> {
+    match reader.value()? {
+        Value::Array(mut row) => restore_instants(&mut row, &set.columns, zone).map(|()| row),
         other => Err(Error::internal(format!("the result has {} instead of a row", other.kind()))),
     }
 }
@@ -169,6 +184,7 @@ struct Interpreter<'a> {
     /// The cluster as the effective user: the owner with SECURITY DEFINER, otherwise the caller.
     cluster: Arc<dyn Cluster>,
     routine: &'a Routine,
+    last_step: Option<&'a Step>,
     types: Vec<ColumnType>,
     values: Vec<Value>,
     now_us: i64,
@@ -203,7 +219,7 @@ impl Interpreter<'_> {
                 Some(initial) => self.value(initial).await?,
                 None => Value::Null,
             };
-            self.values.push(coerce_variable(value, variable.ty)?);
+            self.values.push(self.coerce(value, variable.ty)?);
         }
         Ok(())
     }
@@ -244,8 +260,12 @@ impl Interpreter<'_> {
     /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            // Only this instance runs the program, so the cluster's format does not matter.
-            match compile_over_variables(expr, &self.types, Form::Sql).map(|program| program.evaluate(self)) {
+            // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
+            // A program computes in UTC.
+            let is_utc = self.execution.time_zone().is_utc();
+            let program = is_utc.then(|| compile_over_variables(expr, &self.types, Form::Sql)).flatten();
+            let program = program.filter(|it| !it.uses_jsonb() || self.execution.cluster.schema().supports_jsonb());
+            match program.map(|program| program.evaluate(self)) {
                 // A query has higher limits.
                 Some(Err(error)) if error.code == Code::LimitExceeded => {}
                 Some(result) => return result,
@@ -254,14 +274,18 @@ impl Interpreter<'_> {
             // Run it as a statement, so that its privileges are checked.
             let query = self.typed(&Statement::Query(select_expression(expr.clone())?))?;
             match self.inner().execute_statement(&query).await? {
-                StatementResult::Rows(set) if set.count == 1 => only(first_row(&set)?),
+                StatementResult::Rows(set) if set.count == 1 => only(self.execution.first_row(&set)?),
                 _ => only(Vec::new()),
             }
         })
     }
 
+    fn coerce(&self, value: Value, ty: ColumnType) -> Result<Value> {
+        coerce_variable(self.execution.in_zone(value, ty)?, ty)
+    }
+
     fn assign(&mut self, to: usize, value: Value) -> Result<()> {
-        self.values[to] = coerce_variable(value, self.types[to])?;
+        self.values[to] = self.coerce(value, self.types[to])?;
         Ok(())
     }
 
@@ -305,21 +329,24 @@ impl Interpreter<'_> {
     async fn raised(&self, raise: &Raise) -> Result<Error> {
         let mut values = Vec::with_capacity(raise.arguments.len());
         for argument in &raise.arguments {
-            values.push(self.value(argument).await?);
+            values.push(self.execution.in_zone(self.value(argument).await?, ColumnType::Text)?);
         }
-        let error = Error::new(Code::Procedure, Raise::message(&raise.texts, &values));
-        Ok(match &raise.hint {
-            Some(hint) => match self.value(hint).await? {
-                Value::Null => error,
-                hint => error.with_hint(display_text(&hint)),
-            },
-            None => error,
-        })
+        let mut options = Vec::with_capacity(raise.options.len());
+        for (option, expr) in &raise.options {
+            options.push((*option, self.execution.in_zone(self.value(expr).await?, ColumnType::Text)?));
+        }
+        Ok(Raise::error(&raise.texts, &values, &options))
     }
 
     async fn statement(&mut self, statement: &Statement, into: Option<&IntoTarget>) -> Result<()> {
         // A LANGUAGE sql body with RETURNING has only that statement, and its rows are the result.
-        let is_result = self.routine.language == Language::Sql && into.is_none() && has_returning(statement);
+        // A query whose WITH changes rows is the result only if it comes last, like any other query.
+        let is_last = match self.last_step {
+            Some(Step::Statement { statement: last, .. }) => std::ptr::eq(&**last, statement),
+            _ => false,
+        };
+        let has_result = has_returning(statement) && (is_last || !matches!(statement.main(), Statement::Query(_)));
+        let is_result = self.routine.language == Language::Sql && into.is_none() && has_result;
         let check = |set: &RowSet| match into {
             Some(into) => self.row_for(into, set).map(|_| ()),
             None if is_result => self.declared_rows(set, &mut Vec::new()),
@@ -337,7 +364,7 @@ impl Interpreter<'_> {
             StatementResult::Rows(set) => set.count as u64,
             other => other.changed_rows(),
         };
-        if !matches!(statement, Statement::Query(_)) {
+        if !matches!(statement.main(), Statement::Query(_)) {
             self.changed += found;
         }
         if !matches!(statement, Statement::Call(_)) {
@@ -361,7 +388,7 @@ impl Interpreter<'_> {
         let schema = self.cluster.schema();
         let callee = schema.routine(&call.name.text).filter(|routine| routine.language != Language::Lua);
         let compiled = callee.and_then(|routine| self.execution.executor.procedure(&routine, &*schema).ok());
-        compiled.is_some_and(|procedure| procedure.script.is_some())
+        compiled.is_some_and(|procedure| procedure.script_for(schema.time_zone()).is_some())
     }
 
     /// The values that INTO assigns from these rows, converted to the types of its variables.
@@ -374,8 +401,8 @@ impl Interpreter<'_> {
         if set.columns.len() != variables.len() {
             return Err(column_count_error(set.columns.len(), variables.len()));
         }
-        let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { first_row(set)? };
-        variables.iter().zip(row).map(|(variable, value)| coerce_variable(value, self.types[*variable])).collect()
+        let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { self.execution.first_row(set)? };
+        variables.iter().zip(row).map(|(variable, value)| self.coerce(value, self.types[*variable])).collect()
     }
 
     /// Checks the target of a task's `RETURNING id` in advance. The ids are known only after the tasks are stored, so
@@ -412,11 +439,11 @@ impl Interpreter<'_> {
         if set.columns.len() != columns.len() {
             return Err(column_count_error(set.columns.len(), columns.len()));
         }
-        let mut reader = Reader::new(&set.rows);
+        let (mut reader, zone) = (Reader::new(&set.rows), self.execution.time_zone());
         for _ in 0..set.count {
-            msgpack::write_array_len(out, reader.array_len()?);
-            for (_, ty) in columns {
-                text::assignment_cast(reader.value()?, *ty)?.write_result(out);
+            msgpack::write_array_len(out, columns.len());
+            for (value, (_, ty)) in read_row(&mut reader, set, zone)?.into_iter().zip(columns) {
+                text::assignment_cast(for_assignment(value, *ty, zone)?, *ty)?.write_result(out);
             }
         }
         Ok(())

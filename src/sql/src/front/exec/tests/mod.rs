@@ -52,6 +52,15 @@ impl RowStream for CannedRows {
 
 #[async_trait]
 impl QueryEngine for MockEngine {
+    async fn stream(
+        &self,
+        _: &Arc<dyn Cluster>,
+        _: QueryRequest,
+        _: &dyn crate::result::RowSink,
+    ) -> Result<crate::result::RowSet> {
+        unreachable!("these tests have no sink")
+    }
+
     async fn query(&self, _: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>> {
         self.asked.lock().unwrap().push(input.query.to_string());
         let rows = self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Vec::new()))?;
@@ -62,6 +71,10 @@ impl QueryEngine for MockEngine {
 
     fn resolve(&self, _: &dyn Schema, _: &mut Query) -> Result<Vec<(String, String)>> {
         Ok(Vec::new())
+    }
+
+    fn fields(&self, _: &Arc<dyn Schema>, _: &Query) -> Result<Vec<postgres::types::Field>> {
+        Err(unsupported("the engine is a mock"))
     }
 
     fn lower_query(&self, _: &Arc<dyn Schema>, _: &Query, _: &Parameters) -> Result<(LightQuery, Vec<ResultColumn>)> {
@@ -75,6 +88,10 @@ impl QueryEngine for MockEngine {
         _: &Parameters,
     ) -> Result<(Projection, Vec<ResultColumn>)> {
         Err(unsupported("the engine is a mock"))
+    }
+
+    fn is_nondeterministic(&self, _: &Query) -> Result<bool> {
+        Ok(true)
     }
 
     fn is_aggregate(&self, _: &str) -> bool {
@@ -224,6 +241,16 @@ fn a_change_is_limited_and_all_or_nothing() {
     assert_eq!(error.code, Code::DuplicateKey);
     session.answer(rows(30..33));
     assert_eq!(session.ok("INSERT INTO t (id) SELECT a FROM u"), StatementResult::Count(3), "nothing was left behind");
+}
+
+#[test]
+fn the_parts_of_a_statement_share_the_limit_on_changes() {
+    let mut limits = Limits::default();
+    limits.change.rows_max = 3;
+    let session = Session::with(limits);
+    let first = "WITH a AS (INSERT INTO t (id) VALUES (1), (2)) INSERT INTO t (id) VALUES (3)";
+    assert_eq!(session.fails(&format!("{first}, (4)")).code, Code::LimitExceeded);
+    assert_eq!(session.ok(first), StatementResult::Count(1));
 }
 
 #[test]

@@ -1,17 +1,17 @@
-//! Parses ALTER TABLE, ALTER INDEX and COMMENT.
+//! Parses ALTER TABLE and ALTER INDEX.
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::column::column;
 use crate::front::parse::ddl::constraint::key_name;
-use crate::front::parse::ddl::{
-    constraint, durability, finish_multi_action_statement, finish_statement, index_columns,
-};
-use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
-use crate::syntax::types::column_type;
-use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
+use crate::front::parse::ddl::options::{TableOptions, table_options};
+use crate::front::parse::ddl::sequence::alter_identity;
+use crate::front::parse::ddl::{constraint, finish_multi_action_statement, finish_statement, index_columns};
+use crate::front::statement::{AlterDraft, LOGGED, SchemaAction, SchemaStatement, UNLOGGED};
+
+use crate::syntax::{Name, fold_case};
 use model::Result;
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnDef, ObjectName, ObjectNamePart, RenameTableNameKind,
+    AlterColumnOperation, AlterTableOperation, ColumnDef, DropBehavior, ObjectName, RenameTableNameKind,
     TableConstraint,
 };
 use sqlparser::keywords::Keyword;
@@ -28,13 +28,16 @@ pub(in crate::front) fn alter_table(source: &mut StatementParser) -> Result<Sche
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     source.take_word("ONLY");
     let table = source.object_name()?;
-    let mut actions = Vec::new();
+    let (mut actions, mut storage_parameters) = (Vec::new(), Vec::new());
     loop {
         let drafts = next_drafts(source, actions.len())?;
+        if let Some(AlterDraft::SetStorageParameters { names }) = drafts.last() {
+            storage_parameters.extend_from_slice(names);
+        }
         let action = |draft| SchemaAction::AlterTable { table: table.clone(), if_exists, alteration: Box::new(draft) };
         actions.extend(drafts.into_iter().map(action));
         if !source.parser.consume_token(&Token::Comma) {
-            return finish_multi_action_statement(source, actions);
+            return Ok(SchemaStatement { storage_parameters, ..finish_multi_action_statement(source, actions)? });
         }
     }
 }
@@ -49,9 +52,36 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
         let deferral = constraint::deferral(source, Some(&characteristics))?;
         return Ok(vec![AlterDraft::AlterConstraint { name, deferral }]);
     }
+    if source.is_word("SET")
+        && let Some(word) = [LOGGED, UNLOGGED].into_iter().find(|word| source.is_word_at(1, word))
+    {
+        source.expect_word("SET")?;
+        source.expect_word(word)?;
+        return Ok(vec![AlterDraft::SetStorageParameters { names: vec![word.to_owned()] }]);
+    }
+    let after_column = 2 + usize::from(source.is_word_at(1, "COLUMN"));
+    if source.is_word("ALTER") && source.is_word_at(after_column + 1, "EXPRESSION") {
+        let error = source.unsupported("changing or dropping the expression of a generated column", source.position());
+        return Err(error.with_hint("add another column, and drop this one"));
+    }
+    if let Some(draft) = alter_identity(source)? {
+        return Ok(vec![draft]);
+    }
+    if let Some(name) = super::tuning::tuning_action(source)? {
+        return Ok(vec![AlterDraft::SetStorageParameters { names: vec![name.to_owned()] }]);
+    }
     match source.parse_with(Parser::parse_alter_table_operation)? {
         AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
             add_column(source, &column_def, if_not_exists)
+        }
+        AlterTableOperation::SetOptionsParens { options } => {
+            let TableOptions { durability, storage_parameters: names } = table_options(source, &options)?;
+            let ignored = (!names.is_empty()).then_some(AlterDraft::SetStorageParameters { names });
+            Ok(durability
+                .map(|durability| AlterDraft::SetDurability { durability })
+                .into_iter()
+                .chain(ignored)
+                .collect())
         }
         operation => Ok(vec![draft(source, operation, actions_before)?]),
     }
@@ -70,38 +100,12 @@ pub(in crate::front) fn alter_index(source: &mut StatementParser) -> Result<Sche
     finish_statement(source, SchemaAction::RenameIndex { name, to, if_exists })
 }
 
-/// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN table.name IS 'text'`.
-pub(in crate::front) fn comment(source: &mut StatementParser) -> Result<SchemaStatement> {
-    source.expect_word("COMMENT")?;
-    source.expect_word("ON")?;
-    let at = source.position();
-    let is_column = source.take_word("COLUMN");
-    if !is_column && !source.take_word("TABLE") {
-        return Err(source.unsupported("COMMENT ON anything but a TABLE or a COLUMN", at));
-    }
-    let name = source.parse_with(|parser| parser.parse_object_name(false))?;
-    let mut parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold_case).collect();
-    let column = if is_column { parts.pop() } else { None };
-    let table = match &parts[..] {
-        [table] => table.clone(),
-        [schema, table] if schema.text == PUBLIC_SCHEMA => table.clone(),
-        _ => return source.expected("the name of a table, or a column as table.column"),
-    };
-    source.expect_word("IS")?;
-    let comment = match source.parser.next_token().token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
-        Token::Word(word) if word.keyword == Keyword::NULL => None,
-        _ => return source.expected("a string in quotes, or NULL"),
-    };
-    let alteration = Box::new(AlterDraft::SetComment { column, comment });
-    finish_statement(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
-}
-
 fn draft(source: &StatementParser, operation: AlterTableOperation, actions_before: usize) -> Result<AlterDraft> {
     use AlterTableOperation as O;
+    let cascades = |behavior: Option<DropBehavior>| behavior == Some(DropBehavior::Cascade);
     Ok(match operation {
-        O::DropColumn { column_names, if_exists, drop_behavior: _, .. } => match &column_names[..] {
-            [name] => AlterDraft::DropColumn { column: fold_case(name), if_exists },
+        O::DropColumn { column_names, if_exists, drop_behavior, .. } => match &column_names[..] {
+            [name] => AlterDraft::DropColumn { column: fold_case(name), if_exists, cascade: cascades(drop_behavior) },
             _ => return Err(source.unsupported("DROP COLUMN of several columns", None)),
         },
         O::RenameColumn { old_column_name, new_column_name } => {
@@ -110,13 +114,15 @@ fn draft(source: &StatementParser, operation: AlterTableOperation, actions_befor
         O::RenameTable { table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name) } => {
             AlterDraft::RenameTable { to: one_part(source, &name)? }
         }
+        O::RenameConstraint { old_name, new_name } => {
+            AlterDraft::RenameConstraint { from: fold_case(&old_name), to: fold_case(&new_name) }
+        }
         O::AlterColumn { column_name, op } => alter_column(source, fold_case(&column_name), op, actions_before)?,
         O::AddConstraint { constraint, not_valid } => add_constraint(source, constraint, not_valid)?,
         O::ValidateConstraint { name } => AlterDraft::ValidateConstraint { name: fold_case(&name) },
-        O::DropConstraint { if_exists, name, drop_behavior: _ } => {
-            AlterDraft::DropConstraint { name: fold_case(&name), if_exists }
+        O::DropConstraint { if_exists, name, drop_behavior } => {
+            AlterDraft::DropConstraint { name: fold_case(&name), if_exists, cascade: cascades(drop_behavior) }
         }
-        O::SetOptionsParens { options } => AlterDraft::SetDurability { durability: durability(source, &options)? },
         other => return Err(source.unsupported(&format!("ALTER TABLE ... {other}"), None)),
     })
 }
@@ -153,7 +159,7 @@ fn alter_column(
         AlterColumnOperation::SetDefault { value } => AlterDraft::SetDefault { column, value },
         AlterColumnOperation::DropDefault => AlterDraft::DropDefault { column },
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
-            AlterDraft::SetType { column, ty: column_type(&data_type)?, using, actions_before }
+            AlterDraft::SetType { column, to: source.declared_type(&data_type)?, using, actions_before }
         }
         other => {
             let error = source.unsupported(&format!("ALTER COLUMN ... {other}"), column.at);
@@ -180,6 +186,8 @@ fn add_constraint(source: &StatementParser, constraint: TableConstraint, not_val
             let name = key_name(constraint::primary_key(source, &key)?)?;
             Ok(AlterDraft::AddPrimaryKey { name, columns: index_columns(source, &key.columns)? })
         }
+        TableConstraint::PrimaryKeyUsingIndex(key) => constraint::using_index(source, &key, true),
+        TableConstraint::UniqueUsingIndex(key) => constraint::using_index(source, &key, false),
         other => Err(source.unsupported(&format!("the constraint \"{other}\""), None)),
     }
 }

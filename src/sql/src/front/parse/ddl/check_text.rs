@@ -1,4 +1,4 @@
-//! The text of a CHECK constraint, which is stored beside its compiled steps.
+//! The text of a CHECK constraint or another expression over a row, which is stored beside its compiled steps.
 //!
 //! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
 //! It is shown to users and recompiled when a column changes its type, so it must follow renames.
@@ -27,10 +27,15 @@ pub(in crate::front) fn compile(
 /// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
 /// the text cannot be parsed.
 pub(in crate::front) fn parse_condition(check: &Check, table: &Table) -> Option<Expr> {
-    let mut expr = program::parse_text(&check.program)?;
+    parse_program(&check.program, table)
+}
+
+/// Like `parse_condition`, for any expression of the table.
+pub(in crate::front) fn parse_program(program: &Program, table: &Table) -> Option<Expr> {
+    let mut expr = program::parse_text(program)?;
     // The compiler reads from left to right, so columns first occur in the steps in the same order as in the text.
     let mut names: Vec<&str> = Vec::new();
-    for position in check.program.columns() {
+    for position in program.columns() {
         let name = table.columns.get(position)?.name.as_str();
         if !names.contains(&name) {
             names.push(name);
@@ -40,13 +45,13 @@ pub(in crate::front) fn parse_condition(check: &Check, table: &Table) -> Option<
     Some(expr)
 }
 
-/// Returns the old and new text of each constraint that reads the column at `position`, when it is renamed to `name`.
+/// Returns the old and new text of each expression that reads the column at `position`, when it is renamed to `name`.
 pub(in crate::front) fn texts_after_column_rename(table: &Table, position: usize, name: &str) -> Vec<(String, String)> {
     let mut renamed = table.clone();
     name.clone_into(&mut renamed.columns[position].name);
-    let reads = |check: &&Check| check.program.columns().any(|read| read == position);
-    let texts = |check: &Check| Some((check.program.text.clone(), to_sql(parse_condition(check, &renamed)?).ok()?));
-    table.checks.iter().filter(reads).filter_map(texts).collect()
+    let reads = |program: &&Program| program.columns().any(|read| read == position);
+    let texts = |program: &Program| Some((program.text.clone(), to_sql(parse_program(program, &renamed)?).ok()?));
+    table.row_programs().filter(reads).filter_map(texts).collect()
 }
 
 fn column_of(expr: &Expr) -> Option<&Ident> {
@@ -86,7 +91,7 @@ fn identifier(name: &str) -> Ident {
 }
 
 /// Prints a condition, with its columns unqualified.
-fn to_sql(mut expr: Expr) -> Result<String> {
+pub(in crate::front) fn to_sql(mut expr: Expr) -> Result<String> {
     struct Unqualifying;
     impl walk::RewritingVisitor for Unqualifying {
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {

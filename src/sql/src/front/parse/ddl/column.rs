@@ -3,16 +3,18 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
-use crate::front::program::{ExprContext, Form, Scope, TypeClass, compile, is_assignable};
-use crate::front::statement::{ColumnDraft, DefaultDraft, ForeignKeyDraft};
+use crate::front::program::{ExprContext, Form, Scope, TypeClass, compile_for, is_assignable, to_sql};
+use crate::front::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
+use crate::syntax::collation::check_collation;
 use crate::syntax::literal::default_value;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
-use crate::syntax::types::column_type;
+
 use crate::syntax::{Name, fold_case};
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
+use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
 use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 
@@ -28,22 +30,25 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
         error.message = format!("column \"{}\": {}", name.text, error.message);
         error
     };
-    let (ty, serial) = match serial_type(&definition.data_type) {
-        Some(ty) => (ty, true),
-        None => (column_type(&definition.data_type).map_err(in_column)?, false),
+    let DeclaredType { ty, spelling, domain } = match serial_type(&definition.data_type) {
+        Some(ty) => DeclaredType { ty, spelling: Some(TypeSpelling::Serial), domain: None },
+        None => source.declared_type(&definition.data_type).map_err(in_column)?,
     };
     let mut draft = ColumnDraft {
         name: name.clone(),
         ty,
+        spelling,
+        domain,
         nullable: None,
         default: None,
+        expression: None,
         primary: None,
         unique: None,
         checks: Vec::new(),
         foreign_keys: Vec::new(),
     };
-    if serial {
-        let generated = Generated::Identity { sequence: identity_sequence(source, ty, &[])?, always: false };
+    if spelling == Some(TypeSpelling::Serial) {
+        let generated = Generated::Identity { sequence: identity_sequence(ty, &[])?, always: false };
         (draft.default, draft.nullable) = (Some(DefaultDraft::Generated(generated)), Some(false));
     }
     let says = |wanted: ColumnOption| definition.options.iter().any(|option| option.option == wanted);
@@ -67,14 +72,22 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
             }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                draft.default = Some(default_of(expr, ty, Form::Sql).map_err(in_column)?);
+                let default = default_of(expr, ty, Form::Sql).and_then(|default| default.rounded(draft.spelling));
+                draft.default = Some(default.map_err(in_column)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                 check_no_default(source, &draft)?;
-                draft.default = Some(identity(source, ty, *generated_as, sequence_options.as_deref())?);
+                draft.default = Some(identity(ty, *generated_as, sequence_options.as_deref())?);
                 draft.nullable = Some(false);
             }
-            ColumnOption::Generated { .. } => return Err(source.unsupported("a generated column", name.at)),
+            ColumnOption::Collation(collation) => check_collation(collation).map_err(in_column)?,
+            ColumnOption::Generated { generated_as: GeneratedAs::ExpStored, generation_expr: Some(expr), .. } => {
+                check_no_default(source, &draft)?;
+                draft.expression = Some(to_sql(expr.clone())?);
+            }
+            ColumnOption::Generated { .. } => {
+                return Err(source.unsupported("a virtual generated column", name.at).with_hint("add STORED"));
+            }
             other => return Err(source.unsupported(&format!("\"{other}\" on column \"{}\"", name.text), name.at)),
         }
     }
@@ -82,15 +95,14 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
 }
 
 fn check_no_default(source: &StatementParser, draft: &ColumnDraft) -> Result<()> {
-    let what = format!("column \"{}\" has more than one default", draft.name.text);
-    match draft.default {
-        None => Ok(()),
-        Some(_) => Err(error_at(Code::InvalidStatement, what, source.text, draft.name.at)),
+    let what = format!("column \"{}\" has more than one default or generation expression", draft.name.text);
+    match (&draft.default, &draft.expression) {
+        (None, None) => Ok(()),
+        _ => Err(error_at(Code::InvalidStatement, what, source.text, draft.name.at)),
     }
 }
 
 fn identity(
-    source: &StatementParser,
     ty: ColumnType,
     generated_as: GeneratedAs,
     options: Option<&[sqlparser::ast::SequenceOptions]>,
@@ -98,7 +110,7 @@ fn identity(
     if !ty.is_integer() {
         return Err(Error::new(Code::WrongType, format!("an identity column must have an integer type, not {ty}")));
     }
-    let sequence = identity_sequence(source, ty, options.unwrap_or(&[]))?;
+    let sequence = identity_sequence(ty, options.unwrap_or(&[]))?;
     let always = generated_as == GeneratedAs::Always;
     Ok(DefaultDraft::Generated(Generated::Identity { sequence, always }))
 }
@@ -121,8 +133,11 @@ pub(in crate::front) fn hidden_key() -> ColumnDraft {
     ColumnDraft {
         name: Name { text: ROW_ID.to_owned(), at: None },
         ty: ColumnType::BigInt,
+        spelling: None,
+        domain: None,
         nullable: Some(false),
         default: Some(DefaultDraft::Generated(Generated::Identity { sequence, always: true })),
+        expression: None,
         primary: None,
         unique: None,
         checks: Vec::new(),
@@ -143,8 +158,11 @@ pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType, form: Form) -> R
         }
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
-    let (program, class) =
-        compile(expr, Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form })?;
+    let (program, class) = compile_for(
+        expr,
+        Some(ty),
+        Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form },
+    )?;
     if program.is_constant() {
         return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
     }
@@ -152,6 +170,18 @@ pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType, form: Form) -> R
         return Err(Error::new(Code::WrongType, format!("DEFAULT {expr} does not fit the type {ty}")));
     }
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
+}
+
+impl DefaultDraft {
+    /// Rounds a constant to the precision of its column. A computed value is rounded when it is written.
+    ///
+    /// Errors: `ValueOutOfRange`.
+    pub(in crate::front) fn rounded(self, spelling: Option<TypeSpelling>) -> Result<Self> {
+        match self {
+            Self::Constant(value) => model::precision::fit(value, spelling).map(Self::Constant),
+            generated @ Self::Generated(_) => Ok(generated),
+        }
+    }
 }
 
 /// The evaluation context of a constant expression, which has no row.

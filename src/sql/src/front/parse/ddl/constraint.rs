@@ -5,13 +5,14 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::tokens::set_columns::SET_COLUMNS_MARK;
-use crate::front::statement::ForeignKeyDraft;
+use crate::front::statement::{AlterDraft, ForeignKeyDraft};
 use crate::syntax::{Name, fold_case};
 use model::table::check_name;
 use model::{Code, Deferral, Error, ReferentialAction, Result};
 use sqlparser::ast::{
-    self, CheckConstraint, ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
-    ForeignKeyConstraint, IndexOption, IndexType, NullsDistinctOption, PrimaryKeyConstraint, UniqueConstraint,
+    self, CheckConstraint, ConstraintCharacteristics, ConstraintReferenceMatchKind, ConstraintUsingIndex,
+    DeferrableInitial, ForeignKeyConstraint, IndexOption, IndexType, NullsDistinctOption, PrimaryKeyConstraint,
+    UniqueConstraint,
 };
 
 /// Checks the clauses of a UNIQUE constraint and returns its name.
@@ -45,6 +46,19 @@ pub(in crate::front) fn primary_key(
     let PrimaryKeyConstraint { name, index_name, index_type, columns: _, index_options, characteristics } = constraint;
     key(source, index_type.as_ref(), index_options, characteristics.as_ref())?;
     Ok(name.as_ref().or(index_name.as_ref()).map(fold_case))
+}
+
+/// Reads PRIMARY KEY USING INDEX or UNIQUE USING INDEX.
+///
+/// Errors: `Unsupported`.
+pub(super) fn using_index(
+    source: &StatementParser,
+    constraint: &ConstraintUsingIndex,
+    is_primary: bool,
+) -> Result<AlterDraft> {
+    let ConstraintUsingIndex { name, index_name, characteristics } = constraint;
+    key(source, None, &[], characteristics.as_ref())?;
+    Ok(AlterDraft::AddKeyUsingIndex { name: name.as_ref().map(fold_case), index: fold_case(index_name), is_primary })
 }
 
 /// The name of a primary key as the catalog stores it.

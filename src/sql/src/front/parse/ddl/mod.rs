@@ -8,34 +8,40 @@
 pub(crate) mod alter;
 pub(crate) mod check_text;
 pub(crate) mod column;
+mod comment;
 pub(crate) mod constraint;
+mod extension;
+pub(crate) mod index;
+mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
 pub(crate) mod sequence;
 mod signature;
+pub(crate) mod standard_body;
 pub(crate) mod table_as;
+mod tuning;
+pub(crate) mod user_type;
 pub(crate) mod view;
 
 use crate::front::parse::StatementParser;
-use crate::front::parse::ddl::alter::{alter_index, alter_table, comment};
+use crate::front::parse::ddl::alter::{alter_index, alter_table};
 use crate::front::parse::ddl::column::{column, hidden_key};
+use crate::front::parse::ddl::index::{create_index, index_columns};
 use crate::front::parse::ddl::routine::{ROUTINES, alter_routine, create_routine, routine_kind};
-use crate::front::parse::ddl::sequence::create_sequence;
+use crate::front::parse::ddl::sequence::{alter_sequence, create_sequence};
 use crate::front::parse::ddl::table_as::{create_table_as, is_table_as};
 use crate::front::parse::ddl::view::create_view;
 use crate::front::program::Form;
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
-    TableClauses,
+    TableClauses, UNLOGGED,
 };
 use crate::syntax::position::{error_at, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
-use model::{
-    Check, Code, Column, Distribution, Durability, Engine, Error, GlobalUnique, Index, Result, Table, TableState,
-};
-use sqlparser::ast::{Expr, IndexColumn, ObjectName, OrderByExpr, SqlOption, TableConstraint};
+use model::{Check, Code, Column, Distribution, Engine, Error, GlobalUnique, Index, Result, Table, TableState};
+use sqlparser::ast::{IndexColumn, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -50,7 +56,7 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         return truncate(source);
     }
     if source.take_word("DROP") {
-        return drop(source);
+        return if source.take_word("EXTENSION") { extension::drop_extension(source) } else { drop(source) };
     }
     if source.take_word("ALTER") {
         if let Some(kind) = ROUTINES.into_iter().find(|kind| source.take_word(kind)) {
@@ -59,15 +65,22 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         if source.take_word("INDEX") {
             return alter_index(source);
         }
+        if source.take_word("SEQUENCE") {
+            return alter_sequence(source);
+        }
         return alter_table(source);
     }
     if source.is_word("COMMENT") {
-        return comment(source);
+        return comment::comment(source);
     }
     source.expect_word("CREATE")?;
     if source.parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]) {
         if let Some(kind) = routine_kind(source) {
             return create_routine(source, kind, true);
+        }
+        let others = ["AGGREGATE", "CONSTRAINT", "LANGUAGE", "RULE", "TRANSFORM", "TRIGGER"];
+        if let Some(kind) = others.into_iter().find(|kind| source.is_word(kind)) {
+            return Err(source.unsupported(&format!("CREATE OR REPLACE {kind}"), at));
         }
         source.expect_word("VIEW")?;
         return create_view(source, true);
@@ -78,6 +91,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     if let Some(kind) = routine_kind(source) {
         return create_routine(source, kind, false);
     }
+    if source.take_word("EXTENSION") {
+        return extension::create_extension(source);
+    }
     if source.take_word("SCHEMA") {
         return create_schema(source);
     }
@@ -86,6 +102,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     }
     if source.take_word("TABLE") {
         return create_table(source);
+    }
+    if source.take_word(UNLOGGED) {
+        return create_unlogged(source);
     }
     if source.take_word("UNIQUE") {
         source.expect_word("INDEX")?;
@@ -96,6 +115,18 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     }
     let what = format!("CREATE {}", source.parser.peek_token_ref().to_string().to_uppercase());
     Err(source.unsupported(&what, at))
+}
+
+/// Parses what follows `CREATE UNLOGGED`.
+fn create_unlogged(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let mut statement = if source.take_word("SEQUENCE") {
+        create_sequence(source)?
+    } else {
+        source.expect_word("TABLE")?;
+        create_table(source)?
+    };
+    statement.storage_parameters.push(UNLOGGED.to_owned());
+    Ok(statement)
 }
 
 /// Accepts only `CREATE SCHEMA IF NOT EXISTS public`, which tools run to ensure that the schema exists.
@@ -126,19 +157,18 @@ fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
             break;
         }
     }
-    if source.is_word("RESTART") {
-        return Err(source
-            .unsupported("RESTART IDENTITY", source.position())
-            .with_hint("a sequence never repeats a value"));
-    }
-    if source.take_word("CONTINUE") {
+    let restarts = source.take_word("RESTART");
+    if restarts || source.take_word("CONTINUE") {
         source.expect_word("IDENTITY")?;
     }
     let cascade = source.take_word("CASCADE");
     if !cascade {
         source.take_word("RESTRICT");
     }
-    let actions = tables.into_iter().map(|table| SchemaAction::Truncate { table, if_exists, cascade }).collect();
+    let restarted = if restarts { tables.clone() } else { Vec::new() };
+    let restarted = restarted.into_iter().map(|table| SchemaAction::RestartSequences { table, if_exists, cascade });
+    let truncated = tables.into_iter().map(|table| SchemaAction::Truncate { table, if_exists, cascade });
+    let actions = truncated.chain(restarted).collect();
     finish_multi_action_statement(source, actions)
 }
 
@@ -186,28 +216,6 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     Ok(SchemaStatement { is_one_drop: true, ..finish_multi_action_statement(source, actions)? })
 }
 
-fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStatement> {
-    // CONCURRENTLY has no effect: building an index never blocks writers.
-    source.take_word("CONCURRENTLY");
-    let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let is_named = if_not_exists || !source.is_word("ON") || source.is_word_at(1, "ON");
-    let name = is_named.then(|| source.object_name()).transpose()?;
-    source.expect_word("ON")?;
-    let table = source.object_name()?;
-    if source.take_word("USING") && !source.take_word("TREE") && !source.take_word("BTREE") {
-        return Err(source.unsupported("any index but USING TREE", source.position()));
-    }
-    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
-    let columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_create_index_expr))?;
-    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
-    let columns = index_columns(source, &columns)?;
-    let name = name.unwrap_or_else(|| {
-        let parts: Vec<&str> = [&table].into_iter().chain(&columns).map(|name| name.text.as_str()).collect();
-        Name { text: format!("{}_idx", parts.join("_")), at: table.at }
-    });
-    finish_statement(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
-}
-
 /// Parses the trailing clauses that any DDL statement may have, and builds the statement.
 pub(super) fn finish_statement(source: &mut StatementParser, action: SchemaAction) -> Result<SchemaStatement> {
     finish_multi_action_statement(source, vec![action])
@@ -219,7 +227,7 @@ pub(super) fn finish_multi_action_statement(
 ) -> Result<SchemaStatement> {
     let mut clauses = TableClauses::default();
     while common_clause(source, &mut clauses)? {}
-    Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, is_one_drop: false })
+    Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, ..SchemaStatement::default() })
 }
 
 /// `WAIT APPLIED GLOBALLY | LOCALLY` or `OPTION (TIMEOUT = s)`; false when neither is next.
@@ -284,12 +292,13 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
         }
     }
     let clauses = table_clauses(source)?;
-    let timeout_ms = clauses.timeout_ms;
+    let (timeout_ms, storage_parameters) = (clauses.timeout_ms, clauses.storage_parameters.clone().unwrap_or_default());
     let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
     Ok(SchemaStatement {
         actions: vec![SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists }],
         timeout_ms,
         is_one_drop: false,
+        storage_parameters,
     })
 }
 
@@ -307,36 +316,13 @@ fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
             let distribution = distribution(source)?;
             set_once(source, &mut clauses.distribution, distribution, "DISTRIBUTED")?;
         } else if source.is_word("WITH") {
-            let options = source.parse_with(|p| p.parse_options(Keyword::WITH))?;
-            set_once(source, &mut clauses.durability, durability(source, &options)?, "WITH")?;
+            let options = options::with_options(source)?;
+            set_once(source, &mut clauses.storage_parameters, options.storage_parameters, "WITH")?;
+            clauses.durability = options.durability;
         } else if !common_clause(source, &mut clauses)? {
             return Ok(clauses);
         }
     }
-}
-
-/// Parses the only table option: `durability = 'replicated' | 'local'`.
-pub(super) fn durability(source: &StatementParser, options: &[SqlOption]) -> Result<Durability> {
-    let refuse = |what: String| {
-        let error = Error::new(Code::InvalidStatement, what);
-        error.with_hint("a table has one option: durability, which is 'replicated' or 'local'")
-    };
-    let [option, others @ ..] = options else { return Err(refuse("no option is given".to_owned())) };
-    let SqlOption::KeyValue { key, value } = option else {
-        return Err(source.unsupported(&format!("the option \"{option}\""), None));
-    };
-    if !key.value.eq_ignore_ascii_case("durability") {
-        return Err(refuse(format!("unknown table option \"{}\"", key.value)));
-    }
-    if let Some(other) = others.first() {
-        return Err(refuse(format!("unexpected extra option \"{other}\"")));
-    }
-    let name = match value {
-        Expr::Value(value) => value.clone().into_string(),
-        Expr::Identifier(name) => Some(name.value.clone()),
-        _ => None,
-    };
-    name.as_deref().and_then(Durability::from_name).ok_or_else(|| refuse(format!("{value} is not a valid durability")))
 }
 
 fn distribution(source: &mut StatementParser) -> Result<DistributionDraft> {
@@ -356,24 +342,6 @@ fn distribution(source: &mut StatementParser) -> Result<DistributionDraft> {
         None
     };
     Ok(DistributionDraft::By { key, tier })
-}
-
-/// Returns the column names of an index or a key. ASC and DESC are ignored, because an index can be read in both
-/// directions.
-pub(super) fn index_columns(source: &StatementParser, columns: &[IndexColumn]) -> Result<Vec<Name>> {
-    // These operator classes request byte order for strings, which every index uses anyway.
-    let is_usual = |class: &ObjectName| {
-        ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
-    };
-    let plain = |column: &IndexColumn| match &column.column {
-        OrderByExpr { expr: Expr::Identifier(ident), options: _, with_fill: None }
-            if column.operator_class.as_ref().is_none_or(is_usual) =>
-        {
-            Ok(fold_case(ident))
-        }
-        other => Err(source.unsupported(&format!("\"{other}\" in an index"), None).with_hint("name plain columns")),
-    };
-    columns.iter().map(plain).collect()
 }
 
 /// Builds a `Table` from the parts of a CREATE TABLE.
@@ -527,7 +495,7 @@ impl CreateTableBuilder<'_, '_> {
         let index = |(at, (name, columns)): (usize, (Option<String>, Vec<usize>))| {
             let names: Vec<&str> = columns.iter().map(|at| self.columns[*at].name.text.as_str()).collect();
             let name = name.unwrap_or_else(|| format!("{}_{}_key", self.name.text, names.join("_")));
-            Index { id: at as u32 + 1, name, columns, unique: true }
+            Index { id: at as u32 + 1, name, columns, unique: true, is_standalone: false, definition: None }
         };
         Ok(keys.into_iter().enumerate().map(index).collect())
     }
@@ -538,7 +506,8 @@ impl CreateTableBuilder<'_, '_> {
 fn by_unique_columns(indexes: &[Index], columns: &[ColumnDraft]) -> Option<Distribution> {
     let (first, others) = indexes.split_first()?;
     let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
-    let is_not_null = |column: &&usize| columns[**column].nullable == Some(false);
+    let is_not_null =
+        |column: &&usize| columns[**column].nullable == Some(false) && columns[**column].expression.is_none();
     let key: Vec<usize> = first.columns.iter().filter(is_in_all).filter(is_not_null).copied().collect();
     (!key.is_empty()).then(|| Distribution::Sharded { key, tier: DEFAULT_TIER.into() })
 }
@@ -561,6 +530,15 @@ impl ColumnDraft {
     pub(super) fn finish(self, in_key: bool) -> Column {
         let nullable = self.nullable.unwrap_or(true) && !in_key;
         let mut column = Column::new(self.name.text, self.ty, nullable);
+        column.spelling = self.spelling;
+        // `ddl::generated_columns` compiles the steps. NOT NULL can be checked only after they have run.
+        column.expression = self.expression.map(|text| Box::new(model::Program { text, steps: Vec::new() }));
+        column.loose = column.expression.is_some();
+        if self.default.is_none() {
+            column.set_domain(self.domain)
+        } else {
+            column.domain = self.domain
+        }
         column.hidden = column.name == model::table::ROW_ID;
         match self.default {
             Some(DefaultDraft::Constant(value)) => column.default = Some(value).filter(|value| !value.is_null()),

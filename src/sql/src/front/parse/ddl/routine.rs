@@ -2,12 +2,15 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
+use crate::front::parse::ddl::column::default_of;
 use crate::front::parse::ddl::finish_statement;
-use crate::front::statement::{Call, RoutineName, SchemaAction, SchemaStatement, Statement};
-use crate::syntax::literal;
-use crate::syntax::types::column_type;
+use crate::front::parse::ddl::signature::unnamed_type;
+use crate::front::parse::ddl::standard_body::standard_body;
+use crate::front::program::Form;
+use crate::front::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
+
 use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result, text};
+use model::{Code, ColumnType, Error, Result};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
@@ -34,7 +37,8 @@ pub(in crate::front) fn create_routine(
     let name = source.object_name()?.text;
     let parameters = parameters(source)?;
     let returns = returns(source, kind)?;
-    let (mut language, mut body, mut as_owner, mut place) = (None, None, false, None);
+    let (mut language, mut body, mut as_owner, mut place) = (None::<Language>, None::<String>, false, None);
+    let mut is_strict = false;
     loop {
         let at = source.position();
         if source.take_word("LANGUAGE") {
@@ -52,8 +56,11 @@ pub(in crate::front) fn create_routine(
             // The attribute is accepted and ignored.
         } else if source.take_word("PARALLEL") || source.take_word("COST") || source.take_word("ROWS") {
             source.parser.next_token();
-        } else if source.is_word("STRICT") || source.is_word("RETURNS") {
-            return Err(source.unsupported("STRICT", at).with_hint("write CASE WHEN ... IS NOT NULL THEN ... END"));
+        } else if source.take_word("STRICT") {
+            is_strict = true;
+        } else if source.take_word("RETURNS") {
+            ["NULL", "ON", "NULL", "INPUT"].iter().try_for_each(|word| source.expect_word(word))?;
+            is_strict = true;
         } else if source.take_word("CALLED") {
             for word in ["ON", "NULL", "INPUT"] {
                 source.expect_word(word)?;
@@ -76,14 +83,16 @@ pub(in crate::front) fn create_routine(
                 Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text,
                 _ => return source.expected("the body in $$ or quotes"),
             });
-        } else if source.is_word("BEGIN") || source.is_word("RETURN") {
-            return Err(source
-                .unsupported("a body without AS", at)
-                .with_hint("write the body as a string: AS $$ ... $$"));
         } else {
             break;
         }
     }
+    if body.is_none() && language.is_none_or(|language| language == Language::Sql) {
+        (body, language) = (standard_body(source)?, Some(Language::Sql));
+    }
+    source.reject_if(is_strict && kind == RoutineKind::Procedure, "STRICT for a procedure")?;
+    let has_unnamed = parameters.iter().any(|parameter| parameter.name.starts_with('$'));
+    source.reject_if(has_unnamed && language == Some(Language::Lua), "a parameter without a name in Lua")?;
     let Some(body) = body else { return source.expected("AS and the body") };
     let language = match language {
         Some(language) => language,
@@ -98,8 +107,20 @@ pub(in crate::front) fn create_routine(
         return Err(source.unsupported("a function in Lua", None).with_hint("create a procedure, and CALL it"));
     }
     let needs = Vec::new();
-    let routine =
-        Routine { id: 0, name, kind, language, parameters, returns, body, place, as_owner, needs, version: 0 };
+    let routine = Routine {
+        id: 0,
+        name,
+        kind,
+        language,
+        parameters,
+        returns,
+        body,
+        place,
+        as_owner,
+        is_strict,
+        needs,
+        version: 0,
+    };
     routine.validate()?;
     finish_statement(source, SchemaAction::CreateRoutine { routine, replace })
 }
@@ -147,10 +168,12 @@ fn in_parentheses<T>(
 }
 
 fn data_type(source: &mut StatementParser) -> Result<ColumnType> {
-    column_type(&source.parse_with(Parser::parse_data_type)?)
+    let written = source.parse_with(Parser::parse_data_type)?;
+    source.type_of_parameter(&written)
 }
 
 fn parameters(source: &mut StatementParser) -> Result<Vec<Parameter>> {
+    let mut number = 0;
     in_parentheses(source, |source| {
         let at = source.position();
         source.take_word("IN");
@@ -158,17 +181,18 @@ fn parameters(source: &mut StatementParser) -> Result<Vec<Parameter>> {
             let error = source.unsupported(&format!("a parameter with {mode}"), at);
             return Err(error.with_hint("declare RETURNS TABLE (...) and use RETURN QUERY"));
         }
-        if matches!(source.parser.peek_nth_token_ref(1).token, Token::Comma | Token::RParen) {
-            let error = source.unsupported("a parameter without a name", at);
-            return Err(error.with_hint("write a name and a type; the body can still use $1"));
-        }
-        let (name, ty) = (source.name()?.text, data_type(source)?);
+        number += 1;
+        let (name, ty) = match source.parse_with(unnamed_type)? {
+            Some(ty) => (format!("${number}"), source.type_of_parameter(&ty)?),
+            None => (source.name()?.text, data_type(source)?),
+        };
         let mut default = None;
         if source.take_word("DEFAULT") || source.parser.consume_token(&Token::Eq) {
-            let expr = source.parse_with(Parser::parse_expr)?;
-            let value = literal::constant(&expr);
-            let value = value.ok_or_else(|| source.unsupported("a parameter's DEFAULT that is not a literal", at))?;
-            default = Some(text::assignment_cast(value?, ty)?);
+            let DefaultDraft::Constant(value) = default_of(&source.parse_with(Parser::parse_expr)?, ty, Form::Sql)?
+            else {
+                return Err(source.unsupported("a parameter's DEFAULT that is not a constant", at));
+            };
+            default = Some(value);
         }
         Ok(Parameter { name, ty, default })
     })

@@ -5,6 +5,7 @@ use crate::front::statement::RoutineName;
 use model::Result;
 use model::routine::RoutineKind;
 use sqlparser::ast::DataType;
+use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
@@ -31,21 +32,25 @@ impl RoutineName {
     }
 }
 
-/// `[name] type [DEFAULT value]`
-fn parameter_type(parser: &mut Parser) -> Result<DataType, ParserError> {
-    let unnamed = parser.maybe_parse(|parser| {
+/// Parses the type of a parameter that has no name. Returns None, and consumes nothing, if it has one.
+pub(super) fn unnamed_type(parser: &mut Parser) -> Result<Option<DataType>, ParserError> {
+    parser.maybe_parse(|parser| {
         let ty = parser.parse_data_type()?;
-        match parser.peek_token_ref().token {
-            Token::Comma | Token::RParen => Ok(ty),
+        match &parser.peek_token_ref().token {
+            Token::Comma | Token::RParen | Token::Eq => Ok(ty),
+            Token::Word(word) if word.keyword == Keyword::DEFAULT => Ok(ty),
             _ => Err(ParserError::ParserError("the parameter has a name".into())),
         }
-    })?;
-    if let Some(ty) = unnamed {
-        return Ok(ty);
-    }
-    parser.parse_identifier()?;
-    let ty = parser.parse_data_type()?;
-    if parser.parse_keyword(sqlparser::keywords::Keyword::DEFAULT) || parser.consume_token(&Token::Eq) {
+    })
+}
+
+/// `[name] type [DEFAULT value]`
+fn parameter_type(parser: &mut Parser) -> Result<DataType, ParserError> {
+    let ty = match unnamed_type(parser)? {
+        Some(ty) => ty,
+        None => parser.parse_identifier().and_then(|_| parser.parse_data_type())?,
+    };
+    if parser.parse_keyword(Keyword::DEFAULT) || parser.consume_token(&Token::Eq) {
         parser.parse_expr()?;
     }
     Ok(ty)

@@ -3,6 +3,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish_statement;
+use crate::front::parse::ddl::options::with_options;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold_case};
@@ -32,12 +33,18 @@ pub(in crate::front) fn create_table_as(
             source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
         source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
-    let mut clauses = String::new();
+    let (mut clauses, mut storage_parameters) = (String::new(), Vec::new());
     while !source.is_word("AS") {
         if matches!(source.parser.peek_token_ref().token, Token::EOF | Token::SemiColon) {
             return source.expected("AS and a query");
         }
-        clauses.push_str(&format!("{} ", source.parser.next_token()));
+        if source.is_word("WITH") {
+            let options = with_options(source)?;
+            clauses.extend(options.durability.map(|level| format!("WITH (durability = '{}') ", level.name())));
+            storage_parameters.extend(options.storage_parameters);
+        } else {
+            clauses.push_str(&format!("{} ", source.parser.next_token()));
+        }
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
@@ -50,5 +57,6 @@ pub(in crate::front) fn create_table_as(
     if with_data && source.parser.parse_keyword(Keyword::WITH) {
         source.expect_word("DATA")?;
     }
-    finish_statement(source, SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data })
+    let action = SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data };
+    Ok(SchemaStatement { storage_parameters, ..finish_statement(source, action)? })
 }

@@ -1,5 +1,6 @@
 //! Replaces CURRENT_USER and its synonyms with a hidden parameter that is bound to the caller's name.
 
+use crate::front::parse::tokens::parentheses::TokenInsertions;
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -25,6 +26,36 @@ pub(in crate::front) fn replace_with_parameter(tokens: &mut [TokenWithSpan], par
         }
     }
     found
+}
+
+/// Names an output column of a SELECT after such a word. The placeholder would leave it without a name.
+pub(in crate::front) fn name_output_columns(tokens: &mut Vec<TokenWithSpan>) {
+    const CLAUSES: [&str; 5] = ["from", "where", "group", "order", "union"];
+    if !word_is(tokens.first(), "select") {
+        return;
+    }
+    let ends_list = |at: usize| CLAUSES.iter().any(|word| word_is(tokens.get(at), word));
+    let ends_item = |at: usize| {
+        tokens.get(at).is_none_or(|next| matches!(next.token, Token::Comma | Token::SemiColon | Token::EOF))
+            || ends_list(at)
+    };
+    let (mut depth, mut aliases) = (0, Vec::new());
+    for at in 1..tokens.len() {
+        match tokens[at].token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
+            _ if depth != 0 => {}
+            _ if ends_list(at) => break,
+            _ if at == 1 || tokens[at - 1].token == Token::Comma => {
+                let word = WORDS.iter().find(|word| word_is(tokens.get(at), word)).filter(|_| ends_item(at + 1));
+                let alias =
+                    word.into_iter().flat_map(|word| [Token::make_keyword("AS"), Token::make_word(word, Some('"'))]);
+                aliases.extend(alias.map(|token| (at + 1, token)));
+            }
+            _ => {}
+        }
+    }
+    TokenInsertions(aliases).insert_into(tokens);
 }
 
 /// Whether these tokens make the word before them a qualifier, a function, or the name of a WITH query or a window.

@@ -1,10 +1,15 @@
 //! Rewrites of the token stream that run before the parser. Each turns valid SQL that sqlparser would reject or misread
 //! into an equivalent form that it accepts.
 
+pub(crate) mod catalog_names;
+pub(super) mod conflict_targets;
 pub(crate) mod current_user;
+pub(crate) mod empty_select;
 pub(crate) mod identity_options;
 pub(crate) mod interval_precision;
 pub(super) mod locking;
 pub(crate) mod named_arguments;
+pub(super) mod only;
 pub(crate) mod parentheses;
+pub(super) mod question_marks;
 pub(super) mod set_columns;

@@ -93,6 +93,7 @@ impl TokenInsertions {
             }
             complete.push(token);
         }
+        complete.extend(missing.map(|(_, last)| TokenWithSpan::wrap(last)));
         *tokens = complete;
     }
 }

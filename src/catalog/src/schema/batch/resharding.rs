@@ -1,0 +1,79 @@
+//! Adding or dropping the primary key of a table with rows. That changes the primary index and usually the buckets, so
+//! the rows are copied into a *successor*: a table with the new definition and a new id.
+//!
+//! While the batch is pending, the old table is frozen: it serves reads, and writes wait. The commit gives the successor
+//! the old table's place in the catalog, and masters drop the old space. After an abort they drop the successor's.
+
+use crate::access::Object;
+use crate::apply::Change;
+use crate::schema::batch::interim;
+use crate::schema::work::{ExistingRowsAction, PendingTableWork};
+use crate::shared::Shared;
+use crate::state::State;
+use model::{Table, TableId};
+
+/// Whether a batch changes the primary index of a table, or the buckets of its rows.
+pub(super) fn has_new_key(before: &Table, after: &Table) -> bool {
+    before.primary_key != after.primary_key || before.sharding_key() != after.sharding_key()
+}
+
+/// Returns the work on the old table and on its successor, which gets the id `id`.
+pub(super) fn work(before: &Table, after: &Table, id: TableId, is_truncated: bool) -> [PendingTableWork; 2] {
+    // The interim definition only derives the new columns: rows are checked and indexed as rows of the successor.
+    let interim = interim::work_for_altered_table(before, after, is_truncated).table;
+    let mut frozen = Table { checks: before.checks.clone(), indexes: before.indexes.clone(), ..interim };
+    frozen.location.is_frozen = true;
+    let mut successor = interim::work_for_new_table(&Table { id, ..after.clone() }, true);
+    successor.table.rewrites.derived.clear();
+    successor.replaces = Some(before.id);
+    if !is_truncated {
+        successor.rows = ExistingRowsAction::Reshard;
+    }
+    [PendingTableWork::new(frozen), successor]
+}
+
+impl State {
+    /// Aborts a pending change that copies rows, because a replicaset may have lost those that it has received. Their
+    /// senders would not send them again, and the commit would drop the originals.
+    pub(crate) fn abort_resharding(&mut self, cause: &str, version: u64) -> Vec<Change> {
+        let copies_rows = self.schema.pending_table_work().iter().any(|work| work.rows == ExistingRowsAction::Reshard);
+        let Some(id) = self.schema.pending.as_ref().filter(|_| copies_rows).map(|pending| pending.id) else {
+            return Vec::new();
+        };
+        self.schema_abort(id, &format!("{cause} while rows were being copied"), version).unwrap_or_default()
+    }
+
+    /// Gives a table the id of its successor, and updates everything that refers to it.
+    pub(super) fn replace_table_id(&mut self, old: TableId, new: TableId, version: u64) {
+        let schema = self.schema.make_mut();
+        schema.table_id_last = schema.table_id_last.max(new);
+        schema.truncated.remove(&old);
+        if let Some(comments) = schema.comments.remove(&old) {
+            schema.comments.insert(new, comments);
+        }
+        if let Some(comments) = schema.object_comments.remove(&Object::Table(old)) {
+            schema.object_comments.insert(Object::Table(new), comments);
+        }
+        if let Some(last) = schema.index_id_last.remove(&old) {
+            schema.index_id_last.insert(new, last);
+        }
+        for table in schema.tables.values_mut().filter(|table| refers_to(table, old)).map(Shared::make_mut) {
+            table.version = version;
+            if table.id == old {
+                (table.location.original_id, table.id) = (Some(table.stable_id()), new);
+            }
+            let constraints = &mut table.constraints;
+            let parents = constraints.foreign_keys.iter_mut().map(|key| &mut key.parent);
+            parents.chain(&mut constraints.referenced_by).filter(|id| **id == old).for_each(|id| *id = new);
+            constraints.referenced_by.sort_unstable();
+        }
+        self.transfer_table_access(old, new);
+    }
+}
+
+fn refers_to(table: &Table, id: TableId) -> bool {
+    let constraints = &table.constraints;
+    table.id == id
+        || constraints.referenced_by.contains(&id)
+        || constraints.foreign_keys.iter().any(|key| key.parent == id)
+}

@@ -1,0 +1,239 @@
+//! Enums and domains. Since format 11.
+//!
+//! Tables, routines and domains have copies of the types that they use. A new definition is accepted only if its copies
+//! are current, and a change of a type replaces them all.
+
+use crate::access::Identity;
+use crate::schema::Schema;
+use crate::shared::Shared;
+use crate::state::State;
+use model::access::ADMIN;
+use model::domain::Domain;
+use model::enums::EnumType;
+use model::user_type::{
+    HasTypes, TypeAlteration, TypeChange, UserType, changed_error, missing_error, number_of, wrong_kind_error,
+};
+use model::{
+    Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, SchemaChange, Table, sqlstate,
+};
+use serde::{Deserialize, Serialize};
+
+const TYPES_MAX: usize = 1_000;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct OwnedType {
+    pub definition: UserType,
+    pub(crate) owner: RoleId,
+}
+
+fn is_of_domain(column: &Column, name: &str) -> bool {
+    column.domain.as_ref().is_some_and(|domain| domain.name == name)
+}
+
+fn table_uses(table: &Table, name: &str) -> bool {
+    table.columns.iter().any(|column| is_of_domain(column, name)) || table.uses_enum(name)
+}
+
+impl Schema {
+    pub fn user_type(&self, name: &str) -> Option<&UserType> {
+        self.types.get(name).map(|ty| &ty.definition)
+    }
+
+    pub fn domains(&self) -> impl Iterator<Item = &Domain> {
+        self.types.values().filter_map(|ty| match &ty.definition {
+            UserType::Domain(domain) => Some(&**domain),
+            UserType::Enum(_) => None,
+        })
+    }
+
+    /// Errors: `SchemaChanged` if the change has a copy of a type that is outdated.
+    pub(crate) fn check_type_copies(&self, change: &SchemaChange) -> Result<()> {
+        match change {
+            SchemaChange::CreateTable { table } => self.check_types_of_table(table),
+            SchemaChange::AlterTable { table, alteration } if change.needs_format_11() || change.is_batch() => {
+                // The other checks report a missing table or column.
+                let mut after = self.tables.get(table).map(|table| Table::clone(table));
+                after
+                    .take_if(|after| alteration.apply(after).is_ok())
+                    .map_or(Ok(()), |after| self.check_types_of_table(&after))
+            }
+            SchemaChange::CreateIndex { index, .. } => {
+                self.check_enums(index.programs().flat_map(|it| it.enums()).collect())
+            }
+            SchemaChange::CreateRoutine { routine, .. } => self.check_enums(routine.enums()),
+            SchemaChange::Type(TypeChange::Create(UserType::Domain(domain))) => self.check_enums(domain.enums()),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_types_of_table(&self, table: &Table) -> Result<()> {
+        let is_current =
+            |used: &Domain| matches!(self.user_type(&used.name), Some(UserType::Domain(now)) if now.is_same(used));
+        match table.columns.iter().filter_map(|column| column.domain.as_deref()).find(|used| !is_current(used)) {
+            Some(outdated) => Err(changed_error(&outdated.name)),
+            None => self.check_enums(table.enums()),
+        }
+    }
+
+    fn check_enums(&self, used: Vec<EnumType>) -> Result<()> {
+        let is_current =
+            |used: &EnumType| matches!(self.user_type(&used.name), Some(UserType::Enum(now)) if *now == **used);
+        used.iter().find(|used| !is_current(used)).map_or(Ok(()), |outdated| Err(changed_error(&outdated.name)))
+    }
+
+    /// Gives a table of a backup the present definitions of its enums, which may have more labels.
+    ///
+    /// Errors: `InvalidStatement` if one of its types is missing, or may not hold its values.
+    pub(crate) fn adopt_types(&self, table: &mut Table) -> Result<()> {
+        for saved in table.enums() {
+            if let Some(UserType::Enum(now)) = self.user_type(&saved.name)
+                && saved.labels.iter().all(|label| now.labels.contains(label))
+            {
+                table.replace_enum(&saved.name, now);
+            }
+        }
+        self.check_types_of_table(table).map_err(|error| {
+            Error::new(Code::InvalidStatement, error.message).with_hint("define the type as it is in the backup first")
+        })
+    }
+
+    fn check_new_type(&self, ty: &UserType) -> Result<()> {
+        let (name, number) = (ty.name(), number_of(ty.name()));
+        if self.types.contains_key(name) || self.check_name(name).is_err() {
+            let message = format!("type \"{name}\" already exists");
+            return Err(Error::precise(Code::AlreadyExists, sqlstate::DUPLICATE_OBJECT, message));
+        }
+        if let Some(other) = self.types.keys().find(|other| number_of(other) == number) {
+            let message = format!("type \"{name}\" would have the OID of type \"{other}\"");
+            return Err(Error::new(Code::InvalidStatement, message).with_hint("choose another name"));
+        }
+        ty.validate()
+    }
+
+    /// Describes an object that has a copy of the type.
+    fn user_of_type(&self, name: &str) -> Option<String> {
+        let table =
+            self.tables.values().find(|table| table_uses(table, name)).map(|it| format!("table \"{}\"", it.name));
+        let routine =
+            || self.routines.values().find(|it| it.uses_enum(name)).map(|it| format!("{} \"{}\"", it.kind, it.name));
+        let domain = || self.domains().find(|it| it.uses_enum(name)).map(|it| format!("domain \"{}\"", it.name));
+        table.or_else(routine).or_else(domain)
+    }
+
+    fn replace_type_copies(&mut self, name: &str, new: &UserType, version: u64) {
+        for table in self.tables.values_mut().filter(|table| table_uses(table, name)).map(Shared::make_mut) {
+            table.version = version;
+            match new {
+                UserType::Enum(new) => table.replace_enum(name, new),
+                UserType::Domain(new) => {
+                    let columns = table.columns.iter_mut().filter(|column| is_of_domain(column, name));
+                    columns.for_each(|column| column.set_domain(Some(new.clone())));
+                }
+            }
+        }
+        let UserType::Enum(new) = new else { return };
+        for routine in self.routines.values_mut().filter(|routine| routine.uses_enum(name)).map(Shared::make_mut) {
+            routine.version = version;
+            routine.replace_enum(name, new);
+        }
+        for ty in self.types.values_mut().filter(|ty| matches!(ty.definition, UserType::Domain(_))) {
+            if let UserType::Domain(domain) = &mut ty.make_mut().definition {
+                domain.replace_enum(name, new);
+            }
+        }
+    }
+}
+
+impl State {
+    /// The owner of a type, or `admin` once that role is dropped.
+    pub fn owner_of_type(&self, name: &str) -> RoleId {
+        self.schema
+            .types
+            .get(name)
+            .map(|ty| ty.owner)
+            .filter(|role| self.access.roles.contains_key(role))
+            .unwrap_or(ADMIN)
+    }
+
+    /// Errors: `AccessDenied`. A missing type passes: later checks report it.
+    pub(crate) fn authorize_type_change(&self, by: &Identity, change: &TypeChange) -> Result<()> {
+        let name = change.name();
+        let require = |role: RoleId| {
+            let message = format!("this change of type \"{name}\" needs the role \"{}\"", self.access.name_of(role));
+            if by.is_admin() || by.has_role(role) { Ok(()) } else { Err(Error::new(Code::AccessDenied, message)) }
+        };
+        match change {
+            TypeChange::Create(_) => {
+                self.check_privileges(by, &[RequiredRights { on: PrivilegeTarget::Schema, rights: Rights::CREATE }])
+            }
+            _ if !self.schema.types.contains_key(name) => Ok(()),
+            TypeChange::SetOwner { to, .. } => {
+                require(self.owner_of_type(name)).and_then(|()| require(self.access.role(to)?.id))
+            }
+            TypeChange::Alter { .. } | TypeChange::Drop { .. } => require(self.owner_of_type(name)),
+        }
+    }
+
+    /// Errors: `AlreadyExists`, `NoSuchTable`, `InUse`, `Unsupported`, and those of `UserType::altered`.
+    pub(crate) fn validate_type_change(&self, change: &TypeChange) -> Result<()> {
+        let (schema, name) = (&self.schema, change.name());
+        let present = || schema.user_type(name).ok_or_else(|| missing_error(name));
+        match change {
+            TypeChange::Create(_) if schema.types.len() >= TYPES_MAX => Err(Error::new(
+                Code::LimitExceeded,
+                format!("a cluster can have at most {TYPES_MAX} enums and domains"),
+            )),
+            TypeChange::Create(ty) => schema.check_new_type(ty),
+            TypeChange::SetOwner { to, .. } => present().and(self.access.role(to)).map(drop),
+            TypeChange::Drop { is_domain, .. } => {
+                if matches!(present()?, UserType::Enum(_)) && *is_domain {
+                    return Err(wrong_kind_error(name, "a domain"));
+                }
+                let Some(user) = schema.user_of_type(name) else { return Ok(()) };
+                let message = format!("cannot drop type \"{name}\": {user} uses it");
+                Err(Error::new(Code::InUse, message).with_hint("drop or change that first"))
+            }
+            TypeChange::Alter { alteration, .. } => {
+                let after = present()?.clone().altered(alteration)?;
+                if after.name() != name {
+                    schema.check_new_type(&after)?;
+                }
+                if matches!(alteration, TypeAlteration::RenameLabel { .. })
+                    && let Some(user) = schema.user_of_type(name)
+                {
+                    let message = format!("RENAME VALUE is not supported while {user} uses the type");
+                    return Err(Error::new(Code::Unsupported, message).with_hint("ADD VALUE, and UPDATE the rows"));
+                }
+                let mut tables = schema.tables.values().filter(|table| table_uses(table, name));
+                tables.try_for_each(|table| schema.changeable_table(&table.name).map(drop))
+            }
+        }
+    }
+
+    pub(crate) fn create_type(&mut self, definition: &UserType, owner: RoleId) {
+        let ty = Shared::new(OwnedType { definition: definition.clone(), owner });
+        self.schema.make_mut().types.insert(definition.name().to_owned(), ty);
+    }
+
+    /// Applies a valid change of an existing type.
+    pub(crate) fn change_type(&mut self, change: &TypeChange, version: u64) -> Result<()> {
+        let name = change.name();
+        let mut ty = OwnedType::clone(self.schema.types.get(name).ok_or_else(|| missing_error(name))?);
+        match change {
+            // `set_creator_as_owner` has created it.
+            TypeChange::Create(_) => return Ok(()),
+            TypeChange::Drop { .. } => {
+                self.schema.make_mut().types.remove(name);
+                return Ok(());
+            }
+            TypeChange::SetOwner { to, .. } => ty.owner = self.access.role(to)?.id,
+            TypeChange::Alter { alteration, .. } => {
+                ty.definition = ty.definition.altered(alteration)?;
+                self.schema.make_mut().replace_type_copies(name, &ty.definition, version);
+            }
+        }
+        self.schema.make_mut().types.remove(name);
+        self.create_type(&ty.definition, ty.owner);
+        Ok(())
+    }
+}

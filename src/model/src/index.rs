@@ -1,0 +1,277 @@
+//! What CREATE INDEX can say beyond a list of columns, and how such an index is stored.
+//!
+//! Tarantool indexes only fields. So each expression gets a *key column*: a hidden column that every write computes,
+//! like a generated one. A predicate gets one too, which is TRUE or NULL and comes first in the key. Keys with NULL
+//! never conflict, so a unique index ignores the rows outside its predicate.
+//!
+//! `(org, lower(email)) WHERE active` is stored as an index on three columns:
+//!
+//! | `active` | first key column | `org` | second key column |
+//! |----------|------------------|-------|-------------------|
+//! | true     | TRUE             | 7     | `'ann@a.org'`     |
+//! | false    | NULL             | 7     | NULL              |
+
+use crate::error::{Code, Error, Result};
+use crate::program::{Program, Step};
+use crate::table::{Column, Index, Table};
+use crate::types::ColumnType;
+use crate::value::Value;
+use serde::{Deserialize, Serialize};
+
+/// The name of a key column is this prefix and its position.
+const KEY_COLUMN_PREFIX: &str = "_pico_key_";
+
+/// An access method. Only a B-tree is built; the others are just recorded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexMethod {
+    #[default]
+    Btree,
+    Hash,
+    Gist,
+    Gin,
+    Brin,
+}
+
+impl IndexMethod {
+    pub const ALL: [Self; 5] = [Self::Btree, Self::Hash, Self::Gist, Self::Gin, Self::Brin];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Btree => "btree",
+            Self::Hash => "hash",
+            Self::Gist => "gist",
+            Self::Gin => "gin",
+            Self::Brin => "brin",
+        }
+    }
+}
+
+/// An index as it was declared. Since format 11.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct IndexDefinition {
+    pub method: IndexMethod,
+    pub keys: Vec<IndexKey>,
+    /// The positions of the columns of INCLUDE. An entry leads to its whole row, so they are not stored again.
+    pub included: Vec<usize>,
+    pub predicate: Option<Program>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IndexKey {
+    pub value: KeyValue,
+    pub options: KeyOptions,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum KeyValue {
+    Column(usize),
+    Expression(Program, ColumnType),
+}
+
+/// The options of a key. Every tree is stored in ascending order of bytes, so they only describe the index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyOptions {
+    pub is_descending: bool,
+    pub nulls_first: bool,
+    /// None for the default class of the type.
+    pub operator_class: Option<String>,
+}
+
+impl IndexKey {
+    pub fn column(&self) -> Option<usize> {
+        if let KeyValue::Column(at) = self.value { Some(at) } else { None }
+    }
+
+    pub fn expression(&self) -> Option<&Program> {
+        if let KeyValue::Expression(program, _) = &self.value { Some(program) } else { None }
+    }
+}
+
+impl IndexDefinition {
+    /// A B-tree on these columns, without options.
+    pub fn on_columns(columns: &[usize]) -> Self {
+        let key = |at: &usize| IndexKey { value: KeyValue::Column(*at), options: KeyOptions::default() };
+        Self { keys: columns.iter().map(key).collect(), ..Self::default() }
+    }
+
+    /// Its expressions and its predicate.
+    pub fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.keys.iter().filter_map(IndexKey::expression).chain(&self.predicate)
+    }
+
+    pub(crate) fn programs_mut(&mut self) -> impl Iterator<Item = &mut Program> {
+        let expressions = self.keys.iter_mut().filter_map(|key| match &mut key.value {
+            KeyValue::Expression(program, _) => Some(program),
+            KeyValue::Column(_) => None,
+        });
+        expressions.chain(&mut self.predicate)
+    }
+
+    /// The positions of all columns that it names, with repetitions.
+    pub fn columns(&self) -> impl Iterator<Item = usize> + '_ {
+        let listed = self.keys.iter().filter_map(IndexKey::column).chain(self.included.iter().copied());
+        listed.chain(self.programs().flat_map(Program::columns))
+    }
+}
+
+impl Index {
+    /// An index whose id, and whose key columns if it needs any, the catalog has yet to assign.
+    pub fn from_definition(name: String, definition: IndexDefinition, unique: bool) -> Self {
+        let built = definition.keys.iter().filter(|_| definition.method == IndexMethod::Btree);
+        let columns: Vec<usize> = built.filter_map(IndexKey::column).collect();
+        let definition = (definition != IndexDefinition::on_columns(&columns)).then(|| Box::new(definition));
+        Self { id: 0, name, columns, unique, is_standalone: unique, definition }
+    }
+
+    pub fn to_definition(&self) -> IndexDefinition {
+        self.definition.as_deref().cloned().unwrap_or_else(|| IndexDefinition::on_columns(&self.columns))
+    }
+
+    pub fn is_built(&self) -> bool {
+        self.definition.as_ref().is_none_or(|definition| definition.method == IndexMethod::Btree)
+    }
+
+    pub fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.definition.iter().flat_map(|definition| definition.programs())
+    }
+
+    pub fn predicate(&self) -> Option<&Program> {
+        self.definition.as_ref()?.predicate.as_ref()
+    }
+
+    pub fn has_key_columns(&self) -> bool {
+        self.is_built() && self.programs().next().is_some()
+    }
+
+    /// Whether it orders all rows by columns that users see.
+    pub fn is_on_visible_columns(&self) -> bool {
+        self.is_built() && self.programs().next().is_none()
+    }
+
+    /// Whether it says no more than a UNIQUE constraint can, apart from the options of its keys.
+    pub fn is_column_list(&self) -> bool {
+        self.is_on_visible_columns() && self.definition.as_ref().is_none_or(|it| it.included.is_empty())
+    }
+
+    /// The stored column of each declared key: `columns` without that of the predicate.
+    pub fn columns_of_keys(&self) -> &[usize] {
+        self.columns.get(usize::from(self.predicate().is_some())..).unwrap_or_default()
+    }
+
+    pub fn depends_on(&self, column: usize) -> bool {
+        self.columns.contains(&column) || self.definition.iter().any(|it| it.columns().any(|at| at == column))
+    }
+
+    /// Follows a column to the position that a change of type gives it. Expressions must be compiled again instead.
+    pub(crate) fn replace_column(&mut self, old: usize, new: usize) {
+        let mut positions: Vec<&mut usize> = self.columns.iter_mut().collect();
+        if let Some(IndexDefinition { keys, included, .. }) = self.definition.as_deref_mut() {
+            positions.extend(included);
+            positions.extend(keys.iter_mut().filter_map(|key| match &mut key.value {
+                KeyValue::Column(at) => Some(at),
+                KeyValue::Expression(..) => None,
+            }));
+        }
+        positions.into_iter().filter(|at| **at == old).for_each(|at| *at = new);
+    }
+}
+
+impl Column {
+    /// Whether it is a key column, or was one.
+    pub fn is_key_column(&self) -> bool {
+        self.hidden && self.name.starts_with(KEY_COLUMN_PREFIX)
+    }
+
+    /// The name for messages and plans. That of a key column is its expression.
+    pub fn label(&self) -> &str {
+        self.expression.as_ref().filter(|_| self.hidden).map_or(&self.name, |program| &program.text)
+    }
+}
+
+impl Table {
+    /// The indexes that exist in Tarantool.
+    pub fn built_indexes(&self) -> impl Iterator<Item = &Index> {
+        self.indexes.iter().filter(|index| index.is_built())
+    }
+
+    /// Adds an index, with the key columns that the table lacks for it.
+    pub fn add_index(&mut self, mut index: Index) {
+        if let Some(definition) = index.definition.as_ref().filter(|_| index.has_key_columns()) {
+            let condition = definition.predicate.as_ref().map(|predicate| {
+                let steps = [&predicate.steps[..], &[Step::Constant(Value::Boolean(true)), Step::OnlyIf]].concat();
+                self.key_column(&predicate.text, steps, ColumnType::Boolean)
+            });
+            let keys = definition.keys.iter().map(|key| match (&key.value, condition) {
+                (KeyValue::Column(at), _) => *at,
+                (KeyValue::Expression(program, ty), None) => self.key_column(&program.text, program.steps.clone(), *ty),
+                // The expression may fail for the rows that the predicate leaves out.
+                (KeyValue::Expression(program, ty), Some(condition)) => {
+                    let steps = [&[Step::Column(condition)], &program.steps[..], &[Step::OnlyIf]].concat();
+                    self.key_column(&program.text, steps, *ty)
+                }
+            });
+            index.columns = condition.into_iter().chain(keys).collect();
+        }
+        self.indexes.push(index);
+    }
+
+    /// Returns the position of the key column with these steps. Indexes share it.
+    fn key_column(&mut self, text: &str, steps: Vec<Step>, ty: ColumnType) -> usize {
+        let is_same = |column: &Column| column.hidden && column.expression.as_ref().is_some_and(|it| it.steps == steps);
+        if let Some(known) = self.columns.iter().position(is_same) {
+            return known;
+        }
+        let (at, program) = (self.columns.len(), Program { text: text.to_owned(), steps });
+        self.rewrites.derived.insert(at, program.clone());
+        let column = Column::new(format!("{KEY_COLUMN_PREFIX}{at}"), ty, true);
+        self.columns.push(Column {
+            hidden: true,
+            added: Some(Value::Null),
+            expression: Some(Box::new(program)),
+            ..column
+        });
+        at
+    }
+
+    /// Removes an index, with the constraint that makes it unique across replicasets and the key columns that no other
+    /// index has. Returns whether there were such columns.
+    pub fn remove_index(&mut self, name: &str) -> bool {
+        self.indexes.retain(|index| index.name != name);
+        self.constraints.global_unique.retain(|unique| self.indexes.iter().any(|index| index.id == unique.index));
+        let mut has_dropped = false;
+        for (at, column) in self.columns.iter_mut().enumerate() {
+            if column.is_key_column() && self.indexes.iter().all(|index| !index.columns.contains(&at)) {
+                has_dropped |= column.expression.take().is_some();
+                column.ty = column.ty.with_enum_as_text();
+            }
+        }
+        has_dropped
+    }
+
+    /// Checks an index that is about to be added.
+    ///
+    /// Errors: `InvalidStatement`.
+    pub fn validate_new_index(&self, index: &Index) -> Result<()> {
+        if !index.has_key_columns() {
+            return self.validate_index(index);
+        }
+        let mut after = self.clone();
+        after.add_index(index.clone());
+        after.validate()
+    }
+
+    pub(crate) fn validate_index_keys(&self, index: &Index) -> Result<()> {
+        let invalid =
+            |fault: &str| Err(Error::new(Code::InvalidStatement, format!("index \"{}\" {fault}", index.name)));
+        if index.definition.iter().flat_map(|definition| definition.columns()).any(|at| at >= self.columns.len()) {
+            return invalid("names a column that does not exist");
+        }
+        match index.is_built() {
+            true => self.validate_key("index", &index.columns),
+            false if index.unique || self.global_unique(index).is_some() || !index.columns.is_empty() => {
+                invalid("is not a B-tree, so it has no stored key and cannot be unique")
+            }
+            false => Ok(()),
+        }
+    }
+}

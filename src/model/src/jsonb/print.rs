@@ -1,0 +1,107 @@
+//! Prints values: as their normal text, and indented as by `jsonb_pretty`.
+
+use super::{DEPTH_MAX, Error, Jsonb, Result};
+use std::fmt::Write;
+
+/// The maximum size of an indented text, which may be hundreds of times that of the normal text.
+const INDENTED_BYTES_MAX: usize = 64 << 20;
+const INDENT: &str = "    ";
+
+impl Jsonb<'_> {
+    /// Returns the normal text.
+    ///
+    /// Errors: `TooDeep` if changes have nested the value so deeply that the text could not be read again.
+    pub fn to_text(&self) -> Result<String> {
+        let mut printer = Printer { out: String::new(), is_indented: false };
+        printer.value(self, 0).map(|()| printer.out)
+    }
+
+    /// Returns the text with a line for each element and member.
+    ///
+    /// Errors: `TooDeep`, `Limit`.
+    pub fn to_indented_text(&self) -> Result<String> {
+        let mut printer = Printer { out: String::new(), is_indented: true };
+        printer.value(self, 0).map(|()| printer.out)
+    }
+}
+
+struct Printer {
+    out: String,
+    is_indented: bool,
+}
+
+impl Printer {
+    fn value(&mut self, value: &Jsonb<'_>, depth: usize) -> Result<()> {
+        if depth > DEPTH_MAX {
+            return Err(Error::TooDeep);
+        }
+        match value {
+            Jsonb::Null => self.out.push_str("null"),
+            Jsonb::Boolean(truth) => self.out.push_str(if *truth { "true" } else { "false" }),
+            Jsonb::Number(digits) => self.out.push_str(digits),
+            Jsonb::String(text) => write_string(text, &mut self.out),
+            Jsonb::Array(items) => {
+                self.out.push('[');
+                for (at, item) in items.iter().enumerate() {
+                    self.begin_entry(at, depth + 1)?;
+                    self.value(item, depth + 1)?;
+                }
+                self.break_line(depth)?;
+                self.out.push(']');
+            }
+            Jsonb::Object(members) => {
+                self.out.push('{');
+                for (at, (key, member)) in members.iter().enumerate() {
+                    self.begin_entry(at, depth + 1)?;
+                    write_string(key, &mut self.out);
+                    self.out.push_str(": ");
+                    self.value(member, depth + 1)?;
+                }
+                self.break_line(depth)?;
+                self.out.push('}');
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_entry(&mut self, at: usize, depth: usize) -> Result<()> {
+        if at > 0 {
+            self.out.push_str(if self.is_indented { "," } else { ", " });
+        }
+        self.break_line(depth)
+    }
+
+    fn break_line(&mut self, depth: usize) -> Result<()> {
+        if !self.is_indented {
+            return Ok(());
+        }
+        if self.out.len() > INDENTED_BYTES_MAX {
+            return Err(Error::Limit("the result of jsonb_pretty takes more than 64 MiB"));
+        }
+        self.out.push('\n');
+        self.out.extend(std::iter::repeat_n(INDENT, depth));
+        Ok(())
+    }
+}
+
+/// Appends a JSON string, with quotes and escapes.
+pub fn write_string(text: &str, out: &mut String) {
+    out.push('"');
+    for c in text.chars() {
+        match c {
+            '"' => out.push_str("\\\""),
+            '\\' => out.push_str("\\\\"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\t' => out.push_str("\\t"),
+            '\u{8}' => out.push_str("\\b"),
+            '\u{c}' => out.push_str("\\f"),
+            c if c < ' ' => {
+                // Writing to a String cannot fail.
+                let _ = write!(out, "\\u{:04x}", u32::from(c));
+            }
+            c => out.push(c),
+        }
+    }
+    out.push('"');
+}

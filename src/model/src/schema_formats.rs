@@ -1,0 +1,63 @@
+//! Finds the schema changes that builds before format 11 cannot read or enforce.
+
+use crate::precision::rounded_digits;
+use crate::program::Program;
+use crate::schema::{Alteration, SchemaChange};
+use crate::table::{Column, Generated};
+use crate::types::{ColumnType, TypeSpelling};
+use crate::user_type::HasTypes;
+
+impl SchemaChange {
+    /// Whether this change, or a part of this batch, needs format 11.
+    pub fn needs_format_11(&self) -> bool {
+        self.parts().iter().any(|part| is_new_change(part) || part.has_program(has_new_type::<Program>))
+    }
+}
+
+fn is_new_change(change: &SchemaChange) -> bool {
+    match change {
+        SchemaChange::CreateTable { table } => table.columns.iter().any(is_new_column),
+        SchemaChange::AlterTable { alteration, .. } => is_new_alteration(alteration),
+        SchemaChange::CreateIndex { index, .. } => !index.is_column_list(),
+        SchemaChange::CreateSequence { sequence, .. } => sequence.cycle,
+        SchemaChange::CreateRoutine { routine, .. } => routine.is_strict || has_new_type(routine),
+        SchemaChange::Sequence(_)
+        | SchemaChange::Type(_)
+        | SchemaChange::CreateExtension { .. }
+        | SchemaChange::DropExtension { .. }
+        | SchemaChange::Comment { .. } => true,
+        _ => false,
+    }
+}
+
+fn is_new_alteration(alteration: &Alteration) -> bool {
+    match alteration {
+        Alteration::AddColumn { column } => is_new_column(column),
+        Alteration::SetType { ty, spelling, .. } | Alteration::Convert { ty, spelling, .. } => {
+            is_new_type(*ty, *spelling)
+        }
+        Alteration::RenameConstraint { .. }
+        | Alteration::AddUniqueUsingIndex { .. }
+        | Alteration::SetDomain { .. }
+        | Alteration::AddFilledColumn { .. }
+        | Alteration::DropPrimaryKey => true,
+        _ => false,
+    }
+}
+
+fn is_new_column(column: &Column) -> bool {
+    let sequence = column.generated.as_ref().and_then(Generated::sequence);
+    is_new_type(column.ty, column.spelling)
+        || sequence.is_some_and(|sequence| sequence.cycle)
+        || column.expression.is_some()
+}
+
+fn is_new_type(ty: ColumnType, spelling: Option<TypeSpelling>) -> bool {
+    ty.needs_format_11() || rounded_digits(spelling).is_some()
+}
+
+fn has_new_type<T: HasTypes>(definition: &T) -> bool {
+    let mut is_found = false;
+    definition.clone().visit_types(&mut |ty| is_found |= ty.needs_format_11());
+    is_found
+}

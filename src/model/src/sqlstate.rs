@@ -1,0 +1,147 @@
+//! SQLSTATEs: the five-character error codes of the SQL standard and of PostgreSQL, under PostgreSQL's names.
+
+use crate::error::Code;
+
+pub const SUCCESSFUL_COMPLETION: &str = "00000";
+pub const WARNING: &str = "01000";
+pub const CONNECTION_REJECTED: &str = "08004";
+pub const CONNECTION_FAILURE: &str = "08006";
+pub const PROTOCOL_VIOLATION: &str = "08P01";
+pub const FEATURE_NOT_SUPPORTED: &str = "0A000";
+pub const INVALID_GRANT_OPERATION: &str = "0LP01";
+pub const CARDINALITY_VIOLATION: &str = "21000";
+pub const DATA_EXCEPTION: &str = "22000";
+pub const STRING_DATA_RIGHT_TRUNCATION: &str = "22001";
+pub const NUMERIC_VALUE_OUT_OF_RANGE: &str = "22003";
+pub const NULL_VALUE_NOT_ALLOWED: &str = "22004";
+pub const INVALID_DATETIME_FORMAT: &str = "22007";
+pub const DATETIME_FIELD_OVERFLOW: &str = "22008";
+pub const SEQUENCE_GENERATOR_LIMIT_EXCEEDED: &str = "2200H";
+pub const DIVISION_BY_ZERO: &str = "22012";
+pub const INVALID_REGULAR_EXPRESSION: &str = "2201B";
+pub const CHARACTER_NOT_IN_REPERTOIRE: &str = "22021";
+pub const INVALID_PARAMETER_VALUE: &str = "22023";
+pub const INVALID_TEXT_REPRESENTATION: &str = "22P02";
+pub const INVALID_BINARY_REPRESENTATION: &str = "22P03";
+pub const BAD_COPY_FILE_FORMAT: &str = "22P04";
+pub const UNTRANSLATABLE_CHARACTER: &str = "22P05";
+pub const NOT_NULL_VIOLATION: &str = "23502";
+pub const FOREIGN_KEY_VIOLATION: &str = "23503";
+pub const UNIQUE_VIOLATION: &str = "23505";
+pub const CHECK_VIOLATION: &str = "23514";
+pub const INVALID_CURSOR_STATE: &str = "24000";
+pub const INVALID_TRANSACTION_STATE: &str = "25000";
+pub const ACTIVE_SQL_TRANSACTION: &str = "25001";
+pub const READ_ONLY_SQL_TRANSACTION: &str = "25006";
+pub const NO_ACTIVE_SQL_TRANSACTION: &str = "25P01";
+pub const IN_FAILED_SQL_TRANSACTION: &str = "25P02";
+pub const IDLE_IN_TRANSACTION_SESSION_TIMEOUT: &str = "25P03";
+pub const INVALID_SQL_STATEMENT_NAME: &str = "26000";
+pub const INVALID_AUTHORIZATION_SPECIFICATION: &str = "28000";
+pub const INVALID_PASSWORD: &str = "28P01";
+pub const DEPENDENT_OBJECTS_STILL_EXIST: &str = "2BP01";
+pub const INVALID_CURSOR_NAME: &str = "34000";
+pub const EXTERNAL_ROUTINE_EXCEPTION: &str = "38000";
+pub const INVALID_SAVEPOINT_SPECIFICATION: &str = "3B001";
+pub const INVALID_CATALOG_NAME: &str = "3D000";
+pub const INVALID_SCHEMA_NAME: &str = "3F000";
+pub const SERIALIZATION_FAILURE: &str = "40001";
+pub const STATEMENT_COMPLETION_UNKNOWN: &str = "40003";
+pub const DEADLOCK_DETECTED: &str = "40P01";
+pub const SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION: &str = "42000";
+pub const INSUFFICIENT_PRIVILEGE: &str = "42501";
+pub const SYNTAX_ERROR: &str = "42601";
+pub const DUPLICATE_COLUMN: &str = "42701";
+pub const AMBIGUOUS_COLUMN: &str = "42702";
+pub const UNDEFINED_COLUMN: &str = "42703";
+pub const UNDEFINED_OBJECT: &str = "42704";
+pub const DUPLICATE_OBJECT: &str = "42710";
+pub const DUPLICATE_ALIAS: &str = "42712";
+pub const DUPLICATE_FUNCTION: &str = "42723";
+pub const GROUPING_ERROR: &str = "42803";
+pub const DATATYPE_MISMATCH: &str = "42804";
+pub const WRONG_OBJECT_TYPE: &str = "42809";
+pub const INVALID_FOREIGN_KEY: &str = "42830";
+pub const CANNOT_COERCE: &str = "42846";
+pub const UNDEFINED_FUNCTION: &str = "42883";
+pub const GENERATED_ALWAYS: &str = "428C9";
+pub const UNDEFINED_TABLE: &str = "42P01";
+pub const UNDEFINED_PARAMETER: &str = "42P02";
+pub const DUPLICATE_CURSOR: &str = "42P03";
+pub const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
+pub const DUPLICATE_TABLE: &str = "42P07";
+pub const INVALID_COLUMN_REFERENCE: &str = "42P10";
+pub const INVALID_TABLE_DEFINITION: &str = "42P16";
+pub const INVALID_OBJECT_DEFINITION: &str = "42P17";
+pub const INDETERMINATE_DATATYPE: &str = "42P18";
+pub const INSUFFICIENT_RESOURCES: &str = "53000";
+pub const DISK_FULL: &str = "53100";
+pub const OUT_OF_MEMORY: &str = "53200";
+pub const TOO_MANY_CONNECTIONS: &str = "53300";
+pub const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
+pub const OBJECT_NOT_IN_PREREQUISITE_STATE: &str = "55000";
+pub const CANT_CHANGE_RUNTIME_PARAM: &str = "55P02";
+pub const LOCK_NOT_AVAILABLE: &str = "55P03";
+pub const QUERY_CANCELED: &str = "57014";
+pub const ADMIN_SHUTDOWN: &str = "57P01";
+pub const CANNOT_CONNECT_NOW: &str = "57P03";
+pub const IDLE_SESSION_TIMEOUT: &str = "57P05";
+pub const RAISE_EXCEPTION: &str = "P0001";
+pub const NO_DATA_FOUND: &str = "P0002";
+pub const TOO_MANY_ROWS: &str = "P0003";
+pub const INTERNAL_ERROR: &str = "XX000";
+pub const DATA_CORRUPTED: &str = "XX001";
+
+impl Code {
+    /// The SQLSTATE of errors with this code, unless they carry a more precise one.
+    pub fn sqlstate(self) -> &'static str {
+        match self {
+            Code::Internal => INTERNAL_ERROR,
+            Code::Config | Code::Argument | Code::IdempotencyMismatch => INVALID_PARAMETER_VALUE,
+            Code::AccessDenied => INSUFFICIENT_PRIVILEGE,
+            Code::Unsupported => FEATURE_NOT_SUPPORTED,
+            Code::NotReady => CANNOT_CONNECT_NOW,
+            Code::Syntax => SYNTAX_ERROR,
+            Code::NoSuchTable => UNDEFINED_TABLE,
+            Code::NoSuchColumn => UNDEFINED_COLUMN,
+            Code::NoSuchIndex | Code::NoSuchRole | Code::NoSuchTask | Code::NoSuchInstance | Code::NoSuchReplicaset => {
+                UNDEFINED_OBJECT
+            }
+            Code::NoSuchFunction => UNDEFINED_FUNCTION,
+            Code::AlreadyExists => DUPLICATE_TABLE,
+            Code::NameTaken => DUPLICATE_OBJECT,
+            Code::InvalidStatement => SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION,
+            Code::WrongType => DATATYPE_MISMATCH,
+            Code::NullViolation => NOT_NULL_VIOLATION,
+            Code::DuplicateKey => UNIQUE_VIOLATION,
+            Code::ValueOutOfRange => NUMERIC_VALUE_OUT_OF_RANGE,
+            Code::DivisionByZero => DIVISION_BY_ZERO,
+            Code::CheckViolation => CHECK_VIOLATION,
+            Code::InUse => DEPENDENT_OBJECTS_STILL_EXIST,
+            Code::StaleToken => OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Code::ForeignKeyViolation => FOREIGN_KEY_VIOLATION,
+            Code::TransactionAborted => IN_FAILED_SQL_TRANSACTION,
+            Code::NoSuchTransaction | Code::NeedsTransaction => NO_ACTIVE_SQL_TRANSACTION,
+            Code::LimitExceeded => PROGRAM_LIMIT_EXCEEDED,
+            Code::Timeout | Code::Cancelled => QUERY_CANCELED,
+            Code::Unknown => STATEMENT_COMPLETION_UNKNOWN,
+            Code::QueueFull | Code::Storage => INSUFFICIENT_RESOURCES,
+            Code::Conflict
+            | Code::NoLeader
+            | Code::NoMaster
+            | Code::WrongBucket
+            | Code::BucketLocked
+            | Code::Unreachable
+            | Code::SchemaChanged
+            | Code::SchemaAborted
+            | Code::TooFewInSync
+            | Code::RowLocked => SERIALIZATION_FAILURE,
+            Code::ForeignCluster => CONNECTION_REJECTED,
+            Code::LockNotAvailable => LOCK_NOT_AVAILABLE,
+            Code::Deadlock => DEADLOCK_DETECTED,
+            Code::Corrupted => DATA_CORRUPTED,
+            Code::Procedure => RAISE_EXCEPTION,
+            Code::RoleFailed => EXTERNAL_ROUTINE_EXCEPTION,
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The rows of `pg_stat_activity`, `pg_stat_ssl` and `pg_locks`, and the blockers of sessions, from the instances that
+//! answer.
+
+use super::cluster::{self, Owners, SessionInfo};
+use crate::bridge;
+use crate::query::{advisory, transaction_tables};
+use crate::storage::transactions::deadlocks::collect_waits;
+use catalog::{Identity, State};
+use model::access::MONITOR;
+use model::{LockMode, Result, Value};
+use postgres::oids;
+use sql::front::parse::secrets::mask_passwords;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use transactions::advisory::{Key, Owner, pid_of};
+
+/// A session that waits for a lock.
+struct Waiter {
+    /// PostgreSQL's `wait_event`.
+    event: &'static str,
+    blockers: Vec<Owner>,
+}
+
+/// Returns the sessions that wait for locks, by their pids.
+fn waiters() -> Result<BTreeMap<i32, Waiter>> {
+    let row_waits = collect_waits()?;
+    let owners = if row_waits.is_empty() { Owners::default() } else { Owners::collect()? };
+    let for_rows = row_waits.into_iter().map(|wait| {
+        let blockers = wait.blockers.into_iter().map(|id| owners.of(id)).collect();
+        (owners.of(wait.waiter), Waiter { event: "transactionid", blockers })
+    });
+    let for_advisory = advisory::list(false)
+        .into_iter()
+        .map(|info| (info.claim.owner, Waiter { event: "advisory", blockers: info.blockers.unwrap_or_default() }));
+    Ok(for_rows.chain(for_advisory).filter_map(|(owner, waiter)| Some((pid_of(owner)?, waiter))).collect())
+}
+
+/// Returns the result of `pg_blocking_pids` for each session that waits. A blocker without a session is 0, as a
+/// prepared transaction is in PostgreSQL.
+pub fn blocking_pids() -> Result<BTreeMap<i32, Vec<i32>>> {
+    let pids = |waiter: Waiter| {
+        let mut pids: Vec<i32> = waiter.blockers.into_iter().map(|owner| pid_of(owner).unwrap_or(0)).collect();
+        pids.sort_unstable();
+        pids.dedup();
+        pids
+    };
+    Ok(waiters()?.into_iter().map(|(pid, waiter)| (pid, pids(waiter))).collect())
+}
+
+fn text(text: impl Into<String>) -> Value {
+    Value::Text(text.into())
+}
+
+fn integer(number: impl Into<i64>) -> Value {
+    Value::Integer(number.into())
+}
+
+/// Builds `pg_stat_activity` for a user.
+pub async fn activity_rows(by: Identity) -> Result<Vec<Vec<Value>>> {
+    let (mut sessions, waiters) = bridge::on_tx_fiber(|| Ok((cluster::sessions()?, waiters()?))).await?;
+    sessions.sort_by_key(|session| session.pid);
+    let row = |session: SessionInfo| activity_row(&session, waiters.get(&session.pid), may_watch(&by, &session));
+    Ok(sessions.into_iter().map(row).collect())
+}
+
+fn may_watch(by: &Identity, session: &SessionInfo) -> bool {
+    by.is_admin() || by.has_role(MONITOR) || by.has_role(session.role)
+}
+
+/// Builds `pg_stat_ssl` for a user. Its last columns, about the client's certificate, are NULL.
+pub async fn encryption_rows(by: Identity) -> Result<Vec<Vec<Value>>> {
+    let mut sessions = bridge::on_tx_fiber(cluster::sessions).await?;
+    sessions.retain(|session| may_watch(&by, session));
+    sessions.sort_by_key(|session| session.pid);
+    let row = |session: SessionInfo| {
+        let mut row = vec![integer(session.pid), Value::Boolean(session.encryption.is_some())];
+        if let Some((version, cipher, key_bits)) = session.encryption {
+            row.extend([text(version), text(cipher), integer(key_bits)]);
+        }
+        row
+    };
+    Ok(sessions.into_iter().map(row).collect())
+}
+
+fn activity_row(session: &SessionInfo, waiter: Option<&Waiter>, is_visible: bool) -> Vec<Value> {
+    let time = |us: Option<i64>| us.map_or(Value::Null, Value::TimestampTz);
+    let wait = match waiter {
+        Some(waiter) => [text("Lock"), text(waiter.event)],
+        None if session.state == "active" => [Value::Null, Value::Null],
+        None => [text("Client"), text("ClientRead")],
+    };
+    let public = [
+        integer(oids::DATABASE),
+        text(&session.database),
+        integer(session.pid),
+        Value::Null, // leader_pid
+        integer(oids::of_role(session.role)),
+        text(&session.user),
+        text(&session.application),
+    ];
+    let [wait_event_type, wait_event] = wait;
+    let private = [
+        text(session.peer.ip().to_canonical().to_string()),
+        Value::Null, // client_hostname
+        integer(session.peer.port()),
+        time(Some(session.connected_us)),
+        time(session.transaction_start_us),
+        time(session.query_start_us),
+        time(Some(session.state_change_us)),
+        wait_event_type,
+        wait_event,
+        text(&session.state),
+        Value::Null, // backend_xid
+        Value::Null, // backend_xmin
+        Value::Null, // query_id
+    ];
+    let last = match is_visible {
+        true => [text(mask_passwords(&session.query)), text("client backend")],
+        false => [text("<insufficient privilege>"), Value::Null],
+    };
+    let private = private.map(|value| if is_visible { value } else { Value::Null });
+    public.into_iter().chain(private).chain(last).collect()
+}
+
+/// The object of a lock.
+enum Locked {
+    /// A row, or a value of a unique index, of the table with this OID.
+    Tuple(u32),
+    Advisory(Key),
+}
+
+/// Builds `pg_locks`. Every user sees all of it, as in PostgreSQL; it has no keys of rows.
+pub async fn lock_rows(state: Arc<State>) -> Result<Vec<Vec<Value>>> {
+    let collect = || Ok((transaction_tables::locks()?, Owners::collect()?, advisory::list(true)));
+    let (on_rows, owners, advisory) = bridge::on_tx_fiber(collect).await?;
+    let on_rows = on_rows.into_iter().filter_map(|lock| {
+        let locked = Locked::Tuple(oids::of_table(state.schema.tables.get(&lock.table)?));
+        Some(lock_row(&locked, owners.of(lock.id), tuple_mode_name(lock.mode), lock.blockers.is_none()))
+    });
+    let advisory = advisory.into_iter().map(|info| {
+        let (claim, is_granted) = (info.claim, info.blockers.is_none());
+        lock_row(&Locked::Advisory(claim.key), claim.owner, advisory::mode_name(claim.is_shared), is_granted)
+    });
+    Ok(on_rows.chain(advisory).collect())
+}
+
+fn tuple_mode_name(mode: LockMode) -> &'static str {
+    match mode {
+        LockMode::KeyShare => "AccessShareLock",
+        LockMode::Share => "RowShareLock",
+        LockMode::NoKeyUpdate => "ExclusiveLock",
+        LockMode::Update => "AccessExclusiveLock",
+    }
+}
+
+fn lock_row(locked: &Locked, owner: Owner, mode: &str, is_granted: bool) -> Vec<Value> {
+    let (kind, relation, numbers) = match *locked {
+        Locked::Tuple(table) => ("tuple", integer(table), None),
+        Locked::Advisory(Key::One(key)) => ("advisory", Value::Null, Some([(key >> 32) as u32, key as u32, 1])),
+        Locked::Advisory(Key::Two(first, second)) => {
+            ("advisory", Value::Null, Some([first.cast_unsigned(), second.cast_unsigned(), 2]))
+        }
+    };
+    let [classid, objid, objsubid] = numbers.map_or([const { Value::Null }; 3], |numbers| numbers.map(integer));
+    let pid = pid_of(owner);
+    vec![
+        text(kind),
+        integer(oids::DATABASE),
+        relation,
+        Value::Null, // page
+        Value::Null, // tuple
+        Value::Null, // virtualxid
+        Value::Null, // transactionid
+        classid,
+        objid,
+        objsubid,
+        text(pid.map_or_else(|| owner.to_string(), |pid| format!("{pid}/0"))),
+        pid.map_or(Value::Null, integer),
+        text(mode),
+        Value::Boolean(is_granted),
+        Value::Boolean(false), // fastpath
+        Value::Null,           // waitstart
+    ]
+}

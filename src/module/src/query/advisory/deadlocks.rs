@@ -1,0 +1,53 @@
+//! Finds the deadlocks that involve advisory locks. Their cycles may also have waits for rows.
+//!
+//! The masters cannot see these cycles, so the victim is always a request for an advisory lock.
+
+use crate::query::activity::cluster::Owners;
+use crate::storage::transactions::deadlocks::collect_waits;
+use model::{InstanceName, Result};
+use transactions::advisory::{ClaimId, ClaimInfo};
+use transactions::deadlock::{self, Wait};
+
+/// The place of advisory waits in the graph. No instance has this name.
+fn table_name() -> InstanceName {
+    "".into()
+}
+
+/// Returns the claims to fail. `waiting` lists the claims that wait now.
+pub fn victims(waiting: &dyn Fn() -> Vec<ClaimInfo>) -> Result<Vec<ClaimId>> {
+    let earlier = all_waits(&waiting())?;
+    if victim_serials(&earlier).is_empty() {
+        return Ok(Vec::new());
+    }
+    let claims = waiting();
+    let serials = victim_serials(&deadlock::lasting(&earlier, all_waits(&claims)?));
+    Ok(claims.iter().filter(|info| serials.contains(&info.serial)).map(|info| info.claim.id()).collect())
+}
+
+fn victim_serials(waits: &[Wait]) -> Vec<u64> {
+    let advisory = deadlock::victims(waits).into_iter().filter(|wait| wait.instance == table_name());
+    advisory.map(|wait| wait.number).collect()
+}
+
+/// Returns the graph of waits, in which sessions stand for their transactions.
+fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
+    if claims.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut waits = collect_waits()?;
+    if !waits.is_empty() {
+        let owners = Owners::collect()?;
+        for wait in &mut waits {
+            std::iter::once(&mut wait.waiter).chain(&mut wait.blockers).for_each(|id| *id = owners.of(*id));
+            wait.started_us = i64::MIN;
+        }
+    }
+    waits.extend(claims.iter().map(|info| Wait {
+        waiter: info.claim.owner,
+        started_us: info.serial.cast_signed(),
+        instance: table_name(),
+        number: info.serial,
+        blockers: info.blockers.clone().unwrap_or_default(),
+    }));
+    Ok(waits)
+}

@@ -1,0 +1,57 @@
+//! Carries out the SQL functions that act on sessions and advisory locks.
+
+use super::ClusterAdapter;
+use crate::bridge;
+use crate::host::Deadline;
+use crate::query::activity::cluster::{self, Signal, SignalOutcome};
+use crate::query::advisory::{self, Locking};
+use crate::router::coordinator::Statement;
+use catalog::Identity;
+use model::{Result, sqlstate};
+use postgres::session::{ClientSession, Notice, Severity};
+use sql::cluster::ServerCall;
+use std::time::Instant;
+
+impl ClusterAdapter {
+    /// A call may wait for long, so it has a fiber of its own.
+    pub(super) async fn run_server_call(&self, call: ServerCall, deadline: Instant) -> Result<bool> {
+        let (key, client, last_timeout) = (self.statement_key()?, self.client_session.clone(), self.last_timeout());
+        let by = self.admission.user().map_or_else(Identity::admin, |user| user.identity.clone());
+        bridge::on_own_fiber("pico_server_call", move || {
+            let result = run(call, (client.as_deref(), &key.statement()?), &by, Deadline::at(deadline));
+            result.inspect_err(|error| last_timeout.record(error))
+        })
+        .await
+    }
+}
+
+fn run(
+    call: ServerCall,
+    (client, statement): (Option<&ClientSession>, &Statement),
+    by: &Identity,
+    deadline: Deadline,
+) -> Result<bool> {
+    let session = || client.ok_or_else(advisory::no_session_error);
+    let signal = |pid, signal| {
+        let message = match cluster::signal(by, pid, signal, deadline)? {
+            SignalOutcome::Delivered => return Ok(true),
+            SignalOutcome::NoSuchSession => format!("there is no session with pid {pid}"),
+            SignalOutcome::StillRunning => format!("session {pid} has not ended within the timeout"),
+        };
+        client.inspect(|it| it.notify(Notice { severity: Severity::Warning, sqlstate: sqlstate::WARNING, message }));
+        Ok(false)
+    };
+    match call {
+        ServerCall::Lock { lock, is_for_transaction, waits } => {
+            advisory::lock((client, statement), lock, Locking { is_for_transaction, waits }, deadline)
+        }
+        ServerCall::Unlock(lock) => {
+            // A repetition of the statement would release the lock twice.
+            statement.begin_program();
+            session().map(|client| advisory::unlock(client, lock))
+        }
+        ServerCall::UnlockAll => session().map(advisory::unlock_all).map(|()| true),
+        ServerCall::Cancel { pid } => signal(pid, Signal::Cancel),
+        ServerCall::Terminate { pid, wait_ms } => signal(pid, Signal::Terminate { wait_ms }),
+    }
+}

@@ -1,0 +1,45 @@
+//! The transactions of PostgreSQL clients. Each belongs to a connection, which enforces its idle timeout and ends it
+//! when the client leaves or the instance stops.
+
+use super::{Interactive, OPEN, abandon_all, open_interactive};
+use crate::host::session::Settings;
+use crate::host::{Deadline, Session};
+use model::{Code, Error, Result, TransactionId, TransactionModes};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Longer than any process lives.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// Errors: `LimitExceeded`; `AccessDenied` for a user that was dropped; `NotReady` while the cluster is being upgraded.
+pub fn begin(session: &Session, modes: TransactionModes, deadline: Deadline) -> Result<TransactionId> {
+    // Each statement brings the session's current lock timeout.
+    let session = session.with_settings(Settings { idle_timeout: Some(IDLE_TIMEOUT), ..Settings::default() });
+    open_interactive(&session, modes, Deadline::NEVER, deadline).map(|it| it.transaction.id)
+}
+
+fn find(id: TransactionId) -> Option<Rc<Interactive>> {
+    OPEN.with_borrow(|open| open.get(&id).cloned())
+}
+
+/// Aborts a transaction for an error that has occurred between its calls.
+pub fn abort(id: TransactionId) {
+    if let Some(interactive) = find(id).filter(|it| it.aborted_by.get().is_none()) {
+        interactive.abort(Code::InvalidStatement);
+        interactive.transaction.state.set("aborted");
+    }
+}
+
+/// Rolls back a transaction between its calls, unless it has ended. Its locks are free when this returns.
+pub fn roll_back(id: TransactionId) {
+    find(id).inspect(|interactive| interactive.end());
+}
+
+/// Rolls back the transaction of a closed connection in the background, even in the middle of a call. Does not yield.
+pub fn abandon(id: TransactionId) {
+    if find(id).is_some() {
+        abandon_all(&Error::new(Code::Cancelled, "the transaction's connection was closed"), |it| {
+            it.transaction.id == id
+        });
+    }
+}

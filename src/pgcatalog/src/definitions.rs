@@ -1,0 +1,216 @@
+//! The SQL text of defaults, constraints and routines, as PostgreSQL prints it. ORMs parse these texts.
+
+use crate::names::{identifier, string};
+use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
+use crate::snapshot::Catalog;
+use model::routine::{Parameter, Returns, RoutineKind};
+use model::{Column, ColumnType, Deferral, ForeignKey, Generated, Program, ReferentialAction, Routine, Table, Value};
+use postgres::oids;
+use postgres::types::Type;
+
+/// Prints a constant. A number has the type that its literal would have; other values have the type `ty`.
+pub fn constant(value: &Value, ty: Type) -> String {
+    let typed = |text: &str, ty: Type| match ty {
+        // Its name needs the catalog.
+        ty if ty.is_user_defined() => string(text),
+        // `character` alone would mean a length of 1.
+        Type::BPCHAR => format!("{}::bpchar", string(text.trim_end_matches(' '))),
+        ty => format!("{}::{ty}", string(text)),
+    };
+    let number = |digits: &str| match (digits.parse::<i32>(), digits.parse::<i64>()) {
+        (Ok(0..), _) => digits.to_owned(),
+        (Ok(_), _) => typed(digits, Type::INT4),
+        (_, Ok(_)) => typed(digits, Type::INT8),
+        _ if digits.contains('.') && !digits.starts_with('-') => digits.to_owned(),
+        _ => typed(digits, Type::NUMERIC),
+    };
+    match value {
+        Value::Null | Value::Boolean(_) => value.to_string(),
+        Value::Double(float) if !float.is_finite() => typed(&float.to_string().replace("inf", "Infinity"), ty),
+        Value::Double(float) if ty == Type::FLOAT4 => number(&(*float as f32).to_string()),
+        Value::Integer(_) | Value::Double(_) | Value::Decimal(_) => number(&value.to_string()),
+        Value::Text(text) => typed(text, ty),
+        Value::Array(items) => typed(&model::array::to_text(items, ty == Type::FLOAT4_ARRAY), ty),
+        Value::Bytes(bytes) => {
+            typed(&bytes.iter().fold("\\x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")), ty)
+        }
+        other => typed(&other.to_string(), ty),
+    }
+}
+
+pub fn column_list(table: &Table, positions: &[usize]) -> String {
+    positions.iter().map(|at| identifier(&table.columns[*at].name)).collect::<Vec<_>>().join(", ")
+}
+
+/// The words of an action, and its letter in `pg_constraint`.
+pub fn action(action: ReferentialAction) -> (&'static str, char) {
+    match action {
+        ReferentialAction::NoAction => ("NO ACTION", 'a'),
+        ReferentialAction::Restrict => ("RESTRICT", 'r'),
+        ReferentialAction::Cascade => ("CASCADE", 'c'),
+        ReferentialAction::SetNull => ("SET NULL", 'n'),
+        ReferentialAction::SetDefault => ("SET DEFAULT", 'd'),
+    }
+}
+
+/// The stored positions of the columns that ON DELETE sets, if it lists any.
+pub fn columns_set_on_delete(key: &ForeignKey) -> Option<Vec<usize>> {
+    (!key.delete_set_parts.is_empty()).then(|| key.delete_set_parts.iter().map(|part| key.columns[*part]).collect())
+}
+
+fn foreign_key(table: &Table, key: &ForeignKey, parent: &Table, parent_name: &str) -> String {
+    let (own, referenced) = (column_list(table, &key.columns), column_list(parent, &key.parent_columns));
+    let on =
+        |event: &str, what| (what != ReferentialAction::NoAction).then(|| format!("ON {event} {}", action(what).0));
+    let clauses = [
+        Some(format!("FOREIGN KEY ({own}) REFERENCES {parent_name}({referenced})")),
+        key.is_match_full.then(|| "MATCH FULL".to_owned()),
+        on("UPDATE", key.on_update),
+        on("DELETE", key.on_delete),
+        columns_set_on_delete(key).map(|columns| format!("({})", column_list(table, &columns))),
+        (key.deferral != Deferral::NotDeferrable).then(|| "DEFERRABLE".to_owned()),
+        (key.deferral == Deferral::InitiallyDeferred).then(|| "INITIALLY DEFERRED".to_owned()),
+        (!key.is_valid).then(|| "NOT VALID".to_owned()),
+    ];
+    clauses.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+impl Catalog {
+    /// Prints a stored default. A decimal has been given its column's scale, which its literal rarely had.
+    pub(crate) fn stored_constant(&self, value: &Value, ty: Type) -> String {
+        match value {
+            Value::Decimal(decimal) => {
+                let shortest =
+                    (0..decimal.scale).find_map(|scale| decimal.rescaled(scale).filter(|short| short == decimal));
+                constant(&Value::Decimal(shortest.unwrap_or(*decimal)), ty)
+            }
+            value if ty.is_user_defined() => format!("{}::{}", constant(value, ty), self.sql_name(ty)),
+            value => constant(value, ty),
+        }
+    }
+
+    /// Prints the name of an object of `public`.
+    pub(crate) fn public_name(&self, name: &str) -> String {
+        format!("{}{}", if self.names_schema { "public." } else { "" }, identifier(name))
+    }
+
+    pub(crate) fn expression_text(&self, table: &Table, program: &Program, is_pretty: bool) -> String {
+        self.sql.print_expression(&program.text, table, is_pretty, self.names_schema)
+    }
+
+    pub(crate) fn default_text(&self, table: &Table, column: &Column, is_pretty: bool) -> Option<String> {
+        let next_of = |sequence: &str| format!("nextval({}::regclass)", string(&self.public_name(sequence)));
+        if let Some(program) = column.generation_expression() {
+            return Some(self.expression_text(table, program, is_pretty));
+        }
+        match column.generated.as_ref() {
+            _ if !objects::has_default(column) => None,
+            None => column.default.as_ref().map(|value| self.stored_constant(value, Type::of_declared(column).0)),
+            Some(Generated::Computed(program)) => Some(self.expression_text(table, program, is_pretty)),
+            Some(Generated::NextOf { name, .. }) => Some(next_of(name)),
+            Some(Generated::Identity { sequence, .. }) => {
+                Some(next_of(&self.class(oids::of_sequence(sequence.id))?.name))
+            }
+        }
+    }
+
+    /// The condition of the CHECK constraint at a position in `Table::checks`.
+    pub(crate) fn check_text(&self, table: &Table, at: usize, is_pretty: bool) -> String {
+        self.expression_text(table, &table.checks[at].program, is_pretty)
+    }
+
+    /// The query of a user's view.
+    pub(crate) fn view_text(&self, class: &Class, is_pretty: bool) -> Option<String> {
+        let ClassKind::View(view, _) = &class.kind else { return None };
+        Some(self.sql.print_view(view, is_pretty, self.names_schema) + ";")
+    }
+
+    pub(crate) fn constraint_text(&self, constraint: &Constraint, is_pretty: bool) -> String {
+        let table = &constraint.table;
+        match &constraint.kind {
+            ConstraintKind::Key(key) if key.is_primary => format!("PRIMARY KEY ({})", column_list(table, &key.columns)),
+            ConstraintKind::Key(key) => format!("UNIQUE ({})", column_list(table, &key.columns)),
+            ConstraintKind::Check(at) => format!("CHECK ({})", self.check_text(table, *at, is_pretty)),
+            ConstraintKind::Foreign(key, parent) => foreign_key(table, key, parent, &self.public_name(&parent.name)),
+        }
+    }
+}
+
+/// The type of a routine's parameter or result. PostgreSQL keeps no modifiers there.
+pub fn plain_type(ty: ColumnType) -> Type {
+    Type::of_column(ty).0
+}
+
+pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<String> {
+    parameter.default.as_ref().map(|value| catalog.stored_constant(value, plain_type(parameter.ty)))
+}
+
+pub fn parameters(catalog: &Catalog, routine: &Routine, with_defaults: bool) -> String {
+    let mode = if routine.kind == RoutineKind::Procedure { "IN " } else { "" };
+    let text = |parameter: &Parameter| {
+        let name = if is_named(parameter) { identifier(&parameter.name) + " " } else { String::new() };
+        let default =
+            parameter_default(catalog, parameter).filter(|_| with_defaults).map(|value| format!(" DEFAULT {value}"));
+        format!("{mode}{name}{}{}", catalog.sql_name(plain_type(parameter.ty)), default.unwrap_or_default())
+    };
+    routine.parameters.iter().map(text).collect::<Vec<_>>().join(", ")
+}
+
+/// A parameter without a name is stored under its placeholder, such as `$1`.
+pub fn is_named(parameter: &Parameter) -> bool {
+    !parameter.name.starts_with('$')
+}
+
+pub fn result_columns(routine: &Routine) -> &[(String, ColumnType)] {
+    match &routine.returns {
+        Returns::Rows(columns) => columns,
+        Returns::Nothing | Returns::Value(_) => &[],
+    }
+}
+
+pub fn result_type(routine: &Routine) -> Type {
+    match (&routine.returns, result_columns(routine)) {
+        (Returns::Nothing, _) => Type::VOID,
+        (Returns::Value(ty), _) | (_, [(_, ty)]) => plain_type(*ty),
+        _ => Type::RECORD,
+    }
+}
+
+/// The text after RETURNS, if the routine has the clause.
+pub fn result(catalog: &Catalog, routine: &Routine) -> Option<String> {
+    let column =
+        |(name, ty): &(String, ColumnType)| format!("{} {}", identifier(name), catalog.sql_name(plain_type(*ty)));
+    match &routine.returns {
+        Returns::Nothing => None,
+        Returns::Value(ty) => Some(catalog.sql_name(plain_type(*ty))),
+        Returns::Rows(columns) => Some(format!("TABLE({})", columns.iter().map(column).collect::<Vec<_>>().join(", "))),
+    }
+}
+
+/// The statement that creates the routine.
+pub fn routine(catalog: &Catalog, routine: &Routine) -> String {
+    let (name, kind) = (identifier(&routine.name), routine.kind.to_string());
+    let mut tag = format!("${kind}");
+    while routine.body.contains(&tag) {
+        tag.push('x');
+    }
+    let place = routine.place.as_ref().map(|place| {
+        let key: Vec<String> = place.parameters.iter().map(|name| identifier(name)).collect();
+        format!(" ON TABLE {} ({})", identifier(&place.table), key.join(", "))
+    });
+    let attributes = [(routine.is_strict, " STRICT"), (routine.as_owner, " SECURITY DEFINER")];
+    let attributes: String = attributes.into_iter().filter_map(|(is_set, words)| is_set.then_some(words)).collect();
+    let lines = [
+        Some(format!(
+            "CREATE OR REPLACE {} public.{name}({})",
+            kind.to_uppercase(),
+            parameters(catalog, routine, true)
+        )),
+        result(catalog, routine).map(|result| format!(" RETURNS {result}")),
+        Some(format!(" LANGUAGE {}", routine.language.name())),
+        Some(attributes).filter(|attributes| !attributes.is_empty()),
+        place,
+        Some(format!("AS {tag}${}{tag}$", routine.body)),
+    ];
+    lines.into_iter().flatten().map(|line| line + "\n").collect()
+}

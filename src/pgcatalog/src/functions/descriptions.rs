@@ -1,0 +1,165 @@
+//! The functions that return the definitions of objects, their names and their comments. All return NULL for an OID
+//! that no object of the right kind has.
+
+use super::{Call, found};
+use crate::comments::COMMENTED_CATALOGS;
+use crate::names::identifier;
+use crate::objects::{Class, ClassKind};
+use crate::{builtins, definitions};
+use model::{Code, Error, Generated, Result, Rights, Table, Value};
+use postgres::oids;
+use postgres::types::Type;
+
+fn table_of(class: Option<&Class>) -> Option<&Table> {
+    match &class?.kind {
+        ClassKind::Table(table) => Some(table),
+        _ => None,
+    }
+}
+
+pub fn format_type(call: &Call<'_>) -> Result<Value> {
+    let (oid, has_modifier) = (call.oid(0)?, call.arguments.get(1).is_some_and(|modifier| !modifier.is_null()));
+    let modifier =
+        if has_modifier { Some(i32::try_from(call.integer(1)?).map_err(|_| call.wrong_type())?) } else { None };
+    found(match Type(oid) {
+        Type(0) => "-".to_owned(),
+        _ => call.catalog.type_name(oid, modifier).unwrap_or_else(|| "???".to_owned()),
+    })
+}
+
+pub fn type_list(call: &Call<'_>) -> Result<Value> {
+    let Value::Array(oids) = call.catalog.cast(call.arguments[0].clone(), Type::UNKNOWN, Type::OIDVECTOR)? else {
+        return Err(call.wrong_type());
+    };
+    let names = oids.into_iter().map(|oid| match call.catalog.cast(oid, Type::REGTYPE, Type::TEXT)? {
+        Value::Text(name) => Ok(name),
+        _ => Err(call.wrong_type()),
+    });
+    found(names.collect::<Result<Vec<_>>>()?.join(", "))
+}
+
+pub fn user_name(call: &Call<'_>) -> Result<Value> {
+    let oid = call.oid(0)?;
+    found(call.catalog.role(oid).map_or_else(|| format!("unknown (OID={oid})"), |role| role.name.clone()))
+}
+
+pub fn object_comment(call: &Call<'_>) -> Result<Value> {
+    let oid = call.oid(0)?;
+    if call.arguments.len() > 1 {
+        return found(call.catalog.object_comment(call.text(1)?, oid));
+    }
+    found(COMMENTED_CATALOGS.into_iter().find_map(|name| call.catalog.object_comment(name, oid)))
+}
+
+pub fn column_comment(call: &Call<'_>) -> Result<Value> {
+    let (oid, number) = (call.oid(0)?, call.integer(1)?);
+    if number == 0 {
+        return found(call.catalog.object_comment("pg_class", oid));
+    }
+    found(call.catalog.class(oid).and_then(|class| call.catalog.column_comment(class, number)))
+}
+
+pub fn constraint(call: &Call<'_>) -> Result<Value> {
+    let (constraint, is_pretty) = (call.catalog.objects().constraints.get(&call.oid(0)?), call.flag(1)?);
+    let oid = call.oid(0)?;
+    let of_domain = || {
+        call.catalog
+            .domain_checks()
+            .find(|(known, ..)| *known == oid)
+            .map(|(.., check)| format!("CHECK ({})", check.program.text))
+    };
+    found(constraint.map(|constraint| call.catalog.constraint_text(constraint, is_pretty)).or_else(of_domain))
+}
+
+/// A stored expression is SQL text already. Its pretty form is printed from the definition that it came from, so that
+/// no text of a caller is ever parsed.
+pub fn expression(call: &Call<'_>) -> Result<Value> {
+    let (catalog, text, is_pretty) = (call.catalog, call.text(0)?, call.flag(2)?);
+    let table = table_of(catalog.class(call.oid(1)?)).filter(|_| is_pretty && text.contains('('));
+    let pretty = table.and_then(|table| {
+        let mut computed =
+            table.columns.iter().filter(|column| matches!(column.generated, Some(Generated::Computed(_))));
+        match computed.find(|column| catalog.default_text(table, column, false).as_deref() == Some(text)) {
+            Some(column) => catalog.default_text(table, column, true),
+            None => {
+                let program = table.row_programs().find(|it| catalog.expression_text(table, it, false) == text)?;
+                Some(catalog.expression_text(table, program, true))
+            }
+        }
+    });
+    found(pretty.as_deref().unwrap_or(text))
+}
+
+/// With a column's number that is not 0, only that column of the index.
+pub fn index(call: &Call<'_>) -> Result<Value> {
+    let number = if call.arguments.len() > 1 { call.integer(1)? } else { 0 };
+    let Some(Class { name, kind: ClassKind::Index(key), .. }) = call.catalog.class(call.oid(0)?) else {
+        return Ok(Value::Null);
+    };
+    if number == 0 {
+        return found(call.catalog.index_text(name, key, call.flag(2)?));
+    }
+    let mut columns = call.catalog.index_columns(key, call.flag(2)?).into_iter();
+    found(usize::try_from(number).ok().and_then(|number| columns.nth(number - 1)).unwrap_or_default())
+}
+
+/// A line width as the second argument asks for the pretty form.
+pub fn view(call: &Call<'_>) -> Result<Value> {
+    let is_pretty = matches!(call.arguments.get(1), Some(Value::Integer(_))) || call.flag(1)?;
+    found(call.class(0)?.and_then(|class| call.catalog.view_text(class, is_pretty)))
+}
+
+pub fn rule(call: &Call<'_>) -> Result<Value> {
+    let (oid, is_pretty) = (call.oid(0)?, call.flag(1)?);
+    let view = call.catalog.class(oid - oid % oids::VIEW_BLOCK).filter(|view| oids::of_rule(view.oid) == oid);
+    found(view.and_then(|view| {
+        let (schema, query) = (if is_pretty { "" } else { "public." }, call.catalog.view_text(view, is_pretty)?);
+        Some(format!(
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}{} DO INSTEAD {query}",
+            identifier(&view.name)
+        ))
+    }))
+}
+
+pub fn serial_sequence(call: &Call<'_>) -> Result<Value> {
+    let (class, name) = (call.class(0)?, call.text(1)?);
+    let Some(table) = table_of(class) else { return Ok(Value::Null) };
+    let (position, catalog) = (table.require_column(name)?, call.catalog);
+    let is_owned = |class: &&Class| match &class.kind {
+        ClassKind::Sequence(_, Some((owner, at))) => owner.id == table.id && *at == position,
+        _ => false,
+    };
+    found(catalog.classes().find(is_owned).map(|sequence| format!("public.{}", identifier(&sequence.name))))
+}
+
+pub fn parameters(call: &Call<'_>, with_defaults: bool) -> Result<Value> {
+    let oid = call.oid(0)?;
+    let types = |types: &[Type]| types.iter().map(|ty| ty.to_string()).collect::<Vec<_>>().join(", ");
+    found(match call.catalog.objects().routines.get(&oid) {
+        Some(routine) => Some(definitions::parameters(call.catalog, routine, with_defaults)),
+        None => builtins::procedure(oid).map(|procedure| types(procedure.parameters)),
+    })
+}
+
+pub fn result(call: &Call<'_>) -> Result<Value> {
+    let oid = call.oid(0)?;
+    found(match call.catalog.objects().routines.get(&oid) {
+        Some(routine) => definitions::result(call.catalog, routine),
+        None => builtins::procedure(oid).map(|procedure| procedure.returns.to_string()),
+    })
+}
+
+/// Errors: `AccessDenied`, because only those who may call a routine see its body.
+pub fn routine(call: &Call<'_>) -> Result<Value> {
+    let Some(routine) = call.catalog.objects().routines.get(&call.oid(0)?) else { return Ok(Value::Null) };
+    if !call.catalog.may_execute(routine) {
+        let message = format!(
+            "the body of {} \"{}\" is shown only with the right to {}",
+            routine.kind,
+            routine.name,
+            Rights::EXECUTE
+        );
+        return Err(Error::new(Code::AccessDenied, message));
+    }
+    found(definitions::routine(call.catalog, routine))
+}

@@ -1,0 +1,271 @@
+//! The catalog functions. Each takes values and returns one; the SQL engine calls it for each row.
+
+mod descriptions;
+mod rights;
+mod sizes;
+
+use crate::objects::ClassKind;
+use crate::snapshot::Catalog;
+use crate::{builtins, relations};
+use descriptions as describe;
+use model::{Code, Error, Result, Value};
+use postgres::types::Type;
+
+const BOOL: Type = Type::BOOL;
+const CLASS: Type = Type::REGCLASS;
+const INT4: Type = Type::INT4;
+const INT8: Type = Type::INT8;
+const NAME: Type = Type::NAME;
+const OID: Type = Type::OID;
+const TEXT: Type = Type::TEXT;
+const TREE: Type = Type::PG_NODE_TREE;
+
+/// The size of a `name` in PostgreSQL.
+const NAME_BYTES: usize = 64;
+
+type Signatures = &'static [&'static [Type]];
+
+#[derive(Debug)]
+pub struct Function {
+    pub name: &'static str,
+    /// The types of the parameters of each overload.
+    pub signatures: Signatures,
+    pub returns: Type,
+    run: fn(&Call<'_>) -> Result<Value>,
+}
+
+const fn function(
+    name: &'static str,
+    signatures: Signatures,
+    returns: Type,
+    run: fn(&Call<'_>) -> Result<Value>,
+) -> Function {
+    Function { name, signatures, returns, run }
+}
+
+const BY_OID: Signatures = &[&[OID]];
+const BY_TEXT: Signatures = &[&[TEXT]];
+const BY_CLASS: Signatures = &[&[CLASS]];
+const MAYBE_PRETTY: Signatures = &[&[OID], &[OID, BOOL]];
+/// An optional role, an object and a list of privileges. Roles and objects are names or OIDs.
+const OF_PRIVILEGES: Signatures = &[&[TEXT, TEXT], &[OID, TEXT], &[NAME, TEXT, TEXT], &[NAME, OID, TEXT]];
+const OF_COLUMN_PRIVILEGES: Signatures = &[&[TEXT, TEXT, TEXT], &[NAME, TEXT, TEXT, TEXT]];
+
+/// `name[n]`, which has no name in SQL.
+pub static NAME_SUBSCRIPT: Function = function("name_subscript", &[&[NAME, INT4]], Type::CHAR, byte_of_name);
+
+pub static FUNCTIONS: &[Function] = &[
+    function("acldefault", &[&[Type::CHAR, OID]], Type::ACLITEM_ARRAY, |call| {
+        found(call.catalog.default_acl(call.text(0)?, call.oid(1)?)?)
+    }),
+    function("col_description", &[&[OID, INT4]], TEXT, describe::column_comment),
+    function("format_type", &[&[OID, INT4]], TEXT, describe::format_type),
+    function("getdatabaseencoding", &[&[]], NAME, |_| found("UTF8")),
+    function("has_any_column_privilege", OF_PRIVILEGES, BOOL, rights::on_any_column),
+    function("has_column_privilege", OF_COLUMN_PRIVILEGES, BOOL, rights::on_column),
+    function("has_database_privilege", OF_PRIVILEGES, BOOL, rights::on_database),
+    function("has_function_privilege", OF_PRIVILEGES, BOOL, rights::on_routine),
+    function("has_schema_privilege", OF_PRIVILEGES, BOOL, rights::on_schema),
+    function("has_sequence_privilege", OF_PRIVILEGES, BOOL, rights::on_sequence),
+    function("has_table_privilege", OF_PRIVILEGES, BOOL, rights::on_table),
+    function("obj_description", &[&[OID], &[OID, NAME]], TEXT, describe::object_comment),
+    function("oidvectortypes", &[&[Type::OIDVECTOR]], TEXT, describe::type_list),
+    function("pg_char_to_encoding", &[&[NAME]], INT4, encoding_number),
+    function("pg_collation_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::COLLATIONS.map(|(oid, _)| oid))),
+    function("pg_column_is_updatable", &[&[CLASS, Type::INT2, BOOL]], BOOL, is_column_updatable),
+    function("pg_conversion_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_database_size", &[&[NAME], &[OID]], INT8, sizes::of_database),
+    function("pg_encoding_to_char", &[&[INT4]], NAME, encoding_name),
+    function("pg_function_is_visible", BY_OID, BOOL, |call| found(call.catalog.signature(call.oid(0)?).map(|_| true))),
+    function("pg_get_constraintdef", MAYBE_PRETTY, TEXT, describe::constraint),
+    function("pg_get_expr", &[&[TREE, OID], &[TREE, OID, BOOL]], TEXT, describe::expression),
+    function("pg_get_function_arguments", BY_OID, TEXT, |call| describe::parameters(call, true)),
+    function("pg_get_function_identity_arguments", BY_OID, TEXT, |call| describe::parameters(call, false)),
+    function("pg_get_function_result", BY_OID, TEXT, describe::result),
+    // Bodies are stored as strings, for which PostgreSQL returns NULL too.
+    function("pg_get_function_sqlbody", BY_OID, TEXT, no_such_object),
+    function("pg_get_functiondef", BY_OID, TEXT, describe::routine),
+    function("pg_get_indexdef", &[&[OID], &[OID, INT4, BOOL]], TEXT, describe::index),
+    function("pg_get_partkeydef", BY_OID, TEXT, no_such_object),
+    function("pg_get_ruledef", MAYBE_PRETTY, TEXT, describe::rule),
+    function("pg_get_serial_sequence", &[&[TEXT, TEXT]], TEXT, describe::serial_sequence),
+    function("pg_get_statisticsobjdef_columns", BY_OID, TEXT, no_such_object),
+    function("pg_get_triggerdef", MAYBE_PRETTY, TEXT, no_such_object),
+    function("pg_get_userbyid", BY_OID, NAME, describe::user_name),
+    function("pg_get_viewdef", &[&[OID], &[TEXT], &[OID, BOOL], &[TEXT, BOOL], &[OID, INT4]], TEXT, describe::view),
+    function("pg_has_role", OF_PRIVILEGES, BOOL, rights::in_role),
+    function("pg_indexes_size", BY_CLASS, INT8, sizes::of_indexes),
+    function("pg_opclass_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_CLASSES.map(|c| c.1))),
+    function("pg_operator_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_opfamily_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_FAMILIES.map(|f| f.0))),
+    function("pg_relation_is_publishable", BY_CLASS, BOOL, is_users_table),
+    function("pg_relation_size", BY_CLASS, INT8, sizes::of_relation),
+    function("pg_size_pretty", &[&[INT8]], TEXT, sizes::pretty),
+    // Scans are not counted.
+    function("pg_stat_get_numscans", BY_OID, INT8, no_such_object),
+    function("pg_statistics_obj_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_table_is_visible", BY_OID, BOOL, is_class_visible),
+    function("pg_table_size", BY_CLASS, INT8, sizes::of_relation),
+    function("pg_tablespace_location", BY_OID, TEXT, tablespace_location),
+    function("pg_total_relation_size", BY_CLASS, INT8, sizes::with_indexes),
+    function("pg_ts_config_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_type_is_visible", BY_OID, BOOL, |call| {
+        found(call.catalog.type_name(call.oid(0)?, None).map(|_| true))
+    }),
+    // Roles, databases and tablespaces cannot have comments.
+    function("shobj_description", &[&[OID, NAME]], TEXT, no_such_object),
+    function("to_regclass", BY_TEXT, CLASS, |call| find(call, CLASS)),
+    function("to_regnamespace", BY_TEXT, Type::REGNAMESPACE, |call| find(call, Type::REGNAMESPACE)),
+    function("to_regproc", BY_TEXT, Type::REGPROC, |call| find(call, Type::REGPROC)),
+    function("to_regprocedure", BY_TEXT, Type::REGPROCEDURE, |call| find(call, Type::REGPROCEDURE)),
+    function("to_regrole", BY_TEXT, Type::REGROLE, |call| find(call, Type::REGROLE)),
+    function("to_regtype", BY_TEXT, Type::REGTYPE, |call| find(call, Type::REGTYPE)),
+];
+
+impl Function {
+    /// Calls the function with as many arguments as one of its signatures has.
+    ///
+    /// Errors: `WrongType`, `Argument`; those for the name of an object that does not exist.
+    pub fn call(&self, catalog: &Catalog, arguments: &[Value]) -> Result<Value> {
+        // Only the modifier of `format_type` may be NULL.
+        let required = if self.name == "format_type" { 1 } else { arguments.len() };
+        if arguments.iter().take(required).any(Value::is_null) {
+            return Ok(Value::Null);
+        }
+        (self.run)(&Call { function: self, catalog, arguments })
+    }
+}
+
+/// The arguments of a call. A literal has no type yet, so a string is accepted for any parameter.
+struct Call<'a> {
+    function: &'a Function,
+    catalog: &'a Catalog,
+    arguments: &'a [Value],
+}
+
+impl Call<'_> {
+    fn wrong_type(&self) -> Error {
+        Error::new(Code::WrongType, format!("function \"{}\" does not take values of these types", self.function.name))
+    }
+
+    fn text(&self, at: usize) -> Result<&str> {
+        match self.arguments.get(at) {
+            Some(Value::Text(text)) => Ok(text),
+            _ => Err(self.wrong_type()),
+        }
+    }
+
+    fn integer(&self, at: usize) -> Result<i64> {
+        match self.arguments.get(at) {
+            Some(Value::Integer(number)) => Ok(*number),
+            // The sum of sizes is a decimal.
+            Some(value @ (Value::Text(_) | Value::Decimal(_))) => {
+                match model::text::assignment_cast(value.clone(), model::ColumnType::BigInt)? {
+                    Value::Integer(number) => Ok(number),
+                    _ => Err(self.wrong_type()),
+                }
+            }
+            _ => Err(self.wrong_type()),
+        }
+    }
+
+    /// A flag that is false if it is missing.
+    fn flag(&self, at: usize) -> Result<bool> {
+        match self.arguments.get(at) {
+            None => Ok(false),
+            Some(Value::Boolean(flag)) => Ok(*flag),
+            Some(Value::Text(text)) => Ok(model::text::read(text, model::ColumnType::Boolean)? == Value::Boolean(true)),
+            _ => Err(self.wrong_type()),
+        }
+    }
+
+    fn oid(&self, at: usize) -> Result<u32> {
+        self.object(at, OID)
+    }
+
+    /// An OID, or the name of an object if `ty` is `regclass` or one of its kin.
+    fn object(&self, at: usize, ty: Type) -> Result<u32> {
+        debug_assert!(ty == OID || ty.is_oid_alias());
+        match self.arguments.get(at) {
+            Some(Value::Text(text)) => self.catalog.read_oid(text, ty),
+            _ => crate::casts::oid_of_number(self.integer(at)?),
+        }
+    }
+
+    fn class(&self, at: usize) -> Result<Option<&crate::objects::Class>> {
+        Ok(self.catalog.class(self.object(at, CLASS)?))
+    }
+
+    /// Whether an argument is the OID or the name of the database.
+    ///
+    /// Errors: `InvalidStatement` for another name.
+    fn is_database(&self, at: usize) -> Result<bool> {
+        match self.arguments.get(at) {
+            Some(Value::Text(name)) if name == self.catalog.database() => Ok(true),
+            Some(Value::Text(name)) => {
+                Err(Error::precise(Code::InvalidStatement, "3D000", format!("database \"{name}\" does not exist")))
+            }
+            _ => Ok(self.oid(at)? == postgres::oids::DATABASE),
+        }
+    }
+}
+
+fn found(value: impl crate::rows::Cell) -> Result<Value> {
+    Ok(value.value())
+}
+
+/// For the kinds of objects that picodata lacks. PostgreSQL returns NULL for an OID that no object has.
+fn no_such_object(call: &Call<'_>) -> Result<Value> {
+    call.oid(0).map(|_| Value::Null)
+}
+
+fn is_among(call: &Call<'_>, oids: impl IntoIterator<Item = u32>) -> Result<Value> {
+    let oid = call.oid(0)?;
+    found(oids.into_iter().find(|known| *known == oid).map(|_| true))
+}
+
+/// In PostgreSQL a name is an array of bytes that counts from 0, and is filled with zeros.
+fn byte_of_name(call: &Call<'_>) -> Result<Value> {
+    let (name, at) = (call.text(0)?, usize::try_from(call.integer(1)?).ok());
+    found(at.and_then(|at| match name.as_bytes().get(at) {
+        Some(byte) if byte.is_ascii() => Some(char::from(*byte).to_string()),
+        Some(byte) => Some(format!("\\{byte:o}")),
+        None => (at < NAME_BYTES).then(String::new),
+    }))
+}
+
+fn is_class_visible(call: &Call<'_>) -> Result<Value> {
+    found(call.catalog.class(call.oid(0)?).map(|class| call.catalog.is_visible(class)))
+}
+
+fn is_users_table(call: &Call<'_>) -> Result<Value> {
+    found(call.class(0)?.map(|class| class.code() == 'r' && class.schema() == relations::PUBLIC))
+}
+
+/// Views and the catalog are read-only, and there are no triggers for the last argument to include. As in PostgreSQL,
+/// the table need not have a column of that number.
+fn is_column_updatable(call: &Call<'_>) -> Result<Value> {
+    let (class, number, _with_triggers) = (call.class(0)?, call.integer(1)?, call.flag(2)?);
+    found(number > 0 && class.is_some_and(|class| matches!(class.kind, ClassKind::Table(_))))
+}
+
+fn find(call: &Call<'_>, ty: Type) -> Result<Value> {
+    found(call.catalog.find_oid(call.text(0)?, ty)?)
+}
+
+/// The default tablespaces have no location of their own.
+fn tablespace_location(call: &Call<'_>) -> Result<Value> {
+    let oid = call.oid(0)?;
+    found((oid == 0 || builtins::TABLESPACES.iter().any(|(known, _)| *known == oid)).then_some(""))
+}
+
+fn encoding_name(call: &Call<'_>) -> Result<Value> {
+    let number = usize::try_from(call.integer(0)?).ok();
+    found(number.and_then(|number| builtins::ENCODINGS.split(' ').nth(number)).unwrap_or(""))
+}
+
+fn encoding_number(call: &Call<'_>) -> Result<Value> {
+    let plain = |name: &str| name.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_uppercase();
+    let wanted = plain(call.text(0)?);
+    found(builtins::ENCODINGS.split(' ').position(|name| plain(name) == wanted).map_or(-1, |at| at as i32))
+}

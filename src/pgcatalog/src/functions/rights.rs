@@ -1,0 +1,147 @@
+//! `has_table_privilege` and its kin. Their first argument, the role, is optional, and their last one lists privileges.
+
+use super::{Call, found};
+use crate::casts::no_such_object;
+use crate::objects::Class;
+use crate::relations;
+use catalog::Identity;
+use catalog::access::Object;
+use model::{Code, Error, Result, RoleId, Value};
+use postgres::oids;
+use postgres::types::Type;
+
+const OF_COLUMNS: &str = "SELECT INSERT UPDATE REFERENCES";
+
+/// A call, with the role that it asks about.
+struct Question<'a> {
+    call: &'a Call<'a>,
+    /// None for an OID that no role has.
+    role: Option<Identity>,
+    /// The position of the argument that names the object.
+    object: usize,
+}
+
+/// Unlike in a `regrole`, the name is neither folded nor quoted.
+fn role_argument(call: &Call<'_>, at: usize) -> Result<Option<RoleId>> {
+    match &call.arguments[at] {
+        Value::Text(name) => {
+            let role = call.catalog.state.access.role(name).map_err(|_| no_such_object(Type::REGROLE, name))?;
+            Ok(Some(role.id))
+        }
+        _ => Ok(call.catalog.role(call.oid(at)?).map(|role| role.id)),
+    }
+}
+
+impl<'a> Question<'a> {
+    /// `count` is the number of arguments without the role.
+    fn of(call: &'a Call<'a>, count: usize) -> Result<Self> {
+        if call.arguments.len() <= count {
+            return Ok(Self { call, role: Some(call.catalog.by.clone()), object: 0 });
+        }
+        let role = role_argument(call, 0)?.and_then(|id| call.catalog.state.access.identity(id));
+        Ok(Self { call, role, object: 1 })
+    }
+
+    fn privileges(&self) -> Result<&str> {
+        self.call.text(self.call.arguments.len() - 1)
+    }
+
+    fn answer(&self, object: Option<&Object>, known: &str) -> Result<Value> {
+        let Some(role) = &self.role else { return found(false) };
+        found(self.call.catalog.has_privilege(role, object, self.privileges()?, known)?)
+    }
+
+    fn answer_for(&self, class: Option<&Class>, known: &str) -> Result<Value> {
+        class.map_or(Ok(Value::Null), |class| self.answer(class.guarded_by.as_ref(), known))
+    }
+}
+
+fn on_class(call: &Call<'_>, known: &str) -> Result<Value> {
+    let question = Question::of(call, 2)?;
+    question.answer_for(call.class(question.object)?, known)
+}
+
+pub fn on_table(call: &Call<'_>) -> Result<Value> {
+    on_class(call, "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER")
+}
+
+pub fn on_sequence(call: &Call<'_>) -> Result<Value> {
+    on_class(call, "USAGE SELECT UPDATE")
+}
+
+/// Privileges are granted on whole tables only.
+pub fn on_any_column(call: &Call<'_>) -> Result<Value> {
+    on_class(call, OF_COLUMNS)
+}
+
+pub fn on_column(call: &Call<'_>) -> Result<Value> {
+    let question = Question::of(call, 3)?;
+    let Some(class) = call.class(question.object)? else { return Ok(Value::Null) };
+    let mut attributes = call.catalog.attributes(class);
+    attributes.retain(|attribute| attribute.column.is_none_or(|column| !column.hidden));
+    let exists = match &call.arguments[question.object + 1] {
+        Value::Text(name) if attributes.iter().any(|attribute| attribute.name == name) => true,
+        Value::Text(name) => {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", class.name);
+            return Err(Error::new(Code::NoSuchColumn, message));
+        }
+        _ => {
+            let number = call.integer(question.object + 1)?;
+            attributes.iter().any(|attribute| i64::from(attribute.number) == number)
+        }
+    };
+    question.answer_for(exists.then_some(class), OF_COLUMNS)
+}
+
+pub fn on_database(call: &Call<'_>) -> Result<Value> {
+    let question = Question::of(call, 2)?;
+    match call.is_database(question.object)? {
+        true => question.answer(Some(&Object::Database), "CONNECT CREATE TEMPORARY TEMP"),
+        false => Ok(Value::Null),
+    }
+}
+
+pub fn on_schema(call: &Call<'_>) -> Result<Value> {
+    let question = Question::of(call, 2)?;
+    let oid = match &call.arguments[question.object] {
+        Value::Text(name) => relations::schema_oid(name).ok_or_else(|| no_such_object(Type::REGNAMESPACE, name))?,
+        _ => call.oid(question.object)?,
+    };
+    let answer = question.answer(Some(&Object::Schema), "USAGE CREATE")?;
+    if oid == oids::PUBLIC {
+        return Ok(answer);
+    }
+    // Everybody can use the schemas of system relations, and nobody can create anything in them.
+    let asks_usage = question.privileges()?.split(',').any(|name| name.trim().eq_ignore_ascii_case("usage"));
+    found(relations::schema_name(oid).map(|_| asks_usage))
+}
+
+pub fn on_routine(call: &Call<'_>) -> Result<Value> {
+    let question = Question::of(call, 2)?;
+    let oid = call.object(question.object, Type::REGPROCEDURE)?;
+    match call.catalog.objects().routines.get(&oid) {
+        Some(routine) => question.answer(Some(&Object::Routine(routine.id)), "EXECUTE"),
+        None => question.answer(None, "EXECUTE").and_then(|_| found(call.catalog.signature(oid).map(|_| true))),
+    }
+}
+
+/// Members always inherit privileges, so MEMBER and USAGE mean the same.
+pub fn in_role(call: &Call<'_>) -> Result<Value> {
+    let question = Question::of(call, 2)?;
+    let (Some(member), Some(role)) = (&question.role, role_argument(call, question.object)?) else {
+        return found(false);
+    };
+    let may_grant = |own: &catalog::access::Role| {
+        member.has_role(own.id) && own.member_of.get(&role).is_some_and(|grantors| grantors.values().any(|may| *may))
+    };
+    let mut has_any = false;
+    for written in question.privileges()?.split(',').map(str::trim) {
+        let upper = written.to_ascii_uppercase();
+        has_any |= match upper.split_once(' ').unwrap_or((&upper, "")) {
+            ("MEMBER" | "USAGE", "") => member.has_role(role),
+            ("MEMBER" | "USAGE", "WITH ADMIN OPTION" | "WITH GRANT OPTION") => call.catalog.roles().any(may_grant),
+            _ => return Err(Error::new(Code::Argument, format!("unrecognized privilege type: \"{written}\""))),
+        };
+    }
+    found(has_any || member.is_admin())
+}

@@ -1,0 +1,102 @@
+//! The sizes of tables and indexes. They are estimates: the estimated number of rows, times a width that follows from
+//! the types of the columns.
+
+use super::{Call, found};
+use crate::objects::{Class, ClassKind};
+use crate::snapshot::Catalog;
+use model::{ColumnType, Result, Value};
+use postgres::types::Type;
+
+/// The width that PostgreSQL's planner assumes for a string without statistics.
+const STRING_BYTES: u64 = 32;
+/// The header of a tuple.
+const TUPLE_BYTES: u64 = 16;
+/// An entry of an index in memory is a pointer and a hint, whatever the key.
+const INDEX_ENTRY_BYTES: u64 = 20;
+
+fn width(ty: ColumnType) -> u64 {
+    match ty {
+        ColumnType::Char { length } => length.into(),
+        ColumnType::Varchar { length } => STRING_BYTES.min(length.into()),
+        ColumnType::Decimal { precision, .. } => u64::from(precision) / 2 + 1,
+        ty => u64::try_from(Type::of_column(ty).0.length()).unwrap_or(STRING_BYTES),
+    }
+}
+
+impl Catalog {
+    pub(crate) fn estimated_bytes(&self, class: &Class) -> u64 {
+        match &class.kind {
+            ClassKind::Table(table) => {
+                let values: u64 = table.visible_positions().map(|at| width(table.columns[at].ty)).sum();
+                self.estimated_rows(table).saturating_mul(TUPLE_BYTES + values)
+            }
+            ClassKind::Index(key) if !key.columns.is_empty() => {
+                self.estimated_rows(&key.table).saturating_mul(INDEX_ENTRY_BYTES)
+            }
+            _ => 0,
+        }
+    }
+
+    /// Counts the indexes that `pg_class` does not show too.
+    fn estimated_index_bytes(&self, class: &Class) -> u64 {
+        let ClassKind::Table(table) = &class.kind else { return 0 };
+        self.estimated_rows(table).saturating_mul(INDEX_ENTRY_BYTES * (table.built_indexes().count() as u64 + 1))
+    }
+
+    fn estimated_total_bytes(&self, class: &Class) -> u64 {
+        self.estimated_bytes(class).saturating_add(self.estimated_index_bytes(class))
+    }
+}
+
+pub fn of_relation(call: &Call<'_>) -> Result<Value> {
+    found(call.class(0)?.map(|class| call.catalog.estimated_bytes(class)))
+}
+
+pub fn of_indexes(call: &Call<'_>) -> Result<Value> {
+    found(call.class(0)?.map(|class| call.catalog.estimated_index_bytes(class)))
+}
+
+pub fn with_indexes(call: &Call<'_>) -> Result<Value> {
+    found(call.class(0)?.map(|class| call.catalog.estimated_total_bytes(class)))
+}
+
+pub fn of_database(call: &Call<'_>) -> Result<Value> {
+    let sizes = call.catalog.tables().map(|(class, _)| call.catalog.estimated_total_bytes(class));
+    found(call.is_database(0)?.then(|| sizes.fold(0, u64::saturating_add)))
+}
+
+pub fn pretty(call: &Call<'_>) -> Result<Value> {
+    found(with_unit(call.integer(0)?))
+}
+
+/// Uses the smallest unit in which the rounded number is below 10,240.
+fn with_unit(bytes: i64) -> String {
+    const NUMBER_END: u64 = 10 * 1024;
+    let (mut number, mut unit) = (bytes.unsigned_abs(), "bytes");
+    for (larger, shift) in ["kB", "MB", "GB", "TB", "PB"].into_iter().zip((10..).step_by(10)) {
+        if number >= NUMBER_END {
+            (number, unit) = ((bytes.unsigned_abs() >> (shift - 1)).div_ceil(2), larger);
+        }
+    }
+    format!("{}{number} {unit}", if bytes < 0 { "-" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_rounded_as_in_postgresql() {
+        for (bytes, text) in [
+            (0, "0 bytes"),
+            (10_239, "10239 bytes"),
+            (10_240, "10 kB"),
+            (-10_752, "-11 kB"),
+            (10_485_247, "10239 kB"),
+            (10_485_248, "10 MB"),
+            (i64::MAX, "8192 PB"),
+        ] {
+            assert_eq!(with_unit(bytes), text);
+        }
+    }
+}

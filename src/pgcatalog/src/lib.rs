@@ -1,0 +1,39 @@
+//! PostgreSQL's view of the replicated catalog: the relations of `pg_catalog` and `information_schema`, the catalog
+//! functions, and the types that name objects, such as `regclass`.
+//!
+//! The input is a `catalog::State` and a role. The output is rows and values; the SQL engine runs the queries over them.
+//!
+//! | module | job |
+//! |---|---|
+//! | `snapshot` | `Catalog`, the entry point for one statement, and the `Cache` that statements share |
+//! | `relations` | the names and columns of the relations |
+//! | `rows` | their rows |
+//! | `functions` | the catalog functions |
+//! | `casts` | conversions between names and OIDs |
+//! | `definitions` | the SQL text of indexes, constraints, defaults and routines |
+//! | `comments` | the comments on objects, by their OIDs |
+//! | `privileges` | rights in PostgreSQL's terms |
+//! | `sequences` | the position of a sequence, which a query reads like a table |
+//! | `objects` | tables, indexes, views, sequences and constraints, with their OIDs |
+//! | `builtins` | the objects that every database has |
+//! | `names` | keywords, and the quoting of names and strings |
+
+mod builtins;
+mod casts;
+mod comments;
+mod definitions;
+pub mod functions;
+pub mod indexes;
+pub mod names;
+mod objects;
+mod privileges;
+pub mod relations;
+mod rows;
+pub mod sequences;
+mod snapshot;
+mod user_types;
+
+pub use definitions::constant;
+pub use rows::session_objects::object_rows;
+pub use rows::settings::setting_rows;
+pub use snapshot::{Cache, Catalog, RowEstimates, SqlFrontEnd};

@@ -1,0 +1,299 @@
+//! The objects of one version of the schema as PostgreSQL would have them, with their OIDs.
+//!
+//! Left out are picodata's own tables, hidden keys and their sequences, and the indexes that foreign keys create for
+//! themselves: PostgreSQL has none of these, and tools that compare schemas would try to drop them.
+
+use crate::relations::{self, Relation, RelationKind};
+use catalog::State;
+use catalog::access::Object;
+use model::index::IndexDefinition;
+use model::sequence::column_sequence_name;
+use model::types::TypeSpelling;
+use model::{Column, ForeignKey, Generated, Index, Routine, Sequence, Table, TableId, TableState, View};
+use postgres::oids;
+use postgres::types::Type;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A row of `pg_class`.
+pub struct Class {
+    pub oid: u32,
+    pub name: String,
+    pub namespace: u32,
+    /// The object whose owner and privileges apply; None for a system relation.
+    pub guarded_by: Option<Object>,
+    pub kind: ClassKind,
+}
+
+pub enum ClassKind {
+    Table(Arc<Table>),
+    Index(Key),
+    /// With the types of its columns, which are known only once its query has been planned.
+    View(Arc<View>, OnceLock<Vec<(Type, i32)>>),
+    /// With the table and the position of the column that owns it, if any.
+    Sequence(Sequence, Option<(Arc<Table>, usize)>),
+    System(&'static Relation),
+}
+
+/// An index, or a primary key.
+#[derive(Clone)]
+pub struct Key {
+    pub table: Arc<Table>,
+    /// The stored key. Empty for an index that is not built.
+    pub columns: Vec<usize>,
+    pub definition: IndexDefinition,
+    pub is_unique: bool,
+    pub is_primary: bool,
+    pub is_valid: bool,
+}
+
+pub struct Constraint {
+    pub name: String,
+    pub table: Arc<Table>,
+    /// The OID of the index of a key, or of the key that a foreign key references; 0 for a CHECK.
+    pub index: u32,
+    pub kind: ConstraintKind,
+}
+
+pub enum ConstraintKind {
+    Key(Key),
+    /// With its position in `Table::checks`.
+    Check(usize),
+    /// With the referenced table.
+    Foreign(ForeignKey, Arc<Table>),
+}
+
+/// A row of `pg_attrdef`.
+pub struct ColumnDefault {
+    pub table: Arc<Table>,
+    pub position: usize,
+}
+
+/// All maps are by OID.
+#[derive(Default)]
+pub struct Objects {
+    pub classes: BTreeMap<u32, Class>,
+    pub constraints: BTreeMap<u32, Constraint>,
+    pub defaults: BTreeMap<u32, ColumnDefault>,
+    pub routines: BTreeMap<u32, Arc<Routine>>,
+    /// The names of enums and domains.
+    pub user_types: BTreeMap<u32, String>,
+    /// The OIDs of classes by namespace and name. Indexes of different tables may have one name: the first is found.
+    names: HashMap<(u32, String), u32>,
+}
+
+impl Class {
+    /// The letter in `relkind`.
+    pub fn code(&self) -> char {
+        match &self.kind {
+            ClassKind::Table(_) => 'r',
+            ClassKind::Index(_) => 'i',
+            ClassKind::Sequence(..) => 'S',
+            ClassKind::System(relation) if relation.kind == RelationKind::Table => 'r',
+            ClassKind::View(..) | ClassKind::System(_) => 'v',
+        }
+    }
+
+    pub fn schema(&self) -> &'static str {
+        relations::schema_name(self.namespace).unwrap_or(relations::PUBLIC)
+    }
+
+    /// The OIDs of its row type and of that type's array, if it has them.
+    pub fn row_types(&self) -> Option<(u32, u32)> {
+        matches!(self.kind, ClassKind::Table(_) | ClassKind::View(..)).then(|| oids::of_row_types(self.oid))
+    }
+}
+
+impl Constraint {
+    /// The stored positions of the constrained columns.
+    pub fn columns(&self) -> Vec<usize> {
+        match &self.kind {
+            ConstraintKind::Key(key) => key.columns.clone(),
+            ConstraintKind::Foreign(key, _) => key.columns.clone(),
+            ConstraintKind::Check(at) => {
+                let read: Vec<usize> = self.table.checks[*at].program.columns().collect();
+                read.iter().enumerate().filter(|(at, column)| !read[..*at].contains(column)).map(|(_, c)| *c).collect()
+            }
+        }
+    }
+}
+
+impl Objects {
+    pub fn of(state: &State) -> Self {
+        let user_types = state.schema.types.keys().map(|name| (Type::of_user_type(name).0, name.clone())).collect();
+        let mut objects = Self { user_types, ..Self::default() };
+        for relation in relations::all().iter().filter(|relation| relation.kind != RelationKind::Function) {
+            let (oid, name) = (relation.oid, relation.name.to_owned());
+            let namespace = relations::schema_oid(relation.schema).unwrap_or(oids::PG_CATALOG);
+            objects.insert(Class { oid, name, namespace, guarded_by: None, kind: ClassKind::System(relation) });
+        }
+        let tables = state.schema.tables.values().filter(|t| t.state == TableState::Operable && !t.is_internal());
+        let tables: BTreeMap<TableId, Arc<Table>> = tables.map(|table| (table.id, table.arc())).collect();
+        for table in tables.values() {
+            objects.add(oids::of_table(table), &table.name, Object::Table(table.id), ClassKind::Table(table.clone()));
+        }
+        for view in state.schema.views.values() {
+            let oid = free_oid(&objects.classes, oids::of_view, 0, &view.name);
+            objects.add(oid, &view.name, Object::View(view.name.clone()), ClassKind::View(view.arc(), OnceLock::new()));
+        }
+        let by_stable_id: HashMap<TableId, &Arc<Table>> = tables.values().map(|it| (it.stable_id(), it)).collect();
+        for (name, id) in &state.sequences.named {
+            if let Some(sequence) = state.sequences.by_name(name) {
+                let owner = state.sequences.owners.get(id);
+                let owner = owner.and_then(|it| Some((Arc::clone(*by_stable_id.get(&it.table)?), it.position)));
+                let kind = ClassKind::Sequence(sequence.clone(), owner);
+                objects.add(oids::of_sequence(*id), name, Object::Sequence(*id), kind);
+            }
+        }
+        for table in tables.values() {
+            objects.add_keys(table);
+            objects.add_constraints(table, &tables);
+            objects.add_defaults(table);
+        }
+        objects
+            .routines
+            .extend(state.schema.routines.values().map(|routine| (oids::of_routine(routine.id), routine.arc())));
+        objects
+    }
+
+    pub fn class_named(&self, namespace: u32, name: &str) -> Option<&Class> {
+        self.classes.get(self.names.get(&(namespace, name.to_owned()))?)
+    }
+
+    fn insert(&mut self, class: Class) {
+        self.names.entry((class.namespace, class.name.clone())).or_insert(class.oid);
+        self.classes.insert(class.oid, class);
+    }
+
+    fn add(&mut self, oid: u32, name: &str, object: Object, kind: ClassKind) {
+        self.insert(Class { oid, name: name.to_owned(), namespace: oids::PUBLIC, guarded_by: Some(object), kind });
+    }
+
+    fn add_constraint(&mut self, table: &Arc<Table>, name: &str, index: u32, kind: ConstraintKind) {
+        // The name of a key follows renames of its table or index.
+        let oid = match kind {
+            ConstraintKind::Key(_) => free_oid(&self.constraints, oids::of_table_part, index, ""),
+            _ => free_oid(&self.constraints, oids::of_table_part, oids::of_table(table), name),
+        };
+        self.constraints.insert(oid, Constraint { name: name.to_owned(), table: table.clone(), index, kind });
+    }
+
+    fn add_keys(&mut self, table: &Arc<Table>) {
+        let key = |columns: &[usize], definition, is_unique, is_primary, is_valid| Key {
+            table: table.clone(),
+            columns: columns.to_vec(),
+            definition,
+            is_unique,
+            is_primary,
+            is_valid,
+        };
+        let mut add = |id: u32, name: &str, key: Key, is_constraint: bool| {
+            let oid = oids::of_index(table, id);
+            if is_constraint {
+                self.add_constraint(table, name, oid, ConstraintKind::Key(key.clone()));
+            }
+            self.add(oid, name, Object::Table(table.id), ClassKind::Index(key));
+        };
+        if let Some(name) = table.key_name() {
+            add(
+                0,
+                &name,
+                key(&table.primary_key, IndexDefinition::on_columns(&table.primary_key), true, true, true),
+                true,
+            );
+        }
+        for index in table.indexes.iter().filter(|index| !serves_foreign_key(table, index)) {
+            let global = table.global_unique(index);
+            let (is_unique, is_valid) = (index.unique || global.is_some(), global.is_none_or(|global| global.is_valid));
+            let is_constraint = is_unique && !index.is_standalone;
+            add(
+                index.id,
+                &index.name,
+                key(&index.columns, index.to_definition(), is_unique, false, is_valid),
+                is_constraint,
+            );
+        }
+    }
+
+    fn add_constraints(&mut self, table: &Arc<Table>, tables: &BTreeMap<TableId, Arc<Table>>) {
+        for (at, check) in table.checks.iter().enumerate() {
+            self.add_constraint(table, &check.name, 0, ConstraintKind::Check(at));
+        }
+        for key in &table.constraints.foreign_keys {
+            let Some(parent) = tables.get(&key.parent) else { continue };
+            let referenced = parent.unique_key_name(&key.parent_columns);
+            let index = parent.indexes.iter().find(|index| Some(&index.name) == referenced.as_ref());
+            let index = oids::of_index(parent, index.map_or(0, |index| index.id));
+            self.add_constraint(table, &key.name, index, ConstraintKind::Foreign(key.clone(), parent.clone()));
+        }
+    }
+
+    /// Adds the defaults of a table's columns, and those of their sequences that have no stored name yet.
+    fn add_defaults(&mut self, table: &Arc<Table>) {
+        for (index, position) in oids::numbered_columns(table).enumerate() {
+            let column = &table.columns[position];
+            if let Some(Generated::Identity { sequence, .. }) = column.generated.as_ref().filter(|_| !column.hidden)
+                && !self.classes.contains_key(&oids::of_sequence(sequence.id))
+            {
+                let owned = Sequence { ty: Some(column.ty), ..sequence.clone() };
+                let name = column_sequence_name(&table.name, &column.name, 0);
+                let kind = ClassKind::Sequence(owned, Some((table.clone(), position)));
+                self.add(oids::of_sequence(sequence.id), &name, Object::Table(table.id), kind);
+            }
+            if has_default(column) {
+                let oid = free_oid(&self.defaults, oids::of_table_part, oids::of_table(table), &index.to_string());
+                self.defaults.insert(oid, ColumnDefault { table: table.clone(), position });
+            }
+        }
+    }
+}
+
+/// Returns the OID for the hash of a name, or the next one that is not taken.
+pub(crate) fn free_oid<T>(taken: &BTreeMap<u32, T>, oid_of: fn(u64) -> u32, parent: u32, name: &str) -> u32 {
+    let mut hash = xxh3_64_with_seed(name.as_bytes(), parent.into());
+    while taken.contains_key(&oid_of(hash)) {
+        hash = hash.wrapping_add(1);
+    }
+    oid_of(hash)
+}
+
+/// Whether a foreign key created the index, and drops it again.
+fn serves_foreign_key(table: &Table, index: &Index) -> bool {
+    let is_of = |key: &ForeignKey| index.name.strip_suffix("_idx") == Some(&key.name) && index.columns == key.columns;
+    table.constraints.foreign_keys.iter().any(is_of) && !table.has_constraint(&index.name)
+}
+
+/// Whether a sequence is that of an identity column, and not just owned by it.
+pub fn is_of_identity(sequence: &Sequence, column: &Column) -> bool {
+    let own = column.generated.as_ref().and_then(Generated::sequence);
+    identity(column).is_some() && own.is_some_and(|own| own.id == sequence.id)
+}
+
+/// Returns whether an identity column is generated always; None for any other column, SERIAL included.
+pub fn identity(column: &Column) -> Option<bool> {
+    match column.generated {
+        Some(Generated::Identity { always, .. }) if column.spelling != Some(TypeSpelling::Serial) => Some(always),
+        _ => None,
+    }
+}
+
+pub fn has_default(column: &Column) -> bool {
+    !column.hidden
+        && (column.expression.is_some()
+            || column.has_own_default()
+                && (column.default.is_some() || column.generated.is_some() && identity(column).is_none()))
+}
+
+/// Whether PostgreSQL would have triggers on the table. psql looks for foreign keys only then.
+pub fn has_triggers(table: &Table) -> bool {
+    !table.constraints.foreign_keys.is_empty() || !table.constraints.referenced_by.is_empty()
+}
+
+pub fn has_indexes(table: &Table) -> bool {
+    !table.has_hidden_key() || table.indexes.iter().any(|index| !serves_foreign_key(table, index))
+}
+
+pub fn column_numbers(table: &Table, positions: &[usize]) -> Vec<i16> {
+    positions.iter().map(|at| oids::column_number(table, *at)).collect()
+}

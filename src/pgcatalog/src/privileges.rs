@@ -1,0 +1,201 @@
+//! Owners and privileges in PostgreSQL's terms: access control lists, and the answers of `has_table_privilege` and its
+//! kin.
+
+use crate::objects::{Class, ClassKind};
+use crate::snapshot::Catalog;
+use catalog::Identity;
+use catalog::access::{GrantedRights, Object, Role};
+use model::access::{ADMIN, PUBLIC};
+use model::{Code, Error, PrivilegeTarget, Result, Rights, RoleId};
+use postgres::oids;
+
+/// The letters of an access control list, in PostgreSQL's order.
+const LETTERS: [(Rights, char); 9] = [
+    (Rights::INSERT, 'a'),
+    (Rights::SELECT, 'r'),
+    (Rights::UPDATE, 'w'),
+    (Rights::DELETE, 'd'),
+    (Rights::TRUNCATE, 'D'),
+    (Rights::EXECUTE, 'X'),
+    (Rights::USAGE, 'U'),
+    (Rights::CREATE, 'C'),
+    (Rights::CONNECT, 'c'),
+];
+
+/// The privileges that one role has given to another on an object.
+pub struct Grant {
+    pub grantor: RoleId,
+    pub grantee: RoleId,
+    pub held: GrantedRights,
+}
+
+/// The privileges that exist for an object.
+fn applicable(object: &Object) -> Rights {
+    match object {
+        Object::Table(_) | Object::View(_) => PrivilegeTarget::AllTables,
+        Object::Sequence(_) => PrivilegeTarget::AllSequences,
+        Object::Routine(_) | Object::Program(_) | Object::AllOfRole(_) => PrivilegeTarget::AllRoutines,
+        Object::Schema => PrivilegeTarget::Schema,
+        Object::Database => PrivilegeTarget::Database,
+    }
+    .rights()
+}
+
+/// Prints privileges as in an access control list.
+fn letters(rights: Rights, grantable: Rights) -> String {
+    let mut letters = String::new();
+    for (right, letter) in LETTERS.into_iter().filter(|(right, _)| rights.has(*right)) {
+        letters.push(letter);
+        letters.extend(grantable.has(right).then_some('*'));
+    }
+    letters
+}
+
+/// Prints a role's name as in an access control list.
+fn acl_name(name: &str) -> String {
+    match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        true => name.to_owned(),
+        false => format!("\"{}\"", name.replace('"', "\"\"")),
+    }
+}
+
+impl Catalog {
+    /// The access control list that NULL stands for, by PostgreSQL's letter for a kind of object. The kinds that have
+    /// no privileges here get PostgreSQL's lists.
+    ///
+    /// Errors: `Argument` for an unknown kind.
+    pub(crate) fn default_acl(&self, kind: &str, owner: u32) -> Result<Vec<String>> {
+        let all = |target: PrivilegeTarget| letters(target.rights(), Rights::NONE);
+        let (is_public, held) = match kind {
+            "c" => return Ok(Vec::new()),
+            "r" => (false, all(PrivilegeTarget::AllTables)),
+            "s" => (false, all(PrivilegeTarget::AllSequences)),
+            "f" => (false, all(PrivilegeTarget::AllRoutines)),
+            "n" => (false, all(PrivilegeTarget::Schema)),
+            "d" => (true, all(PrivilegeTarget::Database)),
+            "l" | "T" => (true, "U".to_owned()),
+            "F" | "S" => (false, "U".to_owned()),
+            "L" => (false, "rw".to_owned()),
+            "t" => (false, "C".to_owned()),
+            "p" => (false, "sA".to_owned()),
+            _ => return Err(Error::new(Code::Argument, format!("unrecognized kind of object: \"{kind:.8}\""))),
+        };
+        let owner = self.role(owner).map_or_else(|| owner.to_string(), |role| acl_name(&role.name));
+        let grantees = is_public.then_some("").into_iter().chain([owner.as_str()]);
+        Ok(grantees.map(|grantee| format!("{grantee}={held}/{owner}")).collect())
+    }
+
+    /// All roles but `public`, which PostgreSQL does not list.
+    pub(crate) fn roles(&self) -> impl Iterator<Item = &Role> {
+        self.state.access.roles.values().map(|role| &**role).filter(|role| role.id != PUBLIC)
+    }
+
+    pub(crate) fn role(&self, oid: u32) -> Option<&Role> {
+        self.roles().find(|role| oids::of_role(role.id) == oid)
+    }
+
+    pub(crate) fn role_name(&self, id: RoleId) -> &str {
+        self.state.access.name_of(id)
+    }
+
+    pub(crate) fn is_superuser(&self, id: RoleId) -> bool {
+        self.state.access.identity(id).is_some_and(|identity| identity.is_admin())
+    }
+
+    pub(crate) fn owner(&self, class: &Class) -> RoleId {
+        class.guarded_by.as_ref().map_or(ADMIN, |object| self.state.access.owner(object))
+    }
+
+    /// The privileges of a role on a class. Everybody can read system relations, and nobody can change them.
+    pub(crate) fn rights(&self, by: &Identity, class: &Class) -> Rights {
+        class.guarded_by.as_ref().map_or(Rights::SELECT, |object| self.state.access.rights(by, object))
+    }
+
+    /// Whether the caller has any privilege on a class, so that `information_schema` shows it.
+    pub(crate) fn may_use(&self, class: &Class) -> bool {
+        !self.rights(&self.by, class).is_empty()
+    }
+
+    pub(crate) fn may_execute(&self, routine: &model::Routine) -> bool {
+        self.state.access.rights(&self.by, &Object::Routine(routine.id)).has(Rights::EXECUTE)
+    }
+
+    /// The privileges on an object: the owner's, those that everybody has by default, and the granted ones.
+    pub(crate) fn grants(&self, object: &Object) -> Vec<Grant> {
+        let (access, rights) = (&self.state.access, applicable(object));
+        let owner = access.owner(object);
+        let of_owner = |grantee, rights| Grant {
+            grantor: owner,
+            grantee,
+            held: GrantedRights { rights, grantable: Rights::NONE },
+        };
+        let mut grants = vec![of_owner(owner, rights)];
+        let public = access.identity(PUBLIC).map_or(Rights::NONE, |public| access.rights(&public, object));
+        let by_default = public.and(Rights::USAGE.with(Rights::CONNECT));
+        if matches!(object, Object::Schema | Object::Database) && !by_default.is_empty() {
+            grants.push(of_owner(PUBLIC, by_default));
+        }
+        for role in access.roles.values() {
+            for (grantor, held) in role.grants.get(object).into_iter().flatten() {
+                match grants.iter_mut().find(|known| (known.grantor, known.grantee) == (*grantor, role.id)) {
+                    Some(known) => known.held = GrantedRights { rights: known.held.rights.with(held.rights), ..*held },
+                    None => grants.push(Grant { grantor: *grantor, grantee: role.id, held: *held }),
+                }
+            }
+        }
+        grants
+    }
+
+    /// The items of an object's access control list; None if only its owner has privileges.
+    pub(crate) fn acl(&self, object: &Object) -> Option<Vec<String>> {
+        let grants = self.grants(object);
+        (grants.len() > 1).then(|| grants.iter().map(|grant| self.acl_item(grant)).collect())
+    }
+
+    pub(crate) fn acl_item(&self, grant: &Grant) -> String {
+        let name = |id: RoleId| if id == PUBLIC { String::new() } else { acl_name(self.role_name(id)) };
+        format!("{}={}/{}", name(grant.grantee), letters(grant.held.rights, grant.held.grantable), name(grant.grantor))
+    }
+
+    pub(crate) fn class_acl(&self, class: &Class) -> Option<Vec<String>> {
+        let has_own = match class.kind {
+            ClassKind::Index(_) => false,
+            ClassKind::Sequence(..) => matches!(class.guarded_by, Some(Object::Sequence(_))),
+            _ => true,
+        };
+        self.acl(class.guarded_by.as_ref().filter(|_| has_own)?)
+    }
+
+    /// Whether a role has one of a list of privileges such as `SELECT, UPDATE WITH GRANT OPTION`. `object` is None for
+    /// a system relation. `known` are PostgreSQL's privileges for its kind; those that do not exist here are the
+    /// owner's.
+    ///
+    /// Errors: `Argument` for a privilege that is not known.
+    pub(crate) fn has_privilege(
+        &self,
+        by: &Identity,
+        object: Option<&Object>,
+        list: &str,
+        known: &str,
+    ) -> Result<bool> {
+        let access = &self.state.access;
+        let is_owner = by.is_admin() || object.is_some_and(|object| by.has_role(access.owner(object)));
+        let rights = object.map_or(Rights::SELECT, |object| access.rights(by, object));
+        let grants = object.map_or_else(Vec::new, |object| self.grants(object));
+        let mut has_any = false;
+        for written in list.split(',').map(str::trim) {
+            let upper = written.to_ascii_uppercase();
+            let (name, passes_on) = upper.strip_suffix(" WITH GRANT OPTION").map_or((&*upper, false), |n| (n, true));
+            if !known.split(' ').any(|known| known == name) {
+                return Err(Error::new(Code::Argument, format!("unrecognized privilege type: \"{written}\"")));
+            }
+            let may_grant = |right| grants.iter().any(|g| by.has_role(g.grantee) && g.held.grantable.has(right));
+            has_any |= match Rights::from_name(name) {
+                Some(right) if !passes_on => rights.has(right),
+                Some(right) => is_owner || may_grant(right),
+                None => is_owner,
+            };
+        }
+        Ok(has_any)
+    }
+}

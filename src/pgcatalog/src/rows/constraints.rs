@@ -1,0 +1,155 @@
+//! The rows about indexes, constraints and the dependencies between objects.
+
+use super::Rows;
+use crate::indexes::operator_class;
+use crate::objects::{self, Class, ClassKind, ConstraintKind, Key, column_numbers};
+use crate::snapshot::Catalog;
+use crate::{builtins, definitions, relations};
+use model::{Deferral, Generated, Table};
+use postgres::oids;
+use postgres::types::Type;
+
+fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
+    catalog.classes().filter_map(|class| match &class.kind {
+        ClassKind::Index(key) => Some((class, key)),
+        _ => None,
+    })
+}
+
+pub fn indexes(catalog: &Catalog, rows: &mut Rows) {
+    for (class, key) in all_indexes(catalog) {
+        let (table, definition) = (&key.table, &key.definition);
+        let typed = || definition.keys.iter().zip(key.attributes()).map(|(part, (_, (ty, _)))| (&part.options, ty));
+        let collations: Vec<u32> = typed().map(|(_, ty)| builtins::collation(ty)).collect();
+        let classes: Vec<u32> = typed().map(|(options, ty)| operator_class(options, ty)).collect();
+        let flags: Vec<i16> =
+            typed().map(|(it, _)| i16::from(it.is_descending) + 2 * i16::from(it.nulls_first)).collect();
+        let numbers = definition.keys.iter().map(|part| part.column().map_or(0, |at| oids::column_number(table, at)));
+        let numbers: Vec<i16> = numbers.chain(column_numbers(table, &definition.included)).collect();
+        let text = |program| catalog.expression_text(table, program, false);
+        let expressions: Vec<String> = definition.keys.iter().filter_map(|part| part.expression()).map(text).collect();
+        row!(rows,
+            indexrelid: class.oid, indrelid: oids::of_table(table), indnatts: numbers.len(), indnkeyatts: flags.len(),
+            indisunique: key.is_unique, indisprimary: key.is_primary, indisvalid: key.is_valid,
+            indkey: numbers, indoption: flags, indcollation: collations, indclass: classes,
+            indexprs: (!expressions.is_empty()).then(|| expressions.join(", ")),
+            indpred: definition.predicate.as_ref().map(text),
+        );
+    }
+}
+
+pub fn index_summaries(catalog: &Catalog, rows: &mut Rows) {
+    for (class, key) in all_indexes(catalog) {
+        row!(rows,
+            schemaname: class.schema(), tablename: &key.table.name, indexname: &class.name,
+            indexdef: catalog.index_text(&class.name, key, false),
+        );
+    }
+}
+
+/// `conbin` holds SQL text, not a tree.
+pub fn constraints(catalog: &Catalog, rows: &mut Rows) {
+    super::user_types::constraints(catalog, rows);
+    for (oid, constraint) in &catalog.objects().constraints {
+        let (table, columns) = (&constraint.table, constraint.columns());
+        row!(rows,
+            oid: *oid, conname: &constraint.name, conrelid: oids::of_table(table), conindid: constraint.index,
+            conkey: (!columns.is_empty()).then(|| column_numbers(table, &columns)), connoinherit: true,
+            confupdtype: ' ', confdeltype: ' ', confmatchtype: ' ',
+        );
+        match &constraint.kind {
+            ConstraintKind::Key(key) => set!(rows, contype: if key.is_primary { 'p' } else { 'u' }),
+            ConstraintKind::Check(at) => {
+                set!(rows, contype: 'c', connoinherit: false, conbin: catalog.check_text(table, *at, false));
+            }
+            ConstraintKind::Foreign(key, parent) => set!(rows,
+                contype: 'f', confrelid: oids::of_table(parent), confkey: column_numbers(parent, &key.parent_columns),
+                confupdtype: definitions::action(key.on_update).1, confdeltype: definitions::action(key.on_delete).1,
+                confmatchtype: if key.is_match_full { 'f' } else { 's' }, convalidated: key.is_valid,
+                condeferrable: key.deferral != Deferral::NotDeferrable,
+                condeferred: key.deferral == Deferral::InitiallyDeferred,
+                confdelsetcols: definitions::columns_set_on_delete(key).map(|columns| column_numbers(table, &columns)),
+            ),
+        }
+    }
+}
+
+/// An object, or a column of it: the OID of its catalog, its own OID, and a column's number or 0.
+type Address = (u32, u32, i16);
+
+/// The kinds of dependencies: the object prevents a drop, is dropped too, or is a part of the other.
+const NORMAL: char = 'n';
+const AUTOMATIC: char = 'a';
+const INTERNAL: char = 'i';
+
+/// A view depends on whole tables here, not on their columns.
+pub fn dependencies(catalog: &Catalog, rows: &mut Rows) {
+    let [pg_class, pg_constraint, pg_attrdef, pg_rewrite, pg_type, pg_proc, pg_namespace] =
+        ["pg_class", "pg_constraint", "pg_attrdef", "pg_rewrite", "pg_type", "pg_proc", "pg_namespace"]
+            .map(relations::oid_of);
+    let mut add = |(classid, objid, _): Address, (refclassid, refobjid, number): Address, kind: char| {
+        row!(rows,
+            classid: classid, objid: objid, refclassid: refclassid, refobjid: refobjid, refobjsubid: number, deptype: kind,
+        );
+    };
+    let column = |table: &Table, at: usize| (pg_class, oids::of_table(table), oids::column_number(table, at));
+    let (objects, public) = (catalog.objects(), (pg_namespace, oids::PUBLIC, 0));
+    let mut keys = std::collections::HashSet::new();
+    for (oid, constraint) in &objects.constraints {
+        let (own, index) = ((pg_constraint, *oid, 0), (pg_class, constraint.index, 0));
+        constraint.columns().into_iter().for_each(|at| add(own, column(&constraint.table, at), AUTOMATIC));
+        match &constraint.kind {
+            ConstraintKind::Key(_) => {
+                keys.insert(constraint.index);
+                add(index, own, INTERNAL);
+            }
+            ConstraintKind::Foreign(key, parent) => {
+                add(own, index, NORMAL);
+                key.parent_columns.iter().for_each(|at| add(own, column(parent, *at), NORMAL));
+            }
+            ConstraintKind::Check(_) => {}
+        }
+    }
+    for class in catalog.classes().filter(|class| class.namespace == oids::PUBLIC) {
+        let own = (pg_class, class.oid, 0);
+        if class.code() != 'i' {
+            add(own, public, NORMAL);
+        }
+        if let Some((row, array)) = class.row_types() {
+            add((pg_type, row, 0), own, INTERNAL);
+            add((pg_type, array, 0), (pg_type, row, 0), INTERNAL);
+        }
+        match &class.kind {
+            ClassKind::Index(key) if !keys.contains(&class.oid) => {
+                let columns = std::collections::BTreeSet::from_iter(key.definition.columns());
+                columns.into_iter().for_each(|at| add(own, column(&key.table, at), AUTOMATIC));
+            }
+            ClassKind::Sequence(sequence, Some((table, at))) => {
+                let is_identity = objects::is_of_identity(sequence, &table.columns[*at]);
+                add(own, column(table, *at), if is_identity { INTERNAL } else { AUTOMATIC });
+            }
+            ClassKind::View(view, _) => {
+                let rule = (pg_rewrite, oids::of_rule(class.oid), 0);
+                add(rule, own, INTERNAL);
+                let used = view.uses.iter().filter_map(|name| catalog.visible_class(name));
+                used.for_each(|used| add(rule, (pg_class, used.oid, 0), NORMAL));
+            }
+            _ => {}
+        }
+    }
+    for (oid, default) in &objects.defaults {
+        let own = (pg_attrdef, *oid, 0);
+        add(own, column(&default.table, default.position), AUTOMATIC);
+        if let Some(sequence) = default.table.columns[default.position].generated.as_ref().and_then(Generated::sequence)
+        {
+            add(own, (pg_class, oids::of_sequence(sequence.id), 0), NORMAL);
+        }
+    }
+    for domain in catalog.state.schema.domains() {
+        let base = Type::of_column(domain.ty.scalar()).0;
+        if base.is_user_defined() {
+            add((pg_type, Type::of_user_type(&domain.name).0, 0), (pg_type, base.0, 0), NORMAL);
+        }
+    }
+    objects.routines.keys().for_each(|oid| add((pg_proc, *oid, 0), public, NORMAL));
+}

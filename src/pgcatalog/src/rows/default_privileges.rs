@@ -1,0 +1,36 @@
+//! The rows of `pg_default_acl`.
+
+use super::Rows;
+use crate::objects::free_oid;
+use crate::privileges::Grant;
+use crate::snapshot::Catalog;
+use model::default_privileges::ObjectKind;
+use postgres::oids;
+use std::collections::BTreeMap;
+
+pub fn lists(catalog: &Catalog, rows: &mut Rows) {
+    let mut taken = BTreeMap::new();
+    for (scope, list) in catalog.state.access.defaults.iter() {
+        let (role, mut list) = (oids::of_role(scope.creator), list.clone());
+        // The list of the database replaces the built-in one, and so includes the owner.
+        if !scope.is_in_schema {
+            list.entry(scope.creator).or_default().rights = scope.kind.rights();
+        }
+        let item = |(grantee, held)| catalog.acl_item(&Grant { grantor: scope.creator, grantee, held });
+        let namespace = if scope.is_in_schema { oids::PUBLIC } else { 0 };
+        let kind = match scope.kind {
+            ObjectKind::Tables => 'r',
+            ObjectKind::Sequences => 'S',
+            ObjectKind::Routines => 'f',
+        };
+        // PostgreSQL sorts these lists by OID.
+        let mut list: Vec<_> = list.into_iter().collect();
+        list.sort_by_key(|(grantee, _)| oids::of_role(*grantee));
+        let oid = free_oid(&taken, oids::of_table_part, role, &format!("{kind}{namespace}"));
+        taken.insert(oid, ());
+        row!(rows,
+            oid: oid, defaclrole: role, defaclnamespace: namespace, defaclobjtype: kind,
+            defaclacl: list.into_iter().map(item).collect::<Vec<_>>(),
+        );
+    }
+}

@@ -1,0 +1,46 @@
+//! The rows about users and roles. No relation shows a password or its verifier, or whether there is one.
+
+use super::Rows;
+use crate::snapshot::Catalog;
+use postgres::oids;
+
+pub fn roles(catalog: &Catalog, rows: &mut Rows) {
+    for role in catalog.roles() {
+        let is_superuser = catalog.is_superuser(role.id);
+        row!(rows,
+            oid: oids::of_role(role.id), rolname: &role.name, rolcanlogin: role.can_log_in, rolsuper: is_superuser,
+            rolcreaterole: is_superuser, rolcreatedb: is_superuser, rolbypassrls: is_superuser,
+        );
+    }
+}
+
+pub fn users(catalog: &Catalog, rows: &mut Rows) {
+    for role in catalog.roles().filter(|role| role.can_log_in) {
+        let is_superuser = catalog.is_superuser(role.id);
+        row!(rows,
+            usename: &role.name, usesysid: oids::of_role(role.id), usesuper: is_superuser, usecreatedb: is_superuser,
+            usebypassrls: is_superuser,
+        );
+    }
+}
+
+pub fn groups(catalog: &Catalog, rows: &mut Rows) {
+    for group in catalog.roles().filter(|role| !role.can_log_in) {
+        let members = catalog.roles().filter(|role| role.member_of.contains_key(&group.id));
+        let members: Vec<u32> = members.map(|role| oids::of_role(role.id)).collect();
+        row!(rows, groname: &group.name, grosysid: oids::of_role(group.id), grolist: members);
+    }
+}
+
+/// PostgreSQL 15 has one row for a membership, whatever the number of its grantors.
+pub fn memberships(catalog: &Catalog, rows: &mut Rows) {
+    for member in catalog.roles() {
+        for (role, grantors) in &member.member_of {
+            row!(rows,
+                roleid: oids::of_role(*role), member: oids::of_role(member.id),
+                grantor: grantors.keys().next().map_or(0, |grantor| oids::of_role(*grantor)),
+                admin_option: grantors.values().any(|may_grant| *may_grant),
+            );
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The catalog as one statement sees it, and the cache that keeps objects and rows until the schema changes.
+
+use crate::objects::{Class, ClassKind, Objects};
+use crate::relations::{self, Relation};
+use crate::rows::{self, Audience};
+use catalog::{Identity, State};
+use model::{Column, Result, Table, TableId, Value, View};
+use postgres::oids;
+use postgres::types::Type;
+use std::any::Any;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The estimated number of rows of each table in the whole cluster.
+pub type RowEstimates = Arc<HashMap<TableId, u64>>;
+
+/// Reads the SQL text that the catalog stores. The crate `sql` implements it.
+pub trait SqlFrontEnd: Send + Sync {
+    /// Prints a condition or a default of a table as PostgreSQL would. A pretty text has fewer parentheses.
+    /// `names_schema` puts `public` before the functions of extensions.
+    fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, names_schema: bool) -> String;
+    /// Prints a view's query as PostgreSQL would, without a semicolon. `names_schema` puts `public` before the names of
+    /// tables, views and functions.
+    fn print_view(&self, view: &View, is_pretty: bool, names_schema: bool) -> String;
+    /// The types and type modifiers of a view's columns.
+    ///
+    /// Errors: those of planning its query.
+    fn view_types(&self, view: &View) -> Result<Vec<(Type, i32)>>;
+}
+
+/// Keeps the `Version` that was used last.
+#[derive(Default)]
+pub struct Cache(Mutex<Option<Arc<Version>>>);
+
+type Converted = Arc<dyn Any + Send + Sync>;
+
+/// All that is computed once for a version of the definitions and privileges.
+struct Version {
+    state: State,
+    estimates: RowEstimates,
+    objects: Objects,
+    /// The results of `Catalog::rows_as`, by the relation's OID and `Catalog::names_schema`.
+    converted: Mutex<HashMap<(u32, bool), Converted>>,
+}
+
+impl Version {
+    /// Estimates change all the time, so they count as changed only from a tenth on, as for PostgreSQL's autovacuum.
+    fn is_current(&self, state: &State, estimates: &RowEstimates) -> bool {
+        let is_close = |(table, rows): (&TableId, &u64)| {
+            let known = self.estimates.get(table).copied().unwrap_or(0);
+            known.abs_diff(*rows) <= known / 10
+        };
+        std::ptr::eq(&*self.state.schema, &*state.schema)
+            && std::ptr::eq(&*self.state.access, &*state.access)
+            && self.state.cluster == state.cluster
+            && estimates.iter().all(is_close)
+    }
+}
+
+impl Cache {
+    pub const fn new() -> Self {
+        Self(Mutex::new(None))
+    }
+
+    fn version(&self, state: &State, estimates: &RowEstimates) -> Arc<Version> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(version) = last.as_ref().filter(|version| version.is_current(state, estimates)) {
+            return Arc::clone(version);
+        }
+        let (state, estimates, objects) = (state.clone(), Arc::clone(estimates), Objects::of(state));
+        Arc::clone(last.insert(Arc::new(Version { state, estimates, objects, converted: Mutex::default() })))
+    }
+}
+
+/// One version of the catalog, as one role sees it.
+pub struct Catalog {
+    pub(crate) state: State,
+    pub(crate) by: Identity,
+    pub(crate) sql: Box<dyn SqlFrontEnd>,
+    /// Whether definitions name the objects of `public` with their schema.
+    pub(crate) names_schema: bool,
+    version: Arc<Version>,
+}
+
+/// A column of a class.
+pub(crate) struct Attribute<'a> {
+    pub number: i16,
+    pub name: &'a str,
+    pub ty: Type,
+    pub modifier: i32,
+    pub is_nullable: bool,
+    /// The definition, for a column of a user's table. It is hidden if it was dropped.
+    pub column: Option<&'a Column>,
+}
+
+impl Catalog {
+    /// Takes time in proportion to the size of the schema, so it must not be called on the tx thread.
+    pub fn new(
+        cache: &Cache,
+        state: &State,
+        estimates: &RowEstimates,
+        by: Identity,
+        sql: Box<dyn SqlFrontEnd>,
+    ) -> Self {
+        Self { state: state.clone(), by, sql, names_schema: false, version: cache.version(state, estimates) }
+    }
+
+    /// Qualified names are for a session whose `search_path` lacks `public`: the definitions that it reads must be
+    /// valid under that path in PostgreSQL too.
+    pub fn with_qualified_names(self, names_schema: bool) -> Self {
+        Self { names_schema, ..self }
+    }
+
+    /// Builds the rows of a relation and converts them. The result is reused while the schema stays the same, unless
+    /// it depends on the role.
+    ///
+    /// Errors: those of `convert`.
+    pub fn rows_as<T: Clone + Send + Sync + 'static>(
+        &self,
+        relation: &'static Relation,
+        convert: impl FnOnce(Vec<Vec<Value>>) -> Result<T>,
+    ) -> Result<T> {
+        let (fill, audience) = rows::source(relation);
+        let is_shared = audience == Audience::Everybody || audience == Audience::Role && self.by.is_admin();
+        let key = (relation.oid, self.names_schema);
+        let cached = || self.version.converted.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = cached().get(&key).filter(|_| is_shared).and_then(|known| known.downcast_ref::<T>()) {
+            return Ok(known.clone());
+        }
+        let mut rows = rows::Rows::of(relation);
+        fill(self, &mut rows);
+        let converted = convert(rows.finish())?;
+        if is_shared {
+            cached().insert(key, Arc::new(converted.clone()));
+        }
+        Ok(converted)
+    }
+
+    pub(crate) fn objects(&self) -> &Objects {
+        &self.version.objects
+    }
+
+    pub(crate) fn classes(&self) -> impl Iterator<Item = &Class> {
+        self.objects().classes.values()
+    }
+
+    pub(crate) fn class(&self, oid: u32) -> Option<&Class> {
+        self.objects().classes.get(&oid)
+    }
+
+    /// The users' tables.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = (&Class, &Table)> {
+        self.classes().filter_map(|class| match &class.kind {
+            ClassKind::Table(table) => Some((class, &**table)),
+            _ => None,
+        })
+    }
+
+    /// Looks up a name without a schema, as queries do.
+    pub(crate) fn visible_class(&self, name: &str) -> Option<&Class> {
+        [oids::PUBLIC, oids::PG_CATALOG].into_iter().find_map(|namespace| self.objects().class_named(namespace, name))
+    }
+
+    /// Whether a class can be named without its schema.
+    pub(crate) fn is_visible(&self, class: &Class) -> bool {
+        class.namespace == oids::PUBLIC || self.visible_class(&class.name).is_some_and(|found| found.oid == class.oid)
+    }
+
+    pub(crate) fn database(&self) -> &str {
+        self.state.cluster.as_ref().map_or("", |cluster| &cluster.name)
+    }
+
+    pub(crate) fn estimated_rows(&self, table: &Table) -> u64 {
+        self.version.estimates.get(&table.id).copied().unwrap_or(0)
+    }
+
+    /// The comment on a table, or on the column at a stored position.
+    pub(crate) fn comment(&self, table: &Table, position: Option<usize>) -> Option<&str> {
+        Some(self.state.schema.comments.get(&table.id)?.get(&position.map_or(0, |at| at + 1))?)
+    }
+
+    pub(crate) fn attributes<'a>(&self, class: &'a Class) -> Vec<Attribute<'a>> {
+        let plain = |name: &'a str, (ty, modifier), is_nullable| Attribute {
+            number: 0,
+            name,
+            ty,
+            modifier,
+            is_nullable,
+            column: None,
+        };
+        let stored = |column: &'a Column| plain(&column.name, Type::of_declared(column), column.nullable);
+        let mut attributes: Vec<Attribute<'a>> = match &class.kind {
+            ClassKind::Table(table) => {
+                let columns = oids::numbered_columns(table).map(|at| &table.columns[at]);
+                columns.map(|column| Attribute { column: Some(column), ..stored(column) }).collect()
+            }
+            ClassKind::Index(key) => key.attributes().map(|(name, ty)| plain(name, ty, true)).collect(),
+            ClassKind::View(view, types) => {
+                // A view that cannot be planned any more must not make the whole catalog unreadable.
+                // Planning may call catalog functions, so it must not run inside the initialisation of the cell.
+                let planned = types.get().is_none().then(|| self.sql.view_types(view).unwrap_or_default());
+                let types = types.get_or_init(|| planned.unwrap_or_default());
+                let types = types.iter().copied().chain(std::iter::repeat((Type::UNKNOWN, -1)));
+                view.columns.iter().zip(types).map(|((_, name), ty)| plain(name, ty, true)).collect()
+            }
+            ClassKind::Sequence(..) => [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)]
+                .map(|(name, ty)| plain(name, (ty, -1), false))
+                .into(),
+            ClassKind::System(relation) => {
+                let is_table = relation.kind == relations::RelationKind::Table;
+                let is_nullable = |ty: Type| !is_table || ty.length() < 0 || ty == Type::TIMESTAMPTZ;
+                relation.columns.iter().map(|(name, ty)| plain(name, (*ty, -1), is_nullable(*ty))).collect()
+            }
+        };
+        attributes.iter_mut().zip(1..).for_each(|(attribute, number)| attribute.number = number);
+        attributes
+    }
+}

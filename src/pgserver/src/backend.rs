@@ -1,0 +1,87 @@
+//! The interface through which a session runs its statements. Each call crosses to the tx thread at most once.
+
+use futures::future::BoxFuture;
+use model::Result;
+use postgres::types::{Description, Field, Type};
+use postgres::variables::Values;
+use std::sync::Arc;
+
+/// The instance as one session sees it. A session makes one call at a time. Dropping this rolls back its transaction.
+///
+/// A call that needs the transaction first lets a query whose rows are still unread run to its end, and fails if that
+/// query does. The rows stay available.
+pub trait SessionBackend: Send + Sync {
+    /// A number that changes whenever the description of a statement may have changed.
+    fn schema_version(&self) -> u64;
+
+    /// Infers the types of a statement's parameters and result. `given` has the types that the client has chosen.
+    fn describe(&self, text: Arc<str>, given: Vec<Type>, variables: Values) -> BoxFuture<'static, Result<Description>>;
+
+    /// Runs a statement, which may also be COMMIT or another one that controls the open transaction.
+    fn execute(&self, request: Request) -> BoxFuture<'static, Result<Response>>;
+
+    /// Fails the open transaction, which releases what it has locked since its last savepoint.
+    fn abort(&self) -> BoxFuture<'static, ()>;
+
+    /// Rolls back the transaction, if one is open.
+    fn roll_back(&self) -> BoxFuture<'static, ()>;
+
+    /// Releases the session's advisory locks.
+    fn unlock_all(&self) -> BoxFuture<'static, Result<()>>;
+}
+
+pub struct Request {
+    pub text: Arc<str>,
+    pub parameters: Parameters,
+    pub scope: Scope,
+    pub variables: Values,
+    /// Whether the rows may be read in parts with long pauses. The timeout then applies only to the first ones.
+    pub is_resumable: bool,
+}
+
+#[derive(Default)]
+pub struct Parameters {
+    /// The types of the statement's description; None if it was not described.
+    pub types: Option<Arc<[Type]>>,
+    /// The description's `typed_text`.
+    pub typed_text: Option<Arc<str>>,
+    /// Whether the session has the fields of the result from that description, and so ignores those of the response.
+    pub has_fields: bool,
+    /// A MessagePack array, or nothing.
+    pub values: Vec<u8>,
+}
+
+/// The transaction of a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// One of its own, which has committed when the statement ends.
+    Alone,
+    /// A new one, with the modes in `Request::variables`. It stays open.
+    Begin,
+    /// The open one.
+    Continue,
+}
+
+pub enum Response {
+    /// The number of changed rows.
+    Count(u64),
+    Rows {
+        fields: Arc<[Field]>,
+        first: RowBatch,
+        /// None if the statement has ended.
+        rest: Option<Box<dyn RowStream>>,
+    },
+}
+
+#[derive(Default)]
+pub struct RowBatch {
+    /// Consecutive MessagePack arrays.
+    pub bytes: Vec<u8>,
+    pub count: usize,
+}
+
+/// The remaining rows of a query, which pauses while they are not read. Dropping this ends the query without an error.
+pub trait RowStream: Send + Sync {
+    /// Returns None once the query has ended successfully. Must not be called after that, or after an error.
+    fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>>>;
+}

@@ -1,0 +1,279 @@
+//! The session after login: a state machine that reads the client's messages, and answers as PostgreSQL does.
+//!
+//! | file | job |
+//! |---|---|
+//! | `simple`, `extended` | the messages of the two query protocols |
+//! | `execution` | runs one command of either |
+//! | `writes` | whether a statement may write |
+//! | `transaction` | transaction blocks, implicit transactions and savepoints |
+//! | `prepared`, `portals` | the objects of the extended protocol, which PREPARE and DECLARE create too |
+//! | `cursors` | DECLARE, FETCH and MOVE |
+//! | `copy` | the messages of COPY |
+//! | `rows`, `messages` | the output |
+//!
+//! Answers are collected until Sync, Flush or the end of a Query, and are then written at once. A large result is
+//! written in chunks, and its query pauses while the client does not read them.
+
+mod copy;
+mod cursors;
+mod execution;
+mod extended;
+mod messages;
+mod portals;
+mod prepared;
+mod rows;
+mod simple;
+mod transaction;
+mod writes;
+
+use crate::Transport;
+use crate::backend::SessionBackend;
+use crate::error::{ReadError, protocol_violation};
+use futures::future::{Either, select};
+use model::{Code, Error, Result, sqlstate};
+use pgwire::messages::PgWireFrontendMessage as Message;
+use portals::Portals;
+use postgres::activity::SessionState;
+use postgres::errors::ErrorSeverity;
+use postgres::session::{ClientSession, Notice, Severity};
+use postgres::variables::Values;
+use prepared::PreparedStatements;
+use std::pin::pin;
+use std::sync::Arc;
+use transaction::{Block, Transaction};
+
+struct Session<'t> {
+    transport: &'t mut Transport,
+    client: Arc<ClientSession>,
+    backend: Box<dyn SessionBackend>,
+    transaction: Transaction,
+    statements: PreparedStatements,
+    portals: Portals,
+    phase: Phase,
+}
+
+/// The session's place in the exchange of messages.
+#[derive(Debug)]
+enum Phase {
+    /// The client has all answers, after ReadyForQuery or Flush.
+    Idle,
+    /// Messages of the extended protocol have come, and their Sync has not.
+    BeforeSync,
+    /// One of those has failed, so all up to the Sync are ignored.
+    Skipping,
+    /// The session is over, with or without a last error for the client.
+    Ended(Option<Error>),
+}
+
+/// Serves a client that has logged in, until it leaves or must be disconnected. The caller writes the remaining output.
+pub async fn run(transport: &mut Transport, client: Arc<ClientSession>, backend: Box<dyn SessionBackend>) {
+    let mut session = Session {
+        transport,
+        client: Arc::clone(&client),
+        backend,
+        transaction: Transaction::default(),
+        statements: PreparedStatements::default(),
+        portals: Portals::default(),
+        phase: Phase::Idle,
+    };
+    let fatal = {
+        let terminated = pin!(async { Some(client.activity.terminated().await) });
+        let served = pin!(session.serve());
+        select(served, terminated).await.factor_first().0
+    };
+    if let Some(error) = fatal {
+        session.transport.send_error(&error, ErrorSeverity::Fatal);
+    }
+}
+
+impl Session<'_> {
+    /// Returns the error with which the session ends, if the client should get one.
+    async fn serve(&mut self) -> Option<Error> {
+        self.become_ready().await;
+        loop {
+            if let Phase::Ended(error) = &mut self.phase {
+                return error.take();
+            }
+            match self.next_message().await {
+                Ok(message) => self.on_message(message).await,
+                Err(ReadError::Invalid { message_type, error }) => self.on_invalid_message(message_type, error).await,
+                Err(other) => _ = self.read_failed(other),
+            }
+        }
+    }
+
+    async fn next_message(&mut self) -> Result<Message, ReadError> {
+        match self.phase {
+            Phase::Idle => {}
+            // The client may wait for the error before it sends its Sync.
+            Phase::Skipping if self.transport.peek_type().is_none() => self.transport.flush().await?,
+            _ => self.transport.flush_if_full().await?,
+        }
+        if !matches!(self.phase, Phase::Idle) {
+            return self.transport.read().await;
+        }
+        let variables = self.variables();
+        let (timeout, sqlstate, name) = match self.transaction.idle_state() {
+            SessionState::Idle => (variables.idle_session_timeout, sqlstate::IDLE_SESSION_TIMEOUT, "idle-session"),
+            _ => (
+                variables.idle_in_transaction_timeout,
+                sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+                "idle-in-transaction",
+            ),
+        };
+        let Some(timeout) = timeout else { return self.transport.read_idle().await };
+        tokio::time::timeout(timeout, self.transport.read_idle()).await.unwrap_or_else(|_| {
+            let message = format!("terminating connection due to {name} timeout");
+            Err(ReadError::Fatal(Error::precise(Code::Timeout, sqlstate, message)))
+        })
+    }
+
+    async fn on_message(&mut self, message: Message) {
+        let result = match message {
+            Message::Terminate(_) => return self.phase = Phase::Ended(None),
+            Message::Sync(_) => return self.on_sync().await,
+            // A client may still be sending the data of a COPY that has failed.
+            Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => return,
+            _ if matches!(self.phase, Phase::Skipping) => return,
+            Message::Query(query) => return self.on_query(&query.query).await,
+            message => {
+                self.phase = Phase::BeforeSync;
+                self.on_extended_message(message).await
+            }
+        };
+        if let Err(error) = result {
+            self.fail_until_sync(error).await;
+        }
+    }
+
+    async fn on_extended_message(&mut self, message: Message) -> Result<()> {
+        match message {
+            Message::Parse(parse) => self.on_parse(parse).await,
+            Message::Bind(bind) => self.on_bind(bind).await,
+            Message::Describe(describe) => self.on_describe(describe).await,
+            Message::Execute(execute) => self.on_execute(execute).await,
+            Message::Close(close) => {
+                self.on_close(close);
+                Ok(())
+            }
+            Message::Flush(_) if self.transport.peek_type().is_some() => self.flush().await,
+            Message::Flush(_) => self.become_idle().await,
+            _ => Err(protocol_violation("the message is not valid after login")),
+        }
+    }
+
+    async fn on_invalid_message(&mut self, message_type: u8, error: Error) {
+        match message_type {
+            b'S' | b'Q' | b'F' if message_type == b'S' || !matches!(self.phase, Phase::Skipping) => {
+                self.fail(error).await;
+                self.become_ready().await;
+            }
+            b'c' | b'f' => {}
+            _ if matches!(self.phase, Phase::Skipping) => {}
+            _ => self.fail_until_sync(error).await,
+        }
+    }
+
+    async fn on_sync(&mut self) {
+        if let Err(error) = self.end_implicit_transaction().await {
+            self.fail(error).await;
+        }
+        self.become_ready().await;
+    }
+
+    /// Reports the error of a command, and fails its transaction.
+    async fn fail(&mut self, error: Error) {
+        if let Some(cause) = self.client.activity.termination() {
+            self.phase = Phase::Ended(Some(cause));
+        }
+        if !matches!(self.phase, Phase::Ended(_)) {
+            self.send_notices();
+            let error = self.transaction.explain_if_committed(error);
+            self.transport.send_error(&error, ErrorSeverity::Error);
+            Box::pin(self.fail_transaction()).await;
+        }
+    }
+
+    async fn fail_until_sync(&mut self, error: Error) {
+        self.fail(error).await;
+        if !matches!(self.phase, Phase::Ended(_)) {
+            self.phase = Phase::Skipping;
+        }
+    }
+
+    /// Sends ReadyForQuery, and all that precedes it.
+    async fn become_ready(&mut self) {
+        if matches!(self.phase, Phase::Ended(_)) {
+            return;
+        }
+        self.send_notices();
+        let reports = self.client.variables().take_reports();
+        for (name, value) in reports {
+            messages::parameter_status(self.transport.output(), name, &value);
+        }
+        let status = match self.transaction.block {
+            Block::None => b'I',
+            Block::Open => b'T',
+            Block::Failed => b'E',
+        };
+        messages::ready_for_query(self.transport.output(), status);
+        // A failure ends the session.
+        _ = self.become_idle().await;
+    }
+
+    async fn become_idle(&mut self) -> Result<()> {
+        self.client.activity.become_idle(self.transaction.idle_state());
+        self.phase = Phase::Idle;
+        self.flush().await
+    }
+
+    fn variables(&self) -> Values {
+        self.client.variables().current()
+    }
+
+    fn notify(&self, severity: Severity, sqlstate: &'static str, message: &str) {
+        self.client.notify(Notice { severity, sqlstate, message: message.to_owned() });
+    }
+
+    fn send_notices(&mut self) {
+        for notice in self.client.take_notices() {
+            messages::notice(self.transport.output(), &notice);
+        }
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        self.transport.flush().await.map_err(|_| self.read_failed(ReadError::Closed))
+    }
+
+    async fn flush_if_full(&mut self) -> Result<()> {
+        self.transport.flush_if_full().await.map_err(|_| self.read_failed(ReadError::Closed))
+    }
+
+    /// Ends the session if the connection is no longer usable. Returns an error that ends the running command.
+    fn read_failed(&mut self, error: ReadError) -> Error {
+        match error {
+            ReadError::Invalid { error, .. } => return error,
+            ReadError::Fatal(error) => self.phase = Phase::Ended(Some(error)),
+            ReadError::Closed => self.phase = Phase::Ended(None),
+        }
+        Error::precise(Code::Cancelled, sqlstate::CONNECTION_FAILURE, "the connection was closed")
+    }
+
+    /// Awaits the backend, unless the client goes away first. The work of one that has said goodbye is completed.
+    async fn wait<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let work = pin!(work);
+        if self.transport.peek_type() == Some(b'X') {
+            return work.await;
+        }
+        let result = match select(work, pin!(self.transport.closed())).await {
+            Either::Left((result, _)) => Some(result),
+            Either::Right(_) => None,
+        };
+        result.unwrap_or_else(|| Err(self.read_failed(ReadError::Closed)))
+    }
+}
+
+/// An error for a command that is not valid in the session's state.
+fn state_error(sqlstate: &str, message: impl Into<String>) -> Error {
+    Error::precise(Code::InvalidStatement, sqlstate, message)
+}

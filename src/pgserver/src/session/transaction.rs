@@ -1,0 +1,322 @@
+//! The transaction as the client sees it: an explicit block, or the implicit transaction of a Query or a pipeline.
+//!
+//! The backend learns of a transaction with its first statement, so BEGIN costs no call. A statement that is a whole
+//! implicit transaction needs none there either, and commits with its own call.
+
+use super::execution::Invocation;
+use super::portals::Lifetime;
+use super::{Session, state_error};
+use crate::backend::{Parameters, Request, Scope};
+use futures::FutureExt;
+use model::{Code, Error, IsolationLevel, Result, TransactionModes, sqlstate};
+use postgres::activity::SessionState;
+use postgres::command::{Command, Sql};
+use postgres::control::Control;
+use postgres::session::Severity;
+use postgres::tag::Tag;
+use postgres::variables::Values;
+
+#[derive(Default)]
+pub struct Transaction {
+    pub block: Block,
+    /// Whether the running Query has several statements, which behave like a block.
+    is_implicit_block: bool,
+    /// Whether the backend may have a transaction.
+    pub is_open: bool,
+    pub savepoints: Vec<String>,
+    /// Whether its only statement has changed rows and committed by itself, and has returned rows to send.
+    pub has_committed: bool,
+}
+
+/// The state of the explicit transaction block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Block {
+    #[default]
+    None,
+    Open,
+    /// An error has occurred, so only the end of the block or ROLLBACK TO is accepted.
+    Failed,
+}
+
+impl Transaction {
+    pub fn is_block(&self) -> bool {
+        self.block != Block::None || self.is_implicit_block
+    }
+
+    pub fn idle_state(&self) -> SessionState {
+        match self.block {
+            Block::None if !self.is_open => SessionState::Idle,
+            Block::Failed => SessionState::IdleInFailedTransaction,
+            _ => SessionState::IdleInTransaction,
+        }
+    }
+
+    /// Returns the scope of a statement that is part of this transaction.
+    pub fn join(&mut self) -> Scope {
+        if std::mem::replace(&mut self.is_open, true) { Scope::Continue } else { Scope::Begin }
+    }
+
+    /// An ordinary error tells the client that nothing was changed, so that it may repeat the statement.
+    pub fn explain_if_committed(&self, error: Error) -> Error {
+        if !self.has_committed {
+            return error;
+        }
+        let message = format!("the statement was committed, but its result cannot be sent: {}", error.message);
+        Error::new(Code::Unknown, message).with_hint("do not repeat it; read the rows with a query")
+    }
+
+    fn savepoint_position(&self, name: &str) -> Result<usize> {
+        self.savepoints.iter().rposition(|known| known == name).ok_or_else(|| {
+            state_error(sqlstate::INVALID_SAVEPOINT_SPECIFICATION, format!("savepoint \"{name}\" does not exist"))
+        })
+    }
+}
+
+impl Session<'_> {
+    /// Whether the last statement of the implicit transaction can be a transaction by itself, which has default modes.
+    pub(super) fn can_run_alone(&self) -> bool {
+        let has_default_modes =
+            |values: Values| values.isolation == IsolationLevel::ReadCommitted && !values.is_read_only;
+        self.transaction.block == Block::None && !self.transaction.is_open && has_default_modes(self.variables())
+    }
+
+    pub(super) fn check_not_failed(&self, command: &Command) -> Result<()> {
+        if self.transaction.block == Block::Failed && !command.runs_after_failure() {
+            Err(failed_error())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Explains a missing portal by the failure of the transaction, which has closed it.
+    pub(super) fn failed_error_or(&self, error: Error) -> Error {
+        if self.transaction.block == Block::Failed { failed_error() } else { error }
+    }
+
+    pub(super) fn begin_implicit_block(&mut self) {
+        if !self.transaction.is_block() {
+            self.transaction.is_implicit_block = true;
+            self.client.variables().begin_implicit();
+        }
+    }
+
+    /// Commits, unless there is an explicit block.
+    pub(super) async fn end_implicit_transaction(&mut self) -> Result<()> {
+        if self.transaction.block == Block::None { self.commit().await } else { Ok(()) }
+    }
+
+    /// After an error, the caller must fail the transaction, which then is an implicit one.
+    async fn commit(&mut self) -> Result<()> {
+        self.transaction.block = Block::None;
+        self.portals.retain(|portal| portal.lifetime != Lifetime::Transaction);
+        if self.transaction.is_open {
+            self.commit_in_backend().await?;
+        }
+        self.portals.retain(|portal| {
+            portal.lifetime = Lifetime::Session;
+            true
+        });
+        self.transaction = Transaction::default();
+        self.client.variables().commit();
+        Ok(())
+    }
+
+    async fn commit_in_backend(&mut self) -> Result<()> {
+        // A commit that is interrupted has an unknown outcome.
+        let variables = Values { statement_timeout: None, ..self.variables() };
+        let (text, parameters) = ("COMMIT".into(), Parameters::default());
+        let request = Request { text, parameters, scope: Scope::Continue, variables, is_resumable: false };
+        self.wait(self.backend.execute(request)).await?;
+        self.transaction.is_open = false;
+        Ok(())
+    }
+
+    async fn roll_back(&mut self) {
+        self.portals.retain(|portal| portal.lifetime == Lifetime::Session);
+        if std::mem::take(&mut self.transaction).is_open {
+            self.backend.roll_back().await;
+        }
+        self.client.variables().rollback();
+    }
+
+    /// Rolls back an implicit transaction. A block stays, but releases what it has locked since its last savepoint.
+    pub(super) async fn fail_transaction(&mut self) {
+        match self.transaction.block {
+            Block::None => self.roll_back().await,
+            Block::Open => {
+                self.transaction.block = Block::Failed;
+                self.close_portals_from(self.transaction.savepoints.len());
+                if self.transaction.is_open {
+                    // The query of a portal that outlives the error must end first. A failure ends the session.
+                    _ = self.wait(self.backend.abort().map(Ok)).await;
+                }
+            }
+            Block::Failed => {}
+        }
+    }
+
+    /// Closes the portals that were created when the transaction had at least so many savepoints.
+    fn close_portals_from(&mut self, savepoints: usize) {
+        self.portals.retain(|portal| portal.lifetime == Lifetime::Session || portal.savepoints < savepoints);
+    }
+
+    /// Runs a statement that controls the transaction, and returns its tag.
+    pub(super) async fn run_control(&mut self, control: &Control, sql: &Sql) -> Result<Tag> {
+        let block = self.transaction.block;
+        if matches!(control, Control::Commit | Control::Rollback) && block == Block::None {
+            self.notify(Severity::Warning, sqlstate::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress");
+        }
+        match control {
+            Control::Begin(modes) => self.begin(*modes).await?,
+            Control::Commit if block != Block::Failed => self.commit().await?,
+            Control::Commit | Control::Rollback => {
+                self.roll_back().await;
+                return Ok(Tag::plain("ROLLBACK"));
+            }
+            Control::Savepoint(name) => {
+                self.require_block("SAVEPOINT")?;
+                self.client.variables().check_savepoint(name)?;
+                self.run_sql(sql, Invocation::default()).await?;
+                self.transaction.savepoints.push(name.clone());
+                self.client.variables().savepoint(name);
+            }
+            Control::Release(name) => self.release(name, sql).await?,
+            Control::RollbackTo(name) => self.roll_back_to(name, sql).await?,
+            Control::SetTransaction(modes) => self.set_transaction(*modes).await?,
+            Control::SetConstraints { .. } | Control::SetLockTimeout(_) => {
+                self.warn_outside_block(&sql.tag.name);
+                self.run_sql(sql, Invocation::default()).await?;
+            }
+        }
+        Ok(sql.tag.clone())
+    }
+
+    /// Ends the block, and begins one with the same modes.
+    pub(super) async fn run_chain(&mut self, end: &Control) -> Result<Tag> {
+        let commits = *end == Control::Commit && self.transaction.block != Block::Failed;
+        self.require_block(if commits { "COMMIT AND CHAIN" } else { "ROLLBACK AND CHAIN" })?;
+        let modes = self.variables().modes();
+        match commits {
+            true => self.commit().await?,
+            false => self.roll_back().await,
+        }
+        self.begin(modes).await?;
+        Ok(Tag::plain(if commits { "COMMIT" } else { "ROLLBACK" }))
+    }
+
+    /// The statements of the implicit transaction so far become part of the block.
+    async fn begin(&mut self, modes: TransactionModes) -> Result<()> {
+        if self.transaction.block != Block::None {
+            let message = "there is already a transaction in progress";
+            self.notify(Severity::Warning, sqlstate::ACTIVE_SQL_TRANSACTION, message);
+        }
+        self.set_modes_in_backend(modes).await?;
+        self.transaction.block = Block::Open;
+        self.client.variables().begin(modes);
+        Ok(())
+    }
+
+    pub(super) async fn set_transaction(&mut self, modes: TransactionModes) -> Result<()> {
+        self.warn_outside_block("SET TRANSACTION");
+        self.set_modes_in_backend(modes).await?;
+        self.client.variables().set_transaction_modes(modes);
+        Ok(())
+    }
+
+    async fn set_modes_in_backend(&mut self, modes: TransactionModes) -> Result<()> {
+        if !self.transaction.is_open || !modes.has_effect() {
+            return Ok(());
+        }
+        let isolation = modes.isolation.map_or_else(String::new, |level| format!(" ISOLATION LEVEL {}", level.name()));
+        let access =
+            modes.is_read_only.map_or("", |is_read_only| if is_read_only { " READ ONLY" } else { " READ WRITE" });
+        self.run_generated(&format!("SET TRANSACTION{isolation}{access}")).await
+    }
+
+    async fn run_generated(&mut self, text: &str) -> Result<()> {
+        let sql = Sql::new(text, Tag::plain(""));
+        self.run_sql(&sql, Invocation::default()).await.map(drop).map_err(Error::without_position)
+    }
+
+    async fn release(&mut self, name: &str, sql: &Sql) -> Result<()> {
+        self.require_block("RELEASE SAVEPOINT")?;
+        let at = self.transaction.savepoint_position(name)?;
+        self.run_sql(sql, Invocation::default()).await?;
+        self.transaction.savepoints.truncate(at);
+        self.client.variables().release(name);
+        self.portals.retain(|portal| {
+            portal.savepoints = portal.savepoints.min(at);
+            true
+        });
+        Ok(())
+    }
+
+    async fn roll_back_to(&mut self, name: &str, sql: &Sql) -> Result<()> {
+        self.require_block("ROLLBACK TO SAVEPOINT")?;
+        let kept = self.transaction.savepoint_position(name)? + 1;
+        self.close_portals_from(kept);
+        // The error of a query that was just closed must not fail this statement.
+        self.fail_transaction().await;
+        self.run_sql(sql, Invocation::default()).await?;
+        self.transaction.savepoints.truncate(kept);
+        self.transaction.block = Block::Open;
+        self.client.variables().rollback_to(name);
+        Ok(())
+    }
+
+    /// The catalog is not transactional. A block goes on afterwards, as a new transaction with the same savepoints, so
+    /// that its later statements are still atomic.
+    pub(super) async fn commit_before_schema_change(&mut self, sql: &Sql) -> Result<()> {
+        let variables = self.variables();
+        if variables.is_read_only {
+            let message = format!("cannot execute {} in a read-only transaction", sql.tag.name);
+            return Err(state_error(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        if !variables.commits_before_schema_change && (self.transaction.is_block() || self.transaction.is_open) {
+            let error =
+                state_error(sqlstate::ACTIVE_SQL_TRANSACTION, "a schema change cannot run inside a transaction");
+            return Err(error.with_hint("run it by itself, or set picodata.autocommit_before_ddl to on"));
+        }
+        if self.transaction.block == Block::None && !self.transaction.is_open {
+            return Ok(());
+        }
+        if self.transaction.is_open {
+            // A commit that fails has ended the transaction, so no savepoint can bring it back.
+            let savepoints = std::mem::take(&mut self.transaction.savepoints);
+            self.commit_in_backend().await?;
+            for name in savepoints {
+                self.run_generated(&format!("SAVEPOINT \"{}\"", name.replace('"', "\"\""))).await?;
+                self.transaction.savepoints.push(name);
+            }
+        }
+        let message = "the transaction was committed before the schema change, which cannot be rolled back";
+        self.notify(Severity::Notice, sqlstate::SUCCESSFUL_COMPLETION, message);
+        Ok(())
+    }
+
+    fn require_block(&self, statement: &str) -> Result<()> {
+        match self.transaction.block {
+            Block::None => Err(outside_block_error(statement)),
+            _ => Ok(()),
+        }
+    }
+
+    fn warn_outside_block(&self, statement: &str) {
+        if !self.transaction.is_block() {
+            self.notify(
+                Severity::Warning,
+                sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+                &outside_block_error(statement).message,
+            );
+        }
+    }
+}
+
+pub fn outside_block_error(statement: &str) -> Error {
+    state_error(sqlstate::NO_ACTIVE_SQL_TRANSACTION, format!("{statement} can only be used in transaction blocks"))
+}
+
+fn failed_error() -> Error {
+    let message = "current transaction is aborted, commands ignored until end of transaction block";
+    Error::new(Code::TransactionAborted, message)
+}

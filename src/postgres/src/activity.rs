@@ -1,0 +1,184 @@
+//! The activity of a session, as `pg_stat_activity` shows it, and the requests to interrupt it.
+//!
+//! The connection's task records when the session works and when it waits for its client. A cancel request counts only
+//! while it works, and is forgotten at the next wait. So a request that comes too late cannot hit a later statement.
+
+use crate::session::now_us;
+use model::{Code, Error, Result, sqlstate};
+use std::future::{Future, poll_fn};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+
+/// How much of a statement's text is kept, as with PostgreSQL's default `track_activity_query_size`.
+const QUERY_BYTES_MAX: usize = 1_023;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SessionState {
+    Active,
+    #[default]
+    Idle,
+    IdleInTransaction,
+    IdleInFailedTransaction,
+}
+
+impl SessionState {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Idle => "idle",
+            Self::IdleInTransaction => "idle in transaction",
+            Self::IdleInFailedTransaction => "idle in transaction (aborted)",
+        }
+    }
+}
+
+/// A session's state and its latest statement. Times are microseconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    pub state: SessionState,
+    pub query: String,
+    pub connected_us: i64,
+    pub transaction_start_us: Option<i64>,
+    pub query_start_us: Option<i64>,
+    pub state_change_us: i64,
+}
+
+#[derive(Debug)]
+pub struct Activity(Mutex<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    progress: Progress,
+    is_cancelled: bool,
+    termination: Option<Error>,
+    /// Wakes the connection's task, which is the only one that awaits termination.
+    waker: Option<Waker>,
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        let now_us = now_us();
+        let progress = Progress { connected_us: now_us, state_change_us: now_us, ..Progress::default() };
+        Self(Mutex::new(Shared { progress, ..Shared::default() }))
+    }
+}
+
+impl Activity {
+    /// Records that the session begins, or continues, to work on a statement.
+    pub fn begin_statement(&self, text: &str) {
+        let (now_us, progress) = (now_us(), &mut self.lock().progress);
+        progress.query.clear();
+        progress.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES_MAX)]);
+        progress.transaction_start_us.get_or_insert(now_us);
+        (progress.state, progress.query_start_us, progress.state_change_us) =
+            (SessionState::Active, Some(now_us), now_us);
+    }
+
+    /// Records that the session waits for its client's next command.
+    pub fn become_idle(&self, state: SessionState) {
+        let mut shared = self.lock();
+        shared.is_cancelled = false;
+        let progress = &mut shared.progress;
+        if progress.state != state {
+            (progress.state, progress.state_change_us) = (state, now_us());
+        }
+        if state == SessionState::Idle {
+            progress.transaction_start_us = None;
+        }
+    }
+
+    pub fn progress(&self) -> Progress {
+        self.lock().progress.clone()
+    }
+
+    /// Marks the running statement as cancelled. Returns false if there is none.
+    pub fn cancel(&self) -> bool {
+        let mut shared = self.lock();
+        let is_active = shared.progress.state == SessionState::Active;
+        shared.is_cancelled = is_active;
+        is_active
+    }
+
+    /// Asks the connection to send this error as FATAL and close. The first cause counts.
+    pub fn terminate(&self, cause: Error) {
+        let mut shared = self.lock();
+        shared.termination.get_or_insert(cause);
+        shared.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// The cause with which the session must end, if it must.
+    pub fn termination(&self) -> Option<Error> {
+        self.lock().termination.clone()
+    }
+
+    /// Errors: `Cancelled` if the statement was cancelled; the cause, if the session was terminated.
+    pub fn check(&self) -> Result<()> {
+        self.lock().interruption().map_or(Ok(()), Err)
+    }
+
+    /// Completes with the cause when the session is terminated. It is cancel-safe.
+    pub fn terminated(&self) -> impl Future<Output = Error> {
+        poll_fn(move |context| {
+            let mut shared = self.lock();
+            if let Some(error) = shared.termination.clone() {
+                return Poll::Ready(error);
+            }
+            if !shared.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+                shared.waker = Some(context.waker().clone());
+            }
+            Poll::Pending
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Shared {
+    fn interruption(&self) -> Option<Error> {
+        self.termination.clone().or_else(|| self.is_cancelled.then(cancelled_error))
+    }
+}
+
+/// The error of a cancelled statement. Some drivers and ORMs look for PostgreSQL's wording.
+pub fn cancelled_error() -> Error {
+    Error::new(Code::Cancelled, "canceling statement due to user request")
+}
+
+/// The error with which `pg_terminate_backend` ends a session.
+pub fn terminated_error() -> Error {
+    Error::precise(Code::Cancelled, sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::Context;
+
+    #[test]
+    fn a_cancel_request_never_reaches_a_later_statement() {
+        let activity = Activity::default();
+        assert!(!activity.cancel());
+        activity.begin_statement("SELECT 1");
+        assert_eq!(activity.check(), Ok(()));
+        assert!(activity.cancel());
+        assert_eq!(activity.check(), Err(cancelled_error()));
+        activity.become_idle(SessionState::Idle);
+        activity.begin_statement("SELECT 2");
+        assert_eq!(activity.check(), Ok(()));
+    }
+
+    #[test]
+    fn a_termination_lasts_and_a_cancel_request_is_none() {
+        let activity = Activity::default();
+        let mut terminated = std::pin::pin!(activity.terminated());
+        let mut poll = || terminated.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        activity.begin_statement(&"é".repeat(QUERY_BYTES_MAX));
+        activity.cancel();
+        assert_eq!(poll(), Poll::Pending);
+        activity.terminate(terminated_error());
+        activity.become_idle(SessionState::Idle);
+        assert_eq!(poll(), Poll::Ready(terminated_error()));
+    }
+}

@@ -1,0 +1,272 @@
+//! Tells the statements that a session runs by itself from those that it passes to the SQL engine, and parses the former.
+
+mod cursors;
+#[cfg(test)]
+mod tests;
+
+pub use cursors::{Declaration, Direction, Fetch};
+
+use crate::control::{self, Control};
+use crate::refusals;
+use crate::tag::Tag;
+use crate::types::Type;
+use crate::variables;
+use crate::words::Words;
+use model::{Code, Error, Result, sqlstate};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Empty,
+    Sql(Sql),
+    Copy(Sql),
+    Control(Control, Sql),
+    /// COMMIT or ROLLBACK with AND CHAIN.
+    Chain(Control),
+    Variables(variables::Command),
+    Prepare {
+        name: String,
+        types: Vec<Type>,
+        body: Sql,
+        /// The whole statement.
+        text: Arc<str>,
+    },
+    Execute {
+        name: String,
+        arguments: Vec<Argument>,
+    },
+    /// None stands for ALL, here and in `Close`.
+    Deallocate(Option<String>),
+    Declare(Declaration),
+    Fetch(Fetch),
+    Close(Option<String>),
+    DiscardAll,
+    DiscardSequences,
+    /// UNLISTEN, or DISCARD of something that no session has.
+    NothingToDo(&'static str),
+}
+
+/// An argument of EXECUTE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Argument {
+    /// The value of a string constant, or the digits of a whole number.
+    Constant(String),
+    Expression(String),
+}
+
+/// A statement for the SQL engine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sql {
+    pub text: Arc<str>,
+    pub tag: Tag,
+    pub is_schema_change: bool,
+    /// The number of characters of the enclosing statement that precede the text.
+    pub offset: u32,
+}
+
+impl Sql {
+    pub fn new(text: &str, tag: Tag) -> Self {
+        Self { text: text.into(), tag, is_schema_change: false, offset: 0 }
+    }
+
+    /// Makes the position of an error in the text relative to the enclosing statement.
+    pub fn locate(&self, error: Error) -> Error {
+        match error.position() {
+            Some(position) => error.with_position(position.saturating_add(self.offset)),
+            None => error,
+        }
+    }
+
+    /// The query or change of rows with which a statement ends.
+    fn body(text: &str, words: Words<'_>) -> Option<Self> {
+        let body = words.rest();
+        let offset = text[..text.len() - body.len()].chars().count() as u32;
+        Some(Self { offset, ..Self::new(body, Tag::of_data_statement(body)?) })
+    }
+}
+
+impl Command {
+    /// Parses a text that has one statement, without a semicolon at its end.
+    ///
+    /// Errors: `Syntax` and `Unsupported`, but never for a statement that the SQL engine parses.
+    pub fn parse(text: &str) -> Result<Self> {
+        if let Some(tag) = Tag::of_data_statement(text) {
+            return Ok(Self::Sql(Sql::new(text, tag)));
+        }
+        if let Some(command) = variables::parse(text) {
+            return command.map(Self::Variables);
+        }
+        if let Some(end) = chained_end(text) {
+            return Ok(Self::Chain(end));
+        }
+        if let Some(control) = control::parse(text).transpose()? {
+            let sql = Sql::new(text, control_tag(&control, text));
+            return Ok(Self::Control(control, sql));
+        }
+        let mut words = Words::new(text);
+        let command = match words.skip().to_ascii_lowercase().as_str() {
+            "" => Self::Empty,
+            "copy" => return Ok(Self::Copy(Sql::new(text, Tag::counting("COPY")))),
+            "prepare" => return prepare(text, words),
+            "declare" => return cursors::declare(text, words).map(Self::Declare),
+            "execute" => Self::Execute { name: words.name()?, arguments: arguments(&mut words)? },
+            "deallocate" => deallocate(&mut words)?,
+            "fetch" => Self::Fetch(cursors::fetch(&mut words, false)?),
+            "move" => Self::Fetch(cursors::fetch(&mut words, true)?),
+            "close" => Self::Close(name_or_all(&mut words)?),
+            "discard" => discard(&mut words)?,
+            "unlisten" if words.take_symbol('*') => Self::NothingToDo("UNLISTEN"),
+            "unlisten" => words.name().map(|_| Self::NothingToDo("UNLISTEN"))?,
+            "listen" | "notify" => return Err(refusals::notification_error()),
+            "create" | "alter" | "drop" if words.take_any(&["publication", "subscription"]) => {
+                return Err(refusals::replication_error());
+            }
+            _ => {
+                let sql = Sql::new(text, Tag::of_utility_statement(text));
+                return Ok(Self::Sql(Sql { is_schema_change: control::is_schema_change(text), ..sql }));
+            }
+        };
+        if words.is_at_end() { Ok(command) } else { words.expected("the end of the statement") }
+    }
+
+    /// Whether a failed transaction accepts the command.
+    pub fn runs_after_failure(&self) -> bool {
+        match self {
+            Self::Control(control, _) => {
+                matches!(control, Control::Commit | Control::Rollback | Control::RollbackTo(_))
+            }
+            other => matches!(other, Self::Empty | Self::Chain(_)),
+        }
+    }
+
+    /// The statement that the command's parameters belong to.
+    pub fn parameterized(&self) -> Option<&Sql> {
+        match self {
+            Self::Sql(sql) | Self::Declare(Declaration { query: sql, .. }) => Some(sql),
+            _ => None,
+        }
+    }
+}
+
+fn chained_end(text: &str) -> Option<Control> {
+    let mut words = Words::new(text);
+    let end = match words.take_any(&["commit", "end"]) {
+        true => Control::Commit,
+        false => words.take_any(&["rollback", "abort"]).then_some(Control::Rollback)?,
+    };
+    words.take_any(&["transaction", "work"]);
+    (words.take_all(&["and", "chain"]) && words.is_at_end()).then_some(end)
+}
+
+fn control_tag(control: &Control, text: &str) -> Tag {
+    Tag::plain(match control {
+        Control::Begin(_) if Words::new(text).take("start") => "START TRANSACTION",
+        Control::Begin(_) => "BEGIN",
+        Control::Commit => "COMMIT",
+        Control::Rollback | Control::RollbackTo(_) => "ROLLBACK",
+        Control::Savepoint(_) => "SAVEPOINT",
+        Control::Release(_) => "RELEASE",
+        Control::SetTransaction(_) | Control::SetLockTimeout(_) => "SET",
+        Control::SetConstraints { .. } => "SET CONSTRAINTS",
+    })
+}
+
+fn prepare(text: &str, mut words: Words<'_>) -> Result<Command> {
+    let (name, mut types) = (words.name()?, Vec::new());
+    if words.take_symbol('(') {
+        while types.is_empty() || words.take_symbol(',') {
+            types.push(type_name(&mut words)?);
+        }
+        if !words.take_symbol(')') {
+            return words.expected(", or )");
+        }
+    }
+    if !words.take("as") {
+        return words.expected("AS");
+    }
+    match Sql::body(text, words) {
+        Some(body) => Ok(Command::Prepare { name, types, body, text: text.into() }),
+        None => words.expected("SELECT, INSERT, UPDATE, DELETE or VALUES"),
+    }
+}
+
+/// Parses the type of a parameter. As in PostgreSQL, a length or precision has no effect there.
+fn type_name(words: &mut Words<'_>) -> Result<Type> {
+    if words.take("pg_catalog") && !words.take_symbol('.') {
+        return words.expected(".");
+    }
+    let mut name = words.name()?;
+    loop {
+        if words.rest().starts_with('(') {
+            words.skip();
+        } else if words.take_symbol('[') {
+            words.number();
+            if !words.take_symbol(']') {
+                return words.expected("]");
+            }
+            name += "[]";
+        } else if !words.peek().is_empty() {
+            name = format!("{name} {}", words.name()?);
+        } else {
+            let unknown = || format!("type \"{name:.64}\" does not exist");
+            return Type::by_name(&name)
+                .ok_or_else(|| Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, unknown()));
+        }
+    }
+}
+
+fn arguments(words: &mut Words<'_>) -> Result<Vec<Argument>> {
+    let mut arguments = Vec::new();
+    if !words.take_symbol('(') {
+        return Ok(arguments);
+    }
+    while arguments.is_empty() || words.take_symbol(',') {
+        arguments.push(argument(words)?);
+    }
+    if words.take_symbol(')') { Ok(arguments) } else { words.expected(", or )") }
+}
+
+fn argument(words: &mut Words<'_>) -> Result<Argument> {
+    let (mut start, mut brackets) = (*words, 0_usize);
+    while !words.is_at_end() && (brackets > 0 || !words.rest().starts_with([',', ')'])) {
+        match words.skip() {
+            "[" => brackets += 1,
+            "]" => brackets = brackets.saturating_sub(1),
+            _ => {}
+        }
+    }
+    let text = &start.rest()[..start.rest().len() - words.rest().len()];
+    if text.is_empty() {
+        return words.expected("an expression");
+    }
+    let is_whole = |number: &&str| !number.contains('.') && (*number == "0" || !number.starts_with('0'));
+    let constant = start.string().or_else(|| start.number().filter(is_whole).map(str::to_owned));
+    let constant = constant.filter(|_| start.rest().len() == words.rest().len());
+    Ok(constant.map_or_else(|| Argument::Expression(text.to_owned()), Argument::Constant))
+}
+
+/// Parses `[PREPARE] name`. The name may itself be `prepare`.
+fn deallocate(words: &mut Words<'_>) -> Result<Command> {
+    if words.take("prepare") && words.is_at_end() {
+        return Ok(Command::Deallocate(Some("prepare".into())));
+    }
+    name_or_all(words).map(Command::Deallocate)
+}
+
+fn name_or_all(words: &mut Words<'_>) -> Result<Option<String>> {
+    if words.take("all") { Ok(None) } else { words.name().map(Some) }
+}
+
+fn discard(words: &mut Words<'_>) -> Result<Command> {
+    if words.take("all") {
+        Ok(Command::DiscardAll)
+    } else if words.take("plans") {
+        Ok(Command::NothingToDo("DISCARD PLANS"))
+    } else if words.take("sequences") {
+        Ok(Command::DiscardSequences)
+    } else if words.take_any(&["temp", "temporary"]) {
+        Ok(Command::NothingToDo("DISCARD TEMP"))
+    } else {
+        words.expected("ALL, PLANS, SEQUENCES or TEMP")
+    }
+}

@@ -1,0 +1,32 @@
+//! The parts of a client's session that the meaning of SQL text depends on.
+//!
+//! Statements that arrive on the PostgreSQL port have a dialect, and those of other protocols have none. A cached plan
+//! may depend on nothing else of a session, so the dialect is part of its key.
+
+use std::fmt::Write;
+use zones::TimeZone;
+
+/// The default is that of a session which has set nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Dialect {
+    pub time_zone: TimeZone,
+    /// Whether `extra_float_digits` is below 1.
+    pub rounds_floats: bool,
+    /// Whether `bytea_output` is `escape`.
+    pub escapes_bytes: bool,
+    /// Whether `IntervalStyle` is `iso_8601`.
+    pub has_iso_intervals: bool,
+}
+
+impl Dialect {
+    /// Appends a text that no other dialect has, and that is not empty.
+    pub fn write_key(self, key: &mut String) {
+        let Self { time_zone, rounds_floats, escapes_bytes, has_iso_intervals } = self;
+        let styles = u8::from(rounds_floats) | u8::from(escapes_bytes) << 1 | u8::from(has_iso_intervals) << 2;
+        key.push(char::from(b'0' + styles));
+        if !time_zone.is_utc() {
+            // Writing to a string cannot fail.
+            _ = write!(key, "{time_zone}");
+        }
+    }
+}

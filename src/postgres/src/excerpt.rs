@@ -1,0 +1,129 @@
+//! Error messages that point at a position in SQL text.
+//!
+//! A message ends with the line and column, followed by an excerpt of that line with a caret below it. Long lines are
+//! truncated.
+
+use model::{Code, Error};
+
+/// The maximum length of an excerpt, in characters.
+const EXCERPT_CHARS_MAX: usize = 72;
+
+/// A line and a column. Both start at 1, and columns count characters.
+pub type LineColumn = (u64, u64);
+
+/// The position just past the last character.
+pub fn end_of(text: &str) -> LineColumn {
+    let last = text.rsplit('\n').next().unwrap_or("");
+    (text.matches('\n').count() as u64 + 1, last.chars().count() as u64 + 1)
+}
+
+/// Builds an error that points at a position in the SQL text.
+pub fn error_at(code: Code, message: &str, text: &str, at: LineColumn) -> Error {
+    let error = Error::new(code, format!("{message} at line {}, column {}{}", at.0, at.1, excerpt(text, at)));
+    let earlier_lines = text.split_inclusive('\n').take(at.0.saturating_sub(1) as usize);
+    let position = earlier_lines.map(|line| line.chars().count() as u64).sum::<u64>().saturating_add(at.1);
+    error.with_position(u32::try_from(position).unwrap_or(u32::MAX))
+}
+
+/// Returns a message of `error_at` without its line, column and excerpt. Other messages are returned whole.
+pub fn without_location(message: &str) -> &str {
+    let mut lines = message.rsplitn(3, '\n');
+    match (lines.next().map(str::trim_start), lines.nth(1)) {
+        (Some("^"), Some(located)) => located.rsplit_once(" at line ").map_or(message, |(plain, _)| plain),
+        _ => message,
+    }
+}
+
+/// Builds a syntax error that points at a position in the SQL text.
+pub fn syntax_error(message: &str, text: &str, at: LineColumn) -> Error {
+    // The parser sees each `?` as `$1`, `$2` and so on.
+    let is_question_mark = rest_of_line(text, at).and_then(|mut rest| rest.next()) == Some('?');
+    let error = match message.split_once(", found ").filter(|_| is_question_mark) {
+        Some((expected, _)) => error_at(Code::Syntax, &format!("{expected}, found ?"), text, at),
+        None => error_at(Code::Syntax, message, text, at),
+    };
+    match look_alike_hint(text, at) {
+        Some(hint) => error.with_hint(hint),
+        None => error,
+    }
+}
+
+fn rest_of_line(text: &str, (line, column): LineColumn) -> Option<impl Iterator<Item = char>> {
+    let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+    Some(line.chars().skip(usize::try_from(column).ok()?.checked_sub(1)?))
+}
+
+/// Returns a hint if the word at a position contains a typographic quote, an unusual space or an invisible character.
+/// SQL pasted from web pages and word processors often does.
+fn look_alike_hint(text: &str, at: LineColumn) -> Option<String> {
+    rest_of_line(text, at)?.take_while(|c| !c.is_ascii_whitespace()).find_map(|c| match c {
+        '\u{2018}'..='\u{201f}' => {
+            Some(format!("{c} is not an SQL quote: write ' around strings, and \" around names"))
+        }
+        '\u{200b}'..='\u{200f}' | '\u{feff}' => {
+            Some(format!("the statement contains the invisible character {}", c.escape_unicode()))
+        }
+        c if c.is_whitespace() => {
+            Some(format!("replace the special space {} with an ordinary space", c.escape_unicode()))
+        }
+        _ => None,
+    })
+}
+
+/// The line of the text and a caret under the column, on lines of their own.
+fn excerpt(text: &str, (line, column): LineColumn) -> String {
+    let line = usize::try_from(line).ok().and_then(|n| n.checked_sub(1)).and_then(|n| text.lines().nth(n));
+    let column = usize::try_from(column).unwrap_or(1).max(1) - 1;
+    let Some(line) = line else { return String::new() };
+    let skipped = column.saturating_sub(EXCERPT_CHARS_MAX * 2 / 3);
+    // A tab or another control character would move the caret.
+    let shown: String =
+        line.chars().skip(skipped).take(EXCERPT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let (before, dots) = if skipped > 0 { ("...", 3) } else { ("", 0) };
+    let after = if line.chars().count() > skipped + EXCERPT_CHARS_MAX { "..." } else { "" };
+    format!("\n  {before}{shown}{after}\n  {:>width$}", "^", width = column - skipped + dots + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_caret_is_under_the_column() {
+        let error = syntax_error("odd", "SELECT 1\nFORM\tt", (2, 6));
+        assert_eq!(error.message, "odd at line 2, column 6\n  FORM t\n       ^");
+        assert_eq!(error.code, Code::Syntax);
+    }
+
+    #[test]
+    fn a_question_mark_is_shown_as_it_was_written() {
+        let error = syntax_error("expected AND, found $1", "a ?", (1, 3));
+        assert!(error.message.starts_with("expected AND, found ? at"), "{error}");
+    }
+
+    #[test]
+    fn look_alike_characters_get_a_hint() {
+        let hint = |text: &str, column| syntax_error("odd", text, (1, column)).hint;
+        assert!(hint("CREATE\u{a0}TABLE t", 1).unwrap().contains("\\u{a0}"));
+        assert!(hint("SELECT \u{2019}a\u{2019}", 8).unwrap().contains("not an SQL quote"));
+        assert!(hint("\u{feff}SELECT", 1).unwrap().contains("invisible"));
+        assert_eq!(hint("SELEC '\u{a0}'", 1), None);
+        assert_eq!(hint("SELECT gr\u{f6}\u{df}e x", 8), None);
+    }
+
+    #[test]
+    fn long_lines_are_truncated_around_the_position() {
+        let text = format!("{}X{}", "a".repeat(500), "b".repeat(500));
+        let message = syntax_error("odd", &text, (1, 501)).message;
+        let lines: Vec<&str> = message.lines().collect();
+        assert!(lines[1].len() < 90);
+        assert_eq!(lines[1].find('X'), lines[2].find('^'));
+    }
+
+    #[test]
+    fn positions_outside_the_text_show_no_excerpt() {
+        for at in [(9, 1), (u64::MAX, u64::MAX)] {
+            assert!(!syntax_error("odd", "SELECT", at).message.contains('^'));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The state of a PostgreSQL client's session that its statements can read or change.
+//!
+//! The connection's task, the tx thread and the worker threads share it. They take turns, because a session runs one
+//! statement at a time, so its locks are rarely contended.
+
+use crate::activity::Activity;
+use crate::copy::CopySource;
+use crate::objects::Objects;
+use crate::sequence_values::SequenceValues;
+use crate::table_locks::TableLocks;
+use crate::variables::{Command, Outcome, Variables};
+use model::Result;
+use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::UNIX_EPOCH;
+
+/// The most notices that one statement can send; further ones are dropped.
+const NOTICES_MAX: usize = 1_000;
+
+/// The current time, in microseconds since 1970.
+pub fn now_us() -> i64 {
+    i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(i64::MAX)
+}
+
+/// The time of the first call, which the server makes when it starts.
+pub fn server_start_us() -> i64 {
+    static START_US: OnceLock<i64> = OnceLock::new();
+    *START_US.get_or_init(now_us)
+}
+
+/// A session of the PostgreSQL protocol.
+#[derive(Debug)]
+pub struct ClientSession {
+    pub identity: SessionIdentity,
+    pub activity: Activity,
+    pub objects: Objects,
+    pub table_locks: TableLocks,
+    pub sequence_values: SequenceValues,
+    notices: Mutex<Vec<Notice>>,
+    copy_source: Mutex<Option<Box<dyn CopySource>>>,
+    variables: Mutex<Variables>,
+}
+
+/// The facts that are fixed when a client logs in.
+#[derive(Clone, Debug)]
+pub struct SessionIdentity {
+    /// The number that clients know as the process id of their backend. It is unique in the cluster.
+    pub pid: i32,
+    pub user: String,
+    pub database: String,
+    pub peer: SocketAddr,
+    pub port: Port,
+}
+
+/// The server's end of a connection.
+#[derive(Clone, Debug)]
+pub struct Port {
+    pub address: SocketAddr,
+    pub sessions_max: usize,
+    /// A port that offers TLS accepts no session without it.
+    pub encryption: Option<Encryption>,
+}
+
+/// The parameters of a TLS connection, as `pg_stat_ssl` shows them.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    pub version: &'static str,
+    pub cipher: String,
+    pub key_bits: u16,
+}
+
+/// A message for the client that does not end its statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    pub severity: Severity,
+    pub sqlstate: &'static str,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    Notice,
+    Warning,
+}
+
+impl ClientSession {
+    pub fn new(identity: SessionIdentity) -> Self {
+        let variables = Mutex::new(Variables::new(&identity.user).with_port(&identity.port));
+        Self {
+            identity,
+            activity: Activity::default(),
+            objects: Objects::default(),
+            table_locks: TableLocks::default(),
+            sequence_values: SequenceValues::default(),
+            notices: Mutex::default(),
+            copy_source: Mutex::default(),
+            variables,
+        }
+    }
+
+    /// The run-time parameters. Do not call `notify` or `execute` while holding them.
+    pub fn variables(&self) -> MutexGuard<'_, Variables> {
+        self.variables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs SET, RESET or SHOW.
+    ///
+    /// Errors: those of `Variables::set` and `Variables::show`.
+    pub fn execute(&self, command: &Command) -> Result<Outcome> {
+        if command.is_local() && !self.variables().is_in_block() {
+            let message = "SET LOCAL can only be used in transaction blocks".into();
+            self.notify(Notice { severity: Severity::Warning, sqlstate: NO_ACTIVE_SQL_TRANSACTION, message });
+        }
+        command.run(&mut self.variables())
+    }
+
+    /// Queues a notice, which the client receives before the running statement's result.
+    pub fn notify(&self, notice: Notice) {
+        if self.variables().current().severity_min.is_none_or(|min| notice.severity < min) {
+            return;
+        }
+        let mut notices = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
+        if notices.len() < NOTICES_MAX {
+            notices.push(notice);
+        }
+    }
+
+    /// Offers the data of COPY FROM STDIN to the next statement.
+    pub fn offer_copy_source(&self, source: Box<dyn CopySource>) {
+        *self.copy_source.lock().unwrap_or_else(PoisonError::into_inner) = Some(source);
+    }
+
+    pub fn take_copy_source(&self) -> Option<Box<dyn CopySource>> {
+        self.copy_source.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    pub fn take_notices(&self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

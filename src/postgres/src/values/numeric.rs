@@ -1,0 +1,94 @@
+//! The formats of `numeric`.
+//!
+//! The binary one is four 16-bit numbers, and then the digits in base 10,000 without leading or trailing zeros. The
+//! numbers are the count of digits, the power of the first one, the sign, and the decimal places to show.
+
+use super::{invalid_binary, invalid_text, out_of_range, take, write_digits, write_formatted};
+use crate::types::Type;
+use model::decimal::DIGITS_MAX;
+use model::{Decimal, Error, Result};
+
+const BASE: u128 = 10_000;
+const BASE_DIGITS: i32 = 4;
+const POSITIVE: u16 = 0;
+const NEGATIVE: u16 = 0x4000;
+/// The signs of NaN and of the infinities.
+const SPECIAL_SIGNS: [u16; 3] = [0xc000, 0xd000, 0xf000];
+
+pub(super) fn write_text(decimal: Decimal, out: &mut Vec<u8>) {
+    if decimal.unscaled < 0 {
+        out.push(b'-');
+    }
+    let (magnitude, scale) = (decimal.unscaled.unsigned_abs(), usize::from(decimal.scale));
+    match u64::try_from(magnitude) {
+        Ok(small) if scale < 20 => write_digits(small, scale + 1, out),
+        _ => write_formatted(format_args!("{magnitude:0width$}", width = scale + 1), out),
+    }
+    if scale > 0 {
+        out.insert(out.len() - scale, b'.');
+    }
+}
+
+pub(super) fn write_binary(decimal: Decimal, out: &mut Vec<u8>) {
+    let scale = i32::from(decimal.scale);
+    let mut rest = decimal.unscaled.unsigned_abs();
+    // The least significant digit comes first here. It is padded with zeros, so that the point is between two digits.
+    let padding = (-scale).rem_euclid(BASE_DIGITS);
+    let first_base = 10u128.pow((BASE_DIGITS - padding) as u32);
+    let (mut digits, mut count) = ([0u16; 12], 1);
+    digits[0] = (rest % first_base * (BASE / first_base)) as u16;
+    rest /= first_base;
+    while rest > 0 {
+        digits[count] = (rest % BASE) as u16;
+        (rest, count) = (rest / BASE, count + 1);
+    }
+    let digits = &digits[digits.iter().position(|digit| *digit != 0).unwrap_or(count)..count];
+    let weight = if digits.is_empty() { 0 } else { count as i32 - 1 - (scale + padding) / BASE_DIGITS };
+    let sign = if decimal.unscaled < 0 { NEGATIVE } else { POSITIVE };
+    let header = [digits.len() as u16, weight as u16, sign, scale as u16];
+    header.iter().chain(digits.iter().rev()).for_each(|number| out.extend(number.to_be_bytes()));
+}
+
+#[cold]
+fn not_representable(text: &str) -> Error {
+    out_of_range(text, Type::NUMERIC).with_hint(format!("a numeric is finite, and has at most {DIGITS_MAX} digits"))
+}
+
+pub(super) fn read_text(text: &str) -> Result<Decimal> {
+    text.parse().map_err(|_| match text.trim().parse::<f64>() {
+        Ok(_) => not_representable(text),
+        Err(_) => invalid_text(text, Type::NUMERIC),
+    })
+}
+
+pub(super) fn read_binary(mut bytes: &[u8]) -> Result<Decimal> {
+    let mut next = || take(&mut bytes, Type::NUMERIC).map(u16::from_be_bytes);
+    let (count, weight, sign, scale) = (next()?, next()? as i16, next()?, next()?);
+    if SPECIAL_SIGNS.contains(&sign) {
+        return Err(not_representable(if sign == SPECIAL_SIGNS[0] { "NaN" } else { "Infinity" }));
+    }
+    if !matches!(sign, POSITIVE | NEGATIVE) || bytes.len() != 2 * usize::from(count) {
+        return Err(invalid_binary(Type::NUMERIC));
+    }
+    let too_long = || not_representable(&format!("{count} digits of base {BASE}, with {scale} decimal places"));
+    let scale = u8::try_from(scale).ok().filter(|scale| usize::from(*scale) <= DIGITS_MAX).ok_or_else(too_long)?;
+    let mut unscaled: u128 = 0;
+    for (at, pair) in bytes.chunks_exact(2).enumerate() {
+        let digit = u128::from(u16::from_be_bytes([pair[0], pair[1]]));
+        if digit >= BASE {
+            return Err(invalid_binary(Type::NUMERIC));
+        }
+        // As in PostgreSQL, digits beyond the scale are dropped.
+        let places = (i32::from(weight) - at as i32) * BASE_DIGITS + i32::from(scale);
+        let power = 10u128.checked_pow(places.unsigned_abs());
+        let term = match places < 0 || digit == 0 {
+            true => Some(power.map_or(0, |power| digit / power)),
+            false => power.and_then(|power| power.checked_mul(digit)),
+        };
+        unscaled = term.and_then(|term| unscaled.checked_add(term)).ok_or_else(too_long)?;
+    }
+    if unscaled >= 10u128.pow(DIGITS_MAX as u32) {
+        return Err(too_long());
+    }
+    Ok(Decimal::new(if sign == NEGATIVE { -(unscaled as i128) } else { unscaled as i128 }, scale))
+}

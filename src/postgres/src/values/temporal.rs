@@ -1,0 +1,239 @@
+//! The formats of dates, times, timestamps and intervals.
+//!
+//! Results carry them as text in PostgreSQL's ISO style, with instants in UTC, so most are sent unchanged. The binary
+//! format counts days or microseconds from 2000-01-01.
+
+use super::{Style, exactly, invalid_binary, invalid_text, out_of_range, take, write_digits};
+use crate::types::Type;
+use model::interval::{self, Interval};
+use model::temporal::{self, MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
+use model::{Code, Error, Result, Value};
+use zones::TimeZone;
+
+/// The days from 1970-01-01 to 2000-01-01.
+const EPOCH_DAYS: i64 = 10_957;
+const EPOCH_MICROS: i64 = EPOCH_DAYS * MICROS_PER_DAY;
+const OFFSET_HOURS_MAX: i64 = 15;
+
+/// Reads the fixed forms that results have, without allocating.
+struct Scanner<'a>(&'a [u8]);
+
+impl Scanner<'_> {
+    fn skip(&mut self, expected: &[u8]) -> bool {
+        self.0.strip_prefix(expected).map(|rest| self.0 = rest).is_some()
+    }
+
+    /// Reads a number with a count of digits in a range, and returns it with that count.
+    fn digits(&mut self, counts: std::ops::RangeInclusive<usize>) -> Option<(i64, usize)> {
+        let count = self.0.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let (digits, rest) = self.0.split_at(Some(count).filter(|count| counts.contains(count))?);
+        self.0 = rest;
+        Some((digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')), count))
+    }
+
+    fn two_digits_after(&mut self, separator: &[u8], end: i64) -> Option<i64> {
+        self.skip(separator).then(|| self.digits(2..=2))?.map(|(number, _)| number).filter(|number| *number < end)
+    }
+
+    fn date(&mut self) -> Option<i64> {
+        let is_before_christ = self.0.strip_suffix(b" BC").map(|rest| self.0 = rest).is_some();
+        let year = self.digits(4..=7).map(|(year, _)| if is_before_christ { 1 - year } else { year })?;
+        let (month, day) = (self.two_digits_after(b"-", 13)?, self.two_digits_after(b"-", 32)?);
+        let days = days_from_civil(year, month, day);
+        (month > 0 && ((1..=28).contains(&day) || civil_from_days(days) == (year, month, day))).then_some(days)
+    }
+
+    fn time(&mut self, separator: &[u8]) -> Option<i64> {
+        let hours = self.two_digits_after(separator, 24)?;
+        let seconds = (hours * 60 + self.two_digits_after(b":", 60)?) * 60 + self.two_digits_after(b":", 60)?;
+        let (fraction, count) = if self.skip(b".") { self.digits(1..=6)? } else { (0, 0) };
+        Some(seconds * MICROS_PER_SECOND + fraction * 10i64.pow(6 - count as u32))
+    }
+}
+
+/// Reads a value as results have it: days for a date, and otherwise microseconds.
+pub(super) fn scan(text: &[u8], ty: Type) -> Option<i64> {
+    let mut scanner = Scanner(text);
+    let number = match ty {
+        Type::DATE => scanner.date()?,
+        Type::TIME => scanner.time(b"")?,
+        _ => scanner.date()?.checked_mul(MICROS_PER_DAY)?.checked_add(scanner.time(b" ")?)?,
+    };
+    let has_right_offset = scanner.skip(b"+00") == (ty == Type::TIMESTAMPTZ);
+    (has_right_offset && scanner.0.is_empty()).then_some(number)
+}
+
+/// Appends the result of `scan` in the binary format. None if it is out of range.
+pub(super) fn write_binary(number: i64, ty: Type, out: &mut Vec<u8>) -> Option<()> {
+    match ty {
+        Type::DATE => out.extend(i32::try_from(number - EPOCH_DAYS).ok()?.to_be_bytes()),
+        Type::TIME => out.extend(number.to_be_bytes()),
+        _ => out.extend(number.checked_sub(EPOCH_MICROS)?.to_be_bytes()),
+    }
+    Some(())
+}
+
+/// Appends an instant as the local time at an offset east of Greenwich, followed by that offset.
+pub(super) fn write_instant(instant_us: i64, offset_s: i32, out: &mut Vec<u8>) {
+    let local = instant_us.saturating_add(i64::from(offset_s) * MICROS_PER_SECOND);
+    let ((year, month, day), time) =
+        (civil_from_days(local.div_euclid(MICROS_PER_DAY)), local.rem_euclid(MICROS_PER_DAY));
+    let part = |separator: u8, number: i64, width: usize, out: &mut Vec<u8>| {
+        out.push(separator);
+        write_digits(number.unsigned_abs(), width, out);
+    };
+    write_digits(if year < 1 { 1 - year } else { year }.unsigned_abs(), 4, out);
+    let (seconds, fraction) = (time / MICROS_PER_SECOND, time % MICROS_PER_SECOND);
+    for (separator, number) in b"-- ::".iter().zip([month, day, seconds / 3_600, seconds / 60 % 60, seconds % 60]) {
+        part(*separator, number, 2, out);
+    }
+    if fraction != 0 {
+        part(b'.', fraction, 6, out);
+        while out.pop_if(|digit| *digit == b'0').is_some() {}
+    }
+    let offset = i64::from(offset_s);
+    part(if offset < 0 { b'-' } else { b'+' }, offset / 3_600, 2, out);
+    if offset % 3_600 != 0 {
+        part(b':', offset / 60 % 60, 2, out);
+    }
+    if offset % 60 != 0 {
+        part(b':', offset % 60, 2, out);
+    }
+    if year < 1 {
+        out.extend_from_slice(b" BC");
+    }
+}
+
+#[cold]
+fn outside_calendar(text: &str, ty: Type) -> Error {
+    let hint = if ty == Type::TIME { "a time is below 24:00" } else { "the years are 1 to 9999, without infinity" };
+    out_of_range(text, ty).with_hint(hint)
+}
+
+/// Makes a value of days or microseconds. None outside the range that columns can hold.
+fn value_of(number: i64, ty: Type) -> Option<Value> {
+    let value = match ty {
+        Type::DATE => Value::Date(number),
+        Type::TIME => Value::Time(number),
+        Type::TIMESTAMP => Value::Timestamp(number),
+        _ => Value::TimestampTz(number),
+    };
+    value.is_in_calendar_range().then_some(value)
+}
+
+pub(super) fn read_binary(bytes: &[u8], ty: Type) -> Result<Value> {
+    let (sent, epoch) = match ty {
+        Type::DATE => (i64::from(i32::from_be_bytes(exactly(bytes, ty)?)), EPOCH_DAYS),
+        Type::TIME => (i64::from_be_bytes(exactly(bytes, ty)?), 0),
+        _ => (i64::from_be_bytes(exactly(bytes, ty)?), EPOCH_MICROS),
+    };
+    value_of(sent.saturating_add(epoch), ty).ok_or_else(|| outside_calendar(&binary_as_text(sent, ty), ty))
+}
+
+/// Names a number of the binary format in an error. The ends of its range stand for the infinities, which drivers also
+/// send for the first and the last date of their language.
+fn binary_as_text(sent: i64, ty: Type) -> String {
+    let (min, max) = if ty == Type::DATE { (i64::from(i32::MIN), i64::from(i32::MAX)) } else { (i64::MIN, i64::MAX) };
+    if ty == Type::TIME || (sent != min && sent != max) {
+        return sent.to_string();
+    }
+    String::from(if sent == min { "-infinity" } else { "infinity" })
+}
+
+/// Reads the ISO forms that SQL's literals have, followed by an optional offset or zone. Only `timestamptz` uses that.
+pub(super) fn read_text(text: &str, ty: Type, style: &Style) -> Result<Value> {
+    let number = match scan(text.as_bytes(), ty) {
+        Some(number) => number,
+        None => parse(text, ty, style)?,
+    };
+    value_of(number, ty).ok_or_else(|| outside_calendar(text, ty))
+}
+
+fn parse(text: &str, ty: Type, style: &Style) -> Result<i64> {
+    let trimmed = text.trim_ascii();
+    let is_word = |word: &str| trimmed.trim_start_matches(['+', '-']).eq_ignore_ascii_case(word);
+    if is_word("infinity") || trimmed.ends_with(" BC") || trimmed.contains(" BC ") {
+        return Err(outside_calendar(text, ty));
+    }
+    if ty != Type::TIME && trimmed.eq_ignore_ascii_case("epoch") {
+        return Ok(0);
+    }
+    let (local, suffix) = split_suffix(trimmed).ok_or_else(|| invalid_text(text, ty))?;
+    let parsed = match ty {
+        Type::DATE => temporal::parse_date(local),
+        Type::TIME => temporal::parse_time(local)
+            .or_else(|error| local.split_once(' ').map_or(Err(error), |(_, time)| temporal::parse_time(time))),
+        _ => scan(local.as_bytes(), Type::TIMESTAMP).map_or_else(|| temporal::parse_local_timestamp(local), Ok),
+    };
+    let local = parsed.map_err(|error| match error.code {
+        Code::ValueOutOfRange => outside_calendar(text, ty),
+        _ => Error { message: invalid_text(text, ty).message, ..error },
+    })?;
+    let instant = match suffix {
+        _ if ty != Type::TIMESTAMPTZ => Some(local),
+        Suffix::None => style.time_zone.to_instant(local),
+        Suffix::Zone(zone) => zone.to_instant(local),
+        Suffix::OffsetSeconds(offset) => local.checked_sub(offset * MICROS_PER_SECOND),
+    };
+    instant.ok_or_else(|| outside_calendar(text, ty))
+}
+
+/// The end of a date or a time.
+enum Suffix {
+    None,
+    OffsetSeconds(i64),
+    Zone(TimeZone),
+}
+
+/// Splits off `Z`, `+02`, `-0330`, `+00:53:28` or the name of a zone. None if the offset or the name is invalid.
+fn split_suffix(text: &str) -> Option<(&str, Suffix)> {
+    if let Some((local, name)) = text.rsplit_once(' ')
+        && name.starts_with(|first: char| first.is_ascii_alphabetic())
+    {
+        // An offset before the name could contradict it.
+        let (local, Suffix::None) = split_offset(local.trim_ascii_end())? else { return None };
+        return Some((local, Suffix::Zone(TimeZone::parse_with_abbreviations(name)?)));
+    }
+    split_offset(text)
+}
+
+fn split_offset(text: &str) -> Option<(&str, Suffix)> {
+    if let Some(local) = text.strip_suffix(['Z', 'z']) {
+        return Some((local, Suffix::OffsetSeconds(0)));
+    }
+    // A minus within the date is not the sign of an offset.
+    let date_end = text.find([' ', 'T', 't', ':', '+']).unwrap_or(text.len());
+    let Some(sign) = text[date_end..].find(['+', '-']).map(|at| date_end + at) else {
+        return Some((text, Suffix::None));
+    };
+    let mut scanner = Scanner(&text.as_bytes()[sign + 1..]);
+    let (hours, minutes) = match scanner.digits(1..=4)? {
+        (both, 3..) => (both / 100, both % 100),
+        (hours, _) if scanner.0.is_empty() => (hours, 0),
+        (hours, _) => (hours, scanner.two_digits_after(b":", 60)?),
+    };
+    let seconds = if scanner.0.is_empty() { 0 } else { scanner.two_digits_after(b":", 60)? };
+    let offset = ((hours * 60 + minutes) * 60 + seconds) * if text[sign..].starts_with('-') { -1 } else { 1 };
+    (scanner.0.is_empty() && hours <= OFFSET_HOURS_MAX && minutes < 60)
+        .then(|| (text[..sign].trim_ascii_end(), Suffix::OffsetSeconds(offset)))
+}
+
+pub(super) fn write_binary_interval(interval: Interval, out: &mut Vec<u8>) {
+    out.extend(interval.micros.to_be_bytes());
+    out.extend(interval.days.to_be_bytes());
+    out.extend(interval.months.to_be_bytes());
+}
+
+pub(super) fn read_binary_interval(mut bytes: &[u8]) -> Result<Interval> {
+    let ty = Type::INTERVAL;
+    if bytes.len() != 16 {
+        return Err(invalid_binary(ty));
+    }
+    let micros = i64::from_be_bytes(take(&mut bytes, ty)?);
+    let (days, months) = (i32::from_be_bytes(take(&mut bytes, ty)?), i32::from_be_bytes(take(&mut bytes, ty)?));
+    let interval = Interval { months, days, micros };
+    if micros.unsigned_abs() > interval::MICROS_MAX {
+        return Err(out_of_range(&interval.to_string(), ty));
+    }
+    Ok(interval)
+}

@@ -1,0 +1,245 @@
+//! The table of built-in parameters.
+
+use Kind::{Boolean, Enum, Integer, Real, Text};
+use Policy::{Any, Fixed, Mode, Only, OwnUser, SearchPath};
+
+/// The release of PostgreSQL whose behaviour the port has.
+pub const SERVER_VERSION: &str = "15.0";
+pub const SERVER_VERSION_NUMBER: &str = "150000";
+
+#[derive(Debug)]
+pub struct Definition {
+    pub name: &'static str,
+    pub kind: Kind,
+    /// In canonical form.
+    pub default: &'static str,
+    pub policy: Policy,
+    /// Empty for parameters that are not listed.
+    pub description: &'static str,
+    /// Whether clients get a ParameterStatus message for it.
+    pub is_reported: bool,
+}
+
+/// The syntax of a value.
+#[derive(Clone, Copy, Debug)]
+pub enum Kind {
+    Boolean,
+    /// With its minimum and maximum, like `Real`.
+    Integer(i64, i64, Unit),
+    Real(f64, f64),
+    Enum(&'static [&'static str]),
+    Text,
+    /// A short text of printable ASCII.
+    Label,
+    /// A list of identifiers.
+    Names,
+    Encoding,
+    DateStyle,
+    TimeZone,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Unit {
+    None,
+    Milliseconds,
+    Seconds,
+    Kilobytes,
+    /// 8 kB.
+    Blocks,
+}
+
+/// The valid values that a session may set.
+#[derive(Clone, Copy, Debug)]
+pub enum Policy {
+    Any,
+    /// Other values would change answers in a way that is not implemented.
+    Only(&'static [&'static str]),
+    /// The session's user, or the default.
+    OwnUser,
+    /// The paths that find the same tables as the default one.
+    SearchPath,
+    /// The parameter is a mode of the transaction.
+    Mode,
+    Fixed,
+}
+
+const INT_MAX: i64 = i32::MAX as i64;
+const TIMEOUT: Kind = Integer(0, INT_MAX, Unit::Milliseconds);
+const COUNT: Kind = Integer(0, INT_MAX, Unit::None);
+const WORKERS: Kind = Integer(0, 1_024, Unit::None);
+const COST: Kind = Real(0.0, f64::MAX);
+const ISOLATION: Kind = Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
+const SEVERITY: Kind = Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]);
+const C_LOCALE: Policy = Only(&["C", "POSIX", "C.UTF-8"]);
+
+const fn define(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    policy: Policy,
+    description: &'static str,
+) -> Definition {
+    Definition { name, kind, default, policy, description, is_reported: false }
+}
+
+/// Defines a parameter that tunes a part of PostgreSQL that picodata does not have.
+const fn unused(name: &'static str, kind: Kind, default: &'static str) -> Definition {
+    define(name, kind, default, Any, "Accepted for compatibility; has no effect.")
+}
+
+/// Defines a parameter that has only one supported value.
+const fn always(name: &'static str, kind: Kind, value: &'static [&'static str; 1]) -> Definition {
+    define(name, kind, value[0], Only(value), "Only this value is supported.")
+}
+
+impl Definition {
+    const fn reported(self) -> Self {
+        Self { is_reported: true, ..self }
+    }
+}
+
+/// Finds a parameter by name, ignoring case.
+pub fn find(name: &str) -> Option<&'static Definition> {
+    DEFINITIONS.iter().find(|definition| definition.name.eq_ignore_ascii_case(name))
+}
+
+#[rustfmt::skip]
+pub static DEFINITIONS: &[Definition] = &[
+    // Obeyed.
+    define("application_name", Kind::Label, "", Any, "The client's name in pg_stat_activity.").reported(),
+    define("bytea_output", Enum(&["escape", "hex"]), "hex", Any, "The text format of bytea."),
+    define("check_function_bodies", Boolean, "on", Any, "Whether the objects that a new routine names must exist."),
+    define("client_min_messages", SEVERITY, "notice", Any, "The lowest severity that is sent to the client."),
+    define("default_transaction_isolation", ISOLATION, "read committed", Any, "The level of new transactions."),
+    define("default_transaction_read_only", Boolean, "off", Any, "Makes new transactions read-only.").reported(),
+    define("extra_float_digits", Integer(-15, 3, Unit::None), "1", Any, "Above 0, floats are written exactly."),
+    define("idle_in_transaction_session_timeout", TIMEOUT, "0", Any, "The longest pause within a transaction."),
+    define("idle_session_timeout", TIMEOUT, "0", Any, "The longest pause between transactions."),
+    define("lock_timeout", TIMEOUT, "0", Any, "The longest wait for one lock."),
+    define("statement_timeout", TIMEOUT, "0", Any, "The time limit of a statement."),
+    define("TimeZone", Kind::TimeZone, "UTC", Any, "The zone in which times are read and written.").reported(),
+    define("transaction_deferrable", Boolean, "off", Mode, "Whether this transaction is DEFERRABLE."),
+    define("transaction_isolation", ISOLATION, "read committed", Mode, "The level of this transaction."),
+    define("transaction_read_only", Boolean, "off", Mode, "Whether this transaction is read-only."),
+    define("picodata.autocommit_before_ddl", Boolean, "on", Any,
+        "Whether a schema change commits the open transaction. If off, it is refused there."),
+    define("picodata.executor", Enum(&["auto", "light", "datafusion"]), "auto", Any, "The executor of statements."),
+    define("picodata.memory_max", Integer(0, INT_MAX, Unit::Kilobytes), "0", Any,
+        "The memory limit of a query on each instance."),
+    define("picodata.rows_max", COUNT, "0", Any, "The most rows that a result may have."),
+
+    // Obeyed for some values, and refused for the others.
+    define("client_encoding", Kind::Encoding, "UTF8", Only(&["UTF8", "SQL_ASCII"]), "The client's encoding.")
+        .reported(),
+    define("DateStyle", Kind::DateStyle, "ISO, MDY", Only(&["ISO, MDY", "ISO, DMY", "ISO, YMD"]),
+        "The text format of dates.").reported(),
+    define("IntervalStyle", Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]), "postgres",
+        Only(&["postgres", "iso_8601"]), "The text format of intervals.").reported(),
+    define("lc_monetary", Text, "C", C_LOCALE, "The locale of amounts of money."),
+    define("lc_numeric", Text, "C", C_LOCALE, "The locale of numbers in to_char."),
+    define("lc_time", Text, "C", C_LOCALE, "The locale of dates in to_char."),
+    define("role", Text, "none", OwnUser, ""),
+    define("search_path", Kind::Names, "\"$user\", public", SearchPath, "The schemas in which names are looked up."),
+    define("session_authorization", Text, "", OwnUser, "").reported(),
+    always("array_nulls", Boolean, &["on"]),
+    always("default_with_oids", Boolean, &["off"]),
+    always("exit_on_error", Boolean, &["off"]),
+    always("password_encryption", Enum(&["md5", "scram-sha-256"]), &["scram-sha-256"]),
+    always("quote_all_identifiers", Boolean, &["off"]),
+    always("session_replication_role", Enum(&["origin", "replica", "local"]), &["origin"]),
+    always("standard_conforming_strings", Boolean, &["on"]).reported(),
+    always("timezone_abbreviations", Text, &["Default"]),
+    // pg_dump 17 and later sets it.
+    always("transaction_timeout", TIMEOUT, &["0"]),
+    always("transform_null_equals", Boolean, &["off"]),
+
+    // Facts about the server.
+    define("block_size", COUNT, "8192", Fixed, "The size of the unit 8kB, in bytes."),
+    define("in_hot_standby", Boolean, "off", Fixed, "Off, because every instance accepts writes.").reported(),
+    define("integer_datetimes", Boolean, "on", Fixed, "Times are sent as integers in binary format.").reported(),
+    define("is_superuser", Boolean, "off", Fixed, "").reported(),
+    define("lc_collate", Text, "C", Fixed, "Strings are ordered by their bytes."),
+    define("lc_ctype", Text, "C.UTF-8", Fixed, "Letters and their case are those of Unicode."),
+    define("max_connections", COUNT, "4000", Fixed, "The limit on the sessions of this instance."),
+    define("max_function_args", COUNT, "100", Fixed, "The number of arguments that clients may assume."),
+    define("max_identifier_length", COUNT, "255", Fixed, "The longest name, in bytes."),
+    define("max_index_keys", COUNT, "32", Fixed, "The number of index columns that clients may assume."),
+    define("max_prepared_transactions", COUNT, "0", Fixed, "PREPARE TRANSACTION is not supported."),
+    define("port", COUNT, "5432", Fixed, "The TCP port on which this instance listens."),
+    define("server_encoding", Text, "UTF8", Fixed, "The encoding of stored text.").reported(),
+    define("server_version", Text, SERVER_VERSION, Fixed, "The compatible release of PostgreSQL.").reported(),
+    define("server_version_num", COUNT, SERVER_VERSION_NUMBER, Fixed, "server_version as a number."),
+    define("ssl", Boolean, "off", Fixed, "Whether the port has TLS, which every login then needs."),
+    define("superuser_reserved_connections", COUNT, "0", Fixed, "The sessions kept for admin are beyond the limit."),
+
+    // These change no answer.
+    unused("backslash_quote", Enum(&["safe_encoding", "on", "off"]), "safe_encoding"),
+    unused("client_connection_check_interval", TIMEOUT, "0"),
+    unused("constraint_exclusion", Enum(&["partition", "on", "off"]), "partition"),
+    unused("cpu_index_tuple_cost", COST, "0.005"),
+    unused("cpu_operator_cost", COST, "0.0025"),
+    unused("cpu_tuple_cost", COST, "0.01"),
+    unused("cursor_tuple_fraction", Real(0.0, 1.0), "0.1"),
+    unused("deadlock_timeout", Integer(1, INT_MAX, Unit::Milliseconds), "1000"),
+    unused("default_statistics_target", Integer(1, 10_000, Unit::None), "100"),
+    unused("default_table_access_method", Text, "heap"),
+    unused("default_tablespace", Text, ""),
+    unused("default_text_search_config", Text, "pg_catalog.english"),
+    unused("default_toast_compression", Enum(&["pglz", "lz4"]), "pglz"),
+    unused("default_transaction_deferrable", Boolean, "off"),
+    unused("effective_cache_size", Integer(1, INT_MAX, Unit::Blocks), "524288"),
+    unused("effective_io_concurrency", Integer(0, 1_000, Unit::None), "1"),
+    unused("enable_async_append", Boolean, "on"),
+    unused("enable_bitmapscan", Boolean, "on"),
+    unused("enable_gathermerge", Boolean, "on"),
+    unused("enable_hashagg", Boolean, "on"),
+    unused("enable_hashjoin", Boolean, "on"),
+    unused("enable_incremental_sort", Boolean, "on"),
+    unused("enable_indexonlyscan", Boolean, "on"),
+    unused("enable_indexscan", Boolean, "on"),
+    unused("enable_material", Boolean, "on"),
+    unused("enable_memoize", Boolean, "on"),
+    unused("enable_mergejoin", Boolean, "on"),
+    unused("enable_nestloop", Boolean, "on"),
+    unused("enable_parallel_append", Boolean, "on"),
+    unused("enable_parallel_hash", Boolean, "on"),
+    unused("enable_partition_pruning", Boolean, "on"),
+    unused("enable_partitionwise_aggregate", Boolean, "off"),
+    unused("enable_partitionwise_join", Boolean, "off"),
+    unused("enable_seqscan", Boolean, "on"),
+    unused("enable_sort", Boolean, "on"),
+    unused("enable_tidscan", Boolean, "on"),
+    unused("escape_string_warning", Boolean, "on"),
+    unused("force_parallel_mode", Enum(&["off", "on", "regress"]), "off"),
+    unused("from_collapse_limit", Integer(1, INT_MAX, Unit::None), "8"),
+    unused("geqo", Boolean, "on"),
+    unused("geqo_threshold", Integer(2, INT_MAX, Unit::None), "12"),
+    unused("hash_mem_multiplier", Real(1.0, 1_000.0), "2"),
+    unused("jit", Boolean, "off"),
+    unused("jit_above_cost", Real(-1.0, f64::MAX), "100000"),
+    unused("join_collapse_limit", Integer(1, INT_MAX, Unit::None), "8"),
+    unused("lc_messages", Text, "C"),
+    unused("log_min_duration_statement", Integer(-1, INT_MAX, Unit::Milliseconds), "-1"),
+    unused("log_statement", Enum(&["none", "ddl", "mod", "all"]), "none"),
+    unused("maintenance_work_mem", Integer(1_024, INT_MAX, Unit::Kilobytes), "65536"),
+    unused("max_parallel_maintenance_workers", WORKERS, "2"),
+    unused("max_parallel_workers", WORKERS, "8"),
+    unused("max_parallel_workers_per_gather", WORKERS, "2"),
+    unused("parallel_setup_cost", COST, "1000"),
+    unused("parallel_tuple_cost", COST, "0.1"),
+    unused("plan_cache_mode", Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto"),
+    unused("random_page_cost", COST, "4"),
+    unused("row_security", Boolean, "on"),
+    unused("seq_page_cost", COST, "1"),
+    unused("synchronize_seqscans", Boolean, "on"),
+    unused("synchronous_commit", Enum(&["local", "remote_write", "remote_apply", "on", "off"]), "on"),
+    unused("tcp_keepalives_count", COUNT, "0"),
+    unused("tcp_keepalives_idle", Integer(0, INT_MAX, Unit::Seconds), "0"),
+    unused("tcp_keepalives_interval", Integer(0, INT_MAX, Unit::Seconds), "0"),
+    unused("tcp_user_timeout", TIMEOUT, "0"),
+    unused("temp_buffers", Integer(100, INT_MAX / 2, Unit::Blocks), "1024"),
+    unused("temp_tablespaces", Kind::Names, ""),
+    unused("work_mem", Integer(64, INT_MAX, Unit::Kilobytes), "4096"),
+    unused("xmlbinary", Enum(&["base64", "hex"]), "base64"),
+    unused("xmloption", Enum(&["content", "document"]), "content"),
+];

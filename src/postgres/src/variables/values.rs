@@ -1,0 +1,131 @@
+//! The parameters that statements and connections obey, in typed form. Reading them costs a copy.
+
+use crate::dialect::Dialect;
+use crate::session::Severity;
+use crate::values::{ByteaOutput, IntervalStyle, Style};
+use model::{ExecutorChoice, IsolationLevel, TransactionModes};
+use std::time::Duration;
+use zones::TimeZone;
+
+pub(super) const READ_UNCOMMITTED: &str = "read uncommitted";
+
+/// The values of the obeyed parameters. A timeout of None means that the session sets no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Values {
+    pub statement_timeout: Option<Duration>,
+    pub lock_timeout: Option<Duration>,
+    pub idle_in_transaction_timeout: Option<Duration>,
+    pub idle_session_timeout: Option<Duration>,
+    pub isolation: IsolationLevel,
+    pub is_read_uncommitted: bool,
+    pub is_read_only: bool,
+    pub is_deferrable: bool,
+    /// Whether a schema change commits the open transaction. Otherwise it is refused there.
+    pub commits_before_schema_change: bool,
+    pub executor: ExecutorChoice,
+    /// `usize::MAX` if the session sets no limit; the same for `rows_max`.
+    pub memory_bytes_max: usize,
+    pub rows_max: usize,
+    pub time_zone: TimeZone,
+    pub extra_float_digits: i32,
+    /// Whether `bytea_output` is `escape`.
+    pub bytea_escape: bool,
+    /// Whether `IntervalStyle` is `iso_8601`.
+    pub has_iso_intervals: bool,
+    /// The lowest severity of the notices that the client wants; None if it wants none.
+    pub severity_min: Option<Severity>,
+}
+
+impl Default for Values {
+    fn default() -> Self {
+        Self {
+            statement_timeout: None,
+            lock_timeout: None,
+            idle_in_transaction_timeout: None,
+            idle_session_timeout: None,
+            isolation: IsolationLevel::ReadCommitted,
+            is_read_uncommitted: false,
+            is_read_only: false,
+            is_deferrable: false,
+            commits_before_schema_change: true,
+            executor: ExecutorChoice::Auto,
+            memory_bytes_max: usize::MAX,
+            rows_max: usize::MAX,
+            time_zone: TimeZone::UTC,
+            extra_float_digits: 1,
+            bytea_escape: false,
+            has_iso_intervals: false,
+            severity_min: Some(Severity::Notice),
+        }
+    }
+}
+
+impl Values {
+    /// The modes of the transaction, all of them set.
+    pub fn modes(&self) -> TransactionModes {
+        TransactionModes {
+            isolation: Some(self.isolation),
+            is_read_only: Some(self.is_read_only),
+            is_read_uncommitted: self.is_read_uncommitted,
+            is_deferrable: Some(self.is_deferrable),
+        }
+    }
+
+    /// The parameters that affect the text format of values.
+    pub fn style(&self) -> Style {
+        let bytea_output = if self.bytea_escape { ByteaOutput::Escape } else { ByteaOutput::Hex };
+        let interval_style = if self.has_iso_intervals { IntervalStyle::Iso8601 } else { IntervalStyle::Postgres };
+        Style { time_zone: self.time_zone, extra_float_digits: self.extra_float_digits, bytea_output, interval_style }
+    }
+
+    pub fn dialect(&self) -> Dialect {
+        Dialect {
+            time_zone: self.time_zone,
+            rounds_floats: self.extra_float_digits < 1,
+            escapes_bytes: self.bytea_escape,
+            has_iso_intervals: self.has_iso_intervals,
+        }
+    }
+
+    /// Takes over a value in the form that `syntax::read` returns.
+    pub(super) fn update(&mut self, name: &str, text: &str) {
+        let limit = text.parse::<usize>().ok().filter(|limit| *limit > 0);
+        let timeout = limit.map(|ms| Duration::from_millis(ms as u64));
+        match name {
+            "statement_timeout" => self.statement_timeout = timeout,
+            "lock_timeout" => self.lock_timeout = timeout,
+            "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout = timeout,
+            "idle_session_timeout" => self.idle_session_timeout = timeout,
+            "default_transaction_isolation" => {
+                (self.isolation, self.is_read_uncommitted) = (isolation_level(text), text == READ_UNCOMMITTED)
+            }
+            "default_transaction_deferrable" => self.is_deferrable = text == "on",
+            "default_transaction_read_only" => self.is_read_only = text == "on",
+            "picodata.autocommit_before_ddl" => self.commits_before_schema_change = text == "on",
+            "picodata.executor" => self.executor = ExecutorChoice::from_name(text).unwrap_or_default(),
+            "picodata.memory_max" => self.memory_bytes_max = limit.map_or(usize::MAX, |kib| kib << 10),
+            "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),
+            "TimeZone" => self.time_zone = TimeZone::parse(text).unwrap_or_default(),
+            "extra_float_digits" => self.extra_float_digits = text.parse().unwrap_or_default(),
+            "bytea_output" => self.bytea_escape = text == "escape",
+            "IntervalStyle" => self.has_iso_intervals = text == "iso_8601",
+            "client_min_messages" => {
+                self.severity_min = match text {
+                    "error" => None,
+                    "warning" => Some(Severity::Warning),
+                    _ => Some(Severity::Notice),
+                };
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The level that serves a value of `transaction_isolation`.
+pub(super) fn isolation_level(text: &str) -> IsolationLevel {
+    match text {
+        "serializable" => IsolationLevel::Serializable,
+        "repeatable read" => IsolationLevel::RepeatableRead,
+        _ => IsolationLevel::ReadCommitted,
+    }
+}

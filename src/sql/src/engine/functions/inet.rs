@@ -1,0 +1,88 @@
+//! The functions and operators of `inet`. They read any string as an address: `model::inet` has the logic.
+
+use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::{Function, is_text, nullable, text, wrong_types};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, StringViewArray};
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::planner::RawBinaryExpr;
+use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
+use model::inet::Inet;
+use std::sync::Arc;
+
+type NetworkTest = fn(Inet, Inet) -> bool;
+
+const OPERATORS: [(&str, NetworkTest); 5] = [
+    ("<<", |a, b| b.contains(a) && !a.contains(b)),
+    ("<<=", |a, b| b.contains(a)),
+    (">>", |a, b| a.contains(b) && !b.contains(a)),
+    (">>=", Inet::contains),
+    ("&&", |a, b| a.contains(b) || b.contains(a)),
+];
+
+pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    vec![
+        Function::new("host", strings::<1>, text, |args, _| each::<StringViewArray, _>(args, Inet::host)).udf(),
+        Function::new("family", strings::<1>, integer, |args, _| {
+            each::<Int32Array, _>(args, |it| i32::from(it.family()))
+        })
+        .udf(),
+        Function::new("masklen", strings::<1>, integer, |args, _| {
+            each::<Int32Array, _>(args, |it| i32::from(it.prefix_bits()))
+        })
+        .udf(),
+        cast_to_text(),
+        comparison(),
+    ]
+}
+
+pub fn cast_to_text() -> Arc<ScalarUDF> {
+    Function::new("inet_text", strings::<1>, text, |args, _| each::<StringViewArray, _>(args, Inet::with_prefix)).udf()
+}
+
+/// `inet_compare(a, b, operator)`
+fn comparison() -> Arc<ScalarUDF> {
+    Function::new("inet_compare", strings::<3>, |_| Ok(nullable(DataType::Boolean)), compare).udf()
+}
+
+/// Plans the operators that only `inet` has among the string types.
+pub fn plan_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
+    let sign =
+        (is_text(left) && is_text(right) && (left.is_string() || right.is_string())).then(|| expr.op.to_string())?;
+    OPERATORS
+        .iter()
+        .any(|(known, _)| *known == sign)
+        .then(|| comparison().call(vec![expr.left.clone(), expr.right.clone(), lit(sign)]))
+}
+
+fn strings<const COUNT: usize>(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    if types.len() == COUNT && types.iter().all(is_text) {
+        Ok(vec![DataType::Utf8View; COUNT])
+    } else {
+        wrong_types("inet")
+    }
+}
+
+fn integer(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    Ok(nullable(DataType::Int32))
+}
+
+fn addresses(texts: &ArrayRef) -> DfResult<Vec<Option<Inet>>> {
+    texts.as_string_view().iter().map(|text| text.map(str::parse).transpose().map_err(to_datafusion_error)).collect()
+}
+
+fn each<A: Array + FromIterator<Option<T>> + 'static, T>(
+    args: &[ArrayRef],
+    compute: fn(Inet) -> T,
+) -> DfResult<ArrayRef> {
+    Ok(Arc::new(addresses(&args[0])?.into_iter().map(|address| address.map(compute)).collect::<A>()))
+}
+
+fn compare(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let rows = addresses(&args[0])?.into_iter().zip(addresses(&args[1])?).zip(args[2].as_string_view());
+    let results = rows.map(|((a, b), sign)| {
+        let (_, test) = OPERATORS.iter().find(|(known, _)| Some(*known) == sign)?;
+        Some(test(a?, b?))
+    });
+    Ok(Arc::new(results.collect::<BooleanArray>()))
+}

@@ -1,0 +1,242 @@
+//! Rewrites one node of an expression whose operands have the right marks.
+//!
+//! | expression with a marked operand                 | becomes                                                  |
+//! |--------------------------------------------------|----------------------------------------------------------|
+//! | `<`, BETWEEN, ORDER BY of a window or aggregate  | the same of sort keys                                    |
+//! | `=`, IN                                          | the same of normal texts, or of sort keys for `jsonb`    |
+//! | CASE, `coalesce`                                 | the same, converted to the type                          |
+//! | `greatest`, `least`                              | the same of values that begin with their sort keys       |
+
+use super::{arrays, jsonb, mark_of};
+use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::arrays::leaf_of;
+use crate::engine::functions::convert::convert_to;
+use crate::engine::functions::inet;
+use crate::engine::functions::jsonb::Operation;
+use crate::engine::functions::markers::UNTYPED_FUNCTION;
+use crate::engine::functions::sort_keys::{
+    can_carry_key, comparable, has_several_forms, sort_key, type_of, with_sort_key, without_sort_key,
+};
+use crate::engine::functions::user_types::CAST_TO_MARKED;
+use crate::engine::plan::semantics::expressions::is_comparison;
+use crate::engine::types::{arrow_type, parse_type, stored_type};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, SortExpr, Subquery, lit,
+};
+use model::{Code, ColumnType, Error, Value, sqlstate, text};
+use std::mem::take;
+use std::sync::Arc;
+
+pub(super) fn rewrite(mut expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
+    use Operator::{Eq, Lt, StringConcat};
+    match &mut expr {
+        Expr::Cast(cast) => match mark_of(&cast.expr, schema) {
+            Some(ColumnType::Jsonb) => return jsonb::cast_from_jsonb(cast),
+            Some(from) => return cast_from(from, cast),
+            None => {}
+        },
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => {
+            compare(vec![&mut **left, &mut **right], *op, schema)?
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: StringConcat, right }) if jsonb::are_jsonb(left, right, schema) => {
+            return Ok(Operation::Concatenate.call(vec![take(&mut **left), take(&mut **right)]));
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: StringConcat, right }) => {
+            for side in [left, right].into_iter().filter(|side| mark_of(side, schema) == Some(ColumnType::Inet)) {
+                **side = inet::cast_to_text().call(vec![take(&mut **side)]);
+            }
+        }
+        Expr::Between(test) => compare(vec![&mut *test.expr, &mut *test.low, &mut *test.high], Lt, schema)?,
+        Expr::InList(test) => compare([&mut *test.expr].into_iter().chain(&mut test.list).collect(), Eq, schema)?,
+        Expr::InSubquery(test) => compare_with_rows(&mut test.expr, Eq, &mut test.subquery, schema)?,
+        Expr::SetComparison(test) => compare_with_rows(&mut test.expr, test.op, &mut test.subquery, schema)?,
+        Expr::Case(case) => {
+            if let Some(operand) = case.expr.as_deref_mut() {
+                let whens = case.when_then_expr.iter_mut().map(|(when, _)| &mut **when);
+                compare(whens.chain([operand]).collect(), Eq, schema)?;
+            }
+            let thens = case.when_then_expr.iter().map(|(_, then)| &**then);
+            if let Some(ty) = thens.chain(case.else_expr.as_deref()).find_map(|result| mark_of(result, schema)) {
+                return Ok(convert_to(expr, ty));
+            }
+        }
+        Expr::ScalarFunction(call) => {
+            for rule in [jsonb::rewrite_call, arrays::rewrite_call, rewrite_call] {
+                if let Some(other) = rule(call, schema)? {
+                    return Ok(other);
+                }
+            }
+        }
+        // The other aggregates with DISTINCT need their values too: see `nodes`.
+        Expr::AggregateFunction(call) if call.params.distinct && call.func.name() != "count" => {
+            let is_interval = |value: &Expr| type_of(value, schema) == Some(ColumnType::Interval);
+            let reads_interval =
+                |value: &Expr| value.column_refs().into_iter().any(|it| is_interval(&Expr::Column(it.clone())));
+            if ["sum", "avg", "array_agg"].contains(&call.func.name())
+                && call.params.args.iter().any(|it| is_interval(it) && reads_interval(it))
+            {
+                let error = Error::new(
+                    Code::Unsupported,
+                    format!("{} of DISTINCT intervals is not supported", call.func.name()),
+                );
+                return Err(to_datafusion_error(error.with_hint("use SELECT DISTINCT in a subquery")));
+            }
+        }
+        Expr::AggregateFunction(call) => {
+            if call.params.distinct || call.func.name() == "approx_distinct" {
+                call.params.args.iter_mut().for_each(|value| *value = comparable(take(value), schema));
+            }
+            order_by_keys(&mut call.params.order_by, schema);
+        }
+        Expr::WindowFunction(call) => {
+            order_by_keys(&mut call.params.order_by, schema);
+            call.params.partition_by.iter_mut().for_each(|value| *value = comparable(take(value), schema));
+        }
+        _ => {}
+    }
+    Ok(expr)
+}
+
+/// Returns the type of a value, if this pass decides how it is compared.
+pub(super) fn keyed_type(value: &Expr, schema: &DFSchema) -> Option<ColumnType> {
+    mark_of(value, schema).or_else(|| type_of(value, schema).filter(|ty| has_several_forms(*ty)))
+}
+
+pub(super) fn replace_with_sort_key(value: &mut Expr, schema: &DFSchema) {
+    if let Some(ty) = keyed_type(value, schema) {
+        *value = sort_key(take(value), ty);
+    } else if let Expr::ScalarFunction(row) = value
+        && row.name() == "struct"
+    {
+        row.args.iter_mut().for_each(|member| replace_with_sort_key(member, schema));
+    }
+}
+
+pub(super) fn order_by_keys(order: &mut [SortExpr], schema: &DFSchema) {
+    order.iter_mut().for_each(|key| replace_with_sort_key(&mut key.expr, schema));
+}
+
+/// Converts a value that is used together with those of a type.
+///
+/// Errors: `WrongType` if it has another type, and is not a string.
+pub(super) fn converted(value: Expr, ty: ColumnType, schema: &DFSchema) -> DfResult<Expr> {
+    let given = value.get_type(schema)?;
+    let is_text = leaf_of(&given).1.is_string() || leaf_of(&given).1.is_null();
+    match keyed_type(&value, schema) {
+        Some(own) if own == ty => Ok(value),
+        // The sort key is computed from any JSON text.
+        None if is_text && ty == ColumnType::Jsonb => Ok(value),
+        None if is_text => match value.as_literal().and_then(|it| it.try_as_str()?).map(|it| text::read(it, ty)) {
+            // A list of plain literals can select an index.
+            Some(Ok(Value::Text(normal))) if ty != ColumnType::Interval => Ok(lit(normal)),
+            Some(Err(error)) => Err(to_datafusion_error(error)),
+            _ => Ok(convert_to(value, ty)),
+        },
+        _ if ty == ColumnType::Jsonb => {
+            Err(jsonb::no_such_operator("jsonb can be compared only with jsonb".to_owned()))
+        }
+        _ => {
+            let message = format!("{ty} can be compared only with {ty}");
+            let error = Error::precise(Code::WrongType, sqlstate::UNDEFINED_FUNCTION, message);
+            Err(to_datafusion_error(error.with_hint("CAST both values to text")))
+        }
+    }
+}
+
+/// Replaces an operand of a comparison of this type with what the operator has to compare.
+pub(super) fn prepare_operand(value: &mut Expr, ty: ColumnType, op: Operator, schema: &DFSchema) -> DfResult<()> {
+    *value = converted(take(value), ty, schema)?;
+    if has_several_forms(ty) || matches!(op, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq) {
+        *value = sort_key(take(value), ty);
+    }
+    Ok(())
+}
+
+/// Prepares values that are compared with each other. Intervals are left to `comparisons`.
+fn compare(values: Vec<&mut Expr>, op: Operator, schema: &DFSchema) -> DfResult<()> {
+    match values.iter().find_map(|value| keyed_type(value, schema)) {
+        None | Some(ColumnType::Interval) => Ok(()),
+        Some(ty) => values.into_iter().try_for_each(|value| prepare_operand(value, ty, op, schema)),
+    }
+}
+
+fn compare_with_rows(value: &mut Expr, op: Operator, subquery: &mut Subquery, schema: &DFSchema) -> DfResult<()> {
+    let rows = Arc::clone(&subquery.subquery);
+    let columns = rows.schema().columns();
+    let [column] = &columns[..] else { return Ok(()) };
+    let mut column = Expr::Column(column.clone());
+    if let Some(ty) = keyed_type(value, schema).or_else(|| keyed_type(&column, rows.schema())) {
+        prepare_operand(value, ty, op, schema)?;
+        prepare_operand(&mut column, ty, op, rows.schema())?;
+        subquery.subquery = Arc::new(LogicalPlanBuilder::from(rows).project([column.alias("__sort_key")])?.build()?);
+    }
+    Ok(())
+}
+
+fn cannot_cast(from: ColumnType) -> DataFusionError {
+    let error = Error::precise(Code::WrongType, sqlstate::CANNOT_COERCE, format!("{from} cannot be cast to this type"));
+    to_datafusion_error(error.with_hint("cast it to text first"))
+}
+
+fn cast_from(from: ColumnType, cast: &Cast) -> DfResult<Expr> {
+    let is_string = |to: &ColumnType| text::is_text(*to) || from.element().and(to.element()).is_some_and(text::is_text);
+    let (to, value) =
+        (stored_type(&cast.field).filter(is_string).ok_or_else(|| cannot_cast(from))?, cast.expr.as_ref().clone());
+    Ok(convert_to(if from == ColumnType::Inet { inet::cast_to_text().call(vec![value]) } else { value }, to))
+}
+
+/// Returns the replacement of a call; None if it stays.
+fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option<Expr>> {
+    let ScalarFunction { func, args } = call;
+    let mark = |values: &[Expr]| values.iter().find_map(|value| mark_of(value, schema));
+    Ok(match (func.name(), &args[..]) {
+        (CAST_TO_MARKED, [value, name]) => {
+            match (mark_of(value, schema), name.as_literal().and_then(|it| parse_type(it.try_as_str()??))) {
+                (Some(from), to) if Some(from) != to => return Err(cannot_cast(from)),
+                (_, to) => to.map(|to| convert_to(value.clone(), to)),
+            }
+        }
+        ("coalesce" | "nvl", results) | ("nvl2", [_, results @ ..]) => {
+            mark(results).map(|ty| convert_to(func.call(args.clone()), ty))
+        }
+        (UNTYPED_FUNCTION, [value]) => mark_of(value, schema).map(|_| value.clone()),
+        ("nullif", values @ [value, other]) => {
+            let Some(ty) = mark(values) else { return Ok(None) };
+            let (mut left, mut right) = (value.clone(), other.clone());
+            compare(vec![&mut left, &mut right], Operator::Eq, schema)?;
+            // CASE has two copies of the value, which nested calls would multiply.
+            if matches!(ty, ColumnType::Inet | ColumnType::Enum(_)) {
+                return Ok(Some(convert_to(func.call(vec![left, right]), ty)));
+            }
+            let branch = (Box::new(left.eq(right)), Box::new(lit(ScalarValue::try_new_null(&arrow_type(ty))?)));
+            Some(convert_to(Expr::Case(Case::new(None, vec![branch], Some(Box::new(value.clone())))), ty))
+        }
+        ("greatest" | "least", values) => {
+            let ty = values.iter().find_map(|value| keyed_type(value, schema));
+            let Some(ty) = ty.filter(|ty| can_carry_key(*ty)) else { return Ok(None) };
+            let keyed = values.iter().map(|value| Ok(with_sort_key(converted(value.clone(), ty, schema)?, ty)));
+            Some(without_sort_key(func.call(keyed.collect::<DfResult<_>>()?), ty))
+        }
+        (name @ ("enum_first" | "enum_last" | "enum_range"), [value]) => {
+            mark_of(value, schema).and_then(|ty| labels(name, ty))
+        }
+        _ => None,
+    })
+}
+
+/// The result of a function that lists labels; None if the type is not an enum.
+fn labels(function: &str, ty: ColumnType) -> Option<Expr> {
+    let ColumnType::Enum(definition) = ty else { return None };
+    let (text, ty) = match function {
+        "enum_first" => (definition.labels.first().cloned(), ty),
+        "enum_last" => (definition.labels.last().cloned(), ty),
+        _ => {
+            let all: Vec<Value> = definition.labels.iter().cloned().map(Value::Text).collect();
+            (Some(model::array::to_text(&all, false)), ty.array())
+        }
+    };
+    Some(convert_to(lit(ScalarValue::Utf8View(text)), ty))
+}

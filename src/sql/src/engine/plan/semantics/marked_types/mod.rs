@@ -1,0 +1,121 @@
+//! Gives `jsonb`, `inet` and enums their meaning in a plan, where their values are strings with a type mark.
+//!
+//! The planner drops the mark in CASE, `coalesce` and `unnest`, and keeps it in a CAST to text. So this pass goes from
+//! the leaves up, corrects the marks, and replaces whatever would treat a marked value as text: `expressions` does so
+//! within a node, and `nodes` for the operators that compare rows. Intervals are grouped and joined by length here too.
+//! The pass runs before the other type rules, and only for a plan with a marked type or a stored interval.
+
+mod arrays;
+mod expressions;
+mod jsonb;
+mod nodes;
+
+use crate::engine::functions::jsonb::Operation;
+use crate::engine::functions::user_types::CAST_TO_MARKED;
+use crate::engine::plan::replace::map_keeping_names;
+use crate::engine::types::{TYPE_MARK, stored_type};
+use datafusion::arrow::datatypes::Field;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchema, DFSchemaRef};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use generics::{Plan, Tree};
+use model::ColumnType;
+use std::sync::Arc;
+
+/// Errors: `WrongType` for an operator or a cast that does not apply.
+pub fn apply(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    if is_needed(&plan)? { Rewriter::default().plan(plan) } else { Ok(plan) }
+}
+
+fn is_needed(plan: &LogicalPlan) -> DfResult<bool> {
+    let is_source = |part: &Expr| match part {
+        Expr::Cast(cast) => mark_of_field(&cast.field).is_some(),
+        Expr::ScalarFunction(call) => {
+            Operation::named(call.name()).is_some() || jsonb::is_array_cast(call) || call.name() == CAST_TO_MARKED
+        }
+        _ => false,
+    };
+    let mut is_found = false;
+    plan.apply_deep(&mut |node| {
+        let is_stored = matches!(node, LogicalPlan::TableScan(_));
+        let is_interval = |field: &Field| stored_type(field).is_some_and(|ty| ty.scalar() == ColumnType::Interval);
+        is_found = is_found
+            || node.schema().fields().iter().any(|it| mark_of_field(it).is_some() || is_stored && is_interval(it));
+        node.apply_exprs(&mut |expr| {
+            is_found = is_found || expr.exists(&mut |part| Ok(is_source(part)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(is_found)
+}
+
+/// Returns the type of a field, if this pass maintains its mark.
+fn mark_of_field(field: &Field) -> Option<ColumnType> {
+    field.metadata().get(TYPE_MARK)?;
+    stored_type(field).filter(|ty| match ty.scalar() {
+        ColumnType::Jsonb | ColumnType::Inet | ColumnType::Enum(_) => true,
+        ColumnType::Uuid | ColumnType::Json => ty.element().is_some(),
+        _ => false,
+    })
+}
+
+fn mark_of(value: &Expr, schema: &DFSchema) -> Option<ColumnType> {
+    mark_of_field(&value.to_field(schema).ok()?.1)
+}
+
+/// The mark of each column.
+fn marks(schema: &DFSchema) -> Vec<Option<ColumnType>> {
+    schema.fields().iter().map(|field| mark_of_field(field)).collect()
+}
+
+#[derive(Default)]
+struct Rewriter {
+    /// The columns that outer references can read, the innermost last.
+    outer: Vec<DFSchemaRef>,
+    /// The recursive queries around the current node, with the columns of their first terms.
+    work_tables: Vec<(String, DFSchemaRef)>,
+}
+
+impl Rewriter {
+    fn plan(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+        let (depth, recursions) = (self.outer.len(), self.work_tables.len());
+        let recursive = if let LogicalPlan::RecursiveQuery(query) = &plan { Some(query.name.clone()) } else { None };
+        // An input is visible to the lateral inputs after it, and to the subqueries of this node.
+        let plan = plan.map_children(&mut |input| {
+            let input = self.plan(input)?;
+            self.work_tables.extend(recursive.clone().map(|name| (name, Arc::clone(input.schema()))));
+            self.outer.push(Arc::clone(input.schema()));
+            Ok(Transformed::yes(input))
+        })?;
+        self.work_tables.truncate(recursions);
+        let plan = plan.data.map_inner(&mut |subquery| self.plan(subquery).map(Transformed::yes))?.data;
+        self.outer.truncate(depth);
+        let schema = merge_schema(&plan.inputs());
+        let mut rewrite =
+            |part: Expr| expressions::rewrite(self.with_current_mark(part), &schema).map(Transformed::yes);
+        let plan = map_keeping_names(plan, &mut |expr| Ok(expr.transform_up(&mut rewrite)?.data))?;
+        if let LogicalPlan::TableScan(scan) = &plan
+            && scan.table_name.schema().is_none()
+            && let Some((_, columns)) = self.work_tables.iter().rfind(|(name, _)| name == scan.table_name.table())
+        {
+            return nodes::with_marks(plan, &marks(columns));
+        }
+        nodes::rewrite(plan.recompute_schema()?)
+    }
+
+    /// Gives an outer reference the mark that its column has by now.
+    fn with_current_mark(&self, expr: Expr) -> Expr {
+        let Expr::OuterReferenceColumn(field, column) = expr else { return expr };
+        let current =
+            self.outer.iter().rev().find_map(|outer| Some(outer.field(outer.maybe_index_of_column(&column)?)));
+        match current.filter(|current| mark_of_field(current) != mark_of_field(&field)) {
+            Some(current) => {
+                let marked = field.as_ref().clone().with_metadata(current.metadata().clone());
+                Expr::OuterReferenceColumn(Arc::new(marked), column)
+            }
+            None => Expr::OuterReferenceColumn(field, column),
+        }
+    }
+}

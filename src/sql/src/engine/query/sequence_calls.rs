@@ -1,0 +1,43 @@
+//! Makes the calls of the functions on sequences that remain in a plan, such as those with computed arguments.
+
+use super::RunningQuery;
+use crate::cluster::SequenceCall;
+use crate::syntax::nextval::sequence_name;
+use crate::syntax::server_functions::SequenceFunction;
+use datafusion::scalar::ScalarValue;
+use model::{Code, Error, Result};
+use postgres::oids;
+
+impl RunningQuery {
+    /// Makes one call. No argument is NULL.
+    pub(super) async fn call_on_sequence(&self, function: SequenceFunction, arguments: &[ScalarValue]) -> Result<i64> {
+        use ScalarValue::{Boolean, Int64};
+        let call = match (function, arguments) {
+            (SequenceFunction::Next, [sequence]) => SequenceCall::Next { name: self.name_of_sequence(sequence)? },
+            (SequenceFunction::Current, [sequence]) => SequenceCall::Current { name: self.name_of_sequence(sequence)? },
+            (SequenceFunction::Set, [sequence, Int64(Some(value)), rest @ ..]) => {
+                let is_called = !matches!(rest, [Boolean(Some(false))]);
+                SequenceCall::Set { name: self.name_of_sequence(sequence)?, value: *value, is_called }
+            }
+            (SequenceFunction::Last, []) => SequenceCall::Last,
+            _ => return Err(wrong_types()),
+        };
+        self.site.cluster.call_sequence(call, self.site.deadline).await
+    }
+
+    /// The argument is a name as SQL writes it, or the OID of a `regclass`.
+    fn name_of_sequence(&self, argument: &ScalarValue) -> Result<String> {
+        let ScalarValue::Int64(Some(oid)) = argument else {
+            return argument.try_as_str().flatten().map(sequence_name).ok_or_else(wrong_types);
+        };
+        let schema = &self.site.schema;
+        let has_oid =
+            |name: &String| schema.sequence(name).is_some_and(|it| i64::from(oids::of_sequence(it.id)) == *oid);
+        let found = schema.sequence_names().into_iter().find(has_oid);
+        found.ok_or_else(|| Error::new(Code::NoSuchTable, format!("there is no sequence with OID {oid}")))
+    }
+}
+
+fn wrong_types() -> Error {
+    Error::internal("a function on sequences has arguments of the wrong types")
+}

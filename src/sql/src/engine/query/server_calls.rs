@@ -1,0 +1,169 @@
+//! Makes the calls that `plan::server_calls` takes out of a plan.
+
+use super::{CollectedRows, Engine, RunningQuery};
+use crate::cluster::{AdvisoryLock, ServerCall};
+use crate::engine::errors::from_datafusion_error;
+use crate::engine::functions::server::result_field;
+use crate::engine::plan::server_calls::{self, PendingCall};
+use crate::syntax::server_functions::{BLOCKING_PIDS, Effect};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::scalar::ScalarValue;
+use model::{Code, Error, Result};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longer than the timeout of any statement.
+const SLEEP_MAX_S: f64 = 1e7;
+
+impl RunningQuery {
+    /// Checks the places of a plan's calls, and resolves those of `pg_blocking_pids`.
+    pub(super) async fn prepare_server_calls(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        server_calls::check_places(&plan).map_err(from_datafusion_error)?;
+        if server_calls::called_anywhere(&plan, &|name| name == BLOCKING_PIDS).map_err(from_datafusion_error)?.is_none()
+        {
+            return Ok(plan);
+        }
+        let blockers = self.site.cluster.blocking_pids().await?;
+        server_calls::inline_blocking_pids(plan, &blockers).map_err(from_datafusion_error)
+    }
+
+    /// Makes a call for each row of a batch that reaches it with arguments that are not NULL.
+    async fn call_for_rows(&self, call: &PendingCall, batch: &RecordBatch) -> Result<ArrayRef> {
+        let (reached, mut results) = (reached_rows(batch), Vec::with_capacity(batch.num_rows()));
+        let columns = &batch.columns()[call.width..batch.num_columns() - 1];
+        if matches!(call.effect, Effect::SetConfig | Effect::ReadSetting) {
+            return self.call_on_settings(call.effect, columns, reached);
+        }
+        if let Effect::Sequence(function) = call.effect {
+            let mut values = Vec::with_capacity(batch.num_rows());
+            for row in 0..batch.num_rows() {
+                values.push(match arguments_of_row(columns, reached, row)? {
+                    Some(arguments) => Some(self.call_on_sequence(function, &arguments).await?),
+                    None => None,
+                });
+            }
+            return Ok(Arc::new(Int64Array::from(values)));
+        }
+        for row in 0..batch.num_rows() {
+            results.push(match arguments_of_row(columns, reached, row)? {
+                Some(arguments) => Some(self.call(call.effect, &arguments).await?),
+                None => None,
+            });
+        }
+        Ok(match result_field(call.effect).data_type() {
+            DataType::Boolean => Arc::new(BooleanArray::from(results)),
+            _ => Arc::new(results.into_iter().map(|result| result.map(|_| "")).collect::<StringViewArray>()),
+        })
+    }
+
+    /// Calls `set_config` or `current_setting` for each row that reaches the call.
+    fn call_on_settings(&self, effect: Effect, arguments: &[ArrayRef], reached: &BooleanArray) -> Result<ArrayRef> {
+        let client = self
+            .site
+            .schema
+            .client_session()
+            .ok_or_else(|| Error::new(Code::Unsupported, "only PostgreSQL clients have run-time parameters"))?;
+        let (names, flags) = (arguments[0].as_string_view(), arguments[arguments.len() - 1].as_boolean());
+        let values = arguments[1].as_string_view_opt();
+        let results = names.iter().zip(flags).enumerate().map(|(row, pair)| {
+            let mut variables = client.variables();
+            match (effect, pair) {
+                _ if !reached.value(row) => Ok(None),
+                (Effect::SetConfig, (None, _)) => {
+                    Err(Error::new(Code::Argument, "the name of a parameter cannot be NULL"))
+                }
+                (Effect::SetConfig, (Some(name), is_local)) => {
+                    let value = values.filter(|values| values.is_valid(row)).map(|values| values.value(row));
+                    variables.set(name, value, is_local == Some(true))?;
+                    variables.show(name).map(Some)
+                }
+                (_, (Some(name), Some(true))) => Ok(variables.show(name).ok()),
+                (_, (Some(name), Some(false))) => variables.show(name).map(Some),
+                _ => Ok(None),
+            }
+        });
+        Ok(Arc::new(results.collect::<Result<StringViewArray>>()?))
+    }
+
+    async fn call(&self, effect: Effect, arguments: &[ScalarValue]) -> Result<bool> {
+        use ScalarValue::{Float64, Int32, Int64};
+        let wrong = || Error::internal(format!("{effect:?} has arguments of the wrong types"));
+        let lock = |is_shared| match *arguments {
+            [Int64(Some(key))] => Ok(AdvisoryLock { first: None, key, is_shared }),
+            [Int32(first), Int32(Some(key))] => Ok(AdvisoryLock { first, key: key.into(), is_shared }),
+            _ => Err(wrong()),
+        };
+        let call = match (effect, arguments) {
+            (Effect::Lock { is_shared, is_for_transaction, waits }, _) => {
+                ServerCall::Lock { lock: lock(is_shared)?, is_for_transaction, waits }
+            }
+            (Effect::Unlock { is_shared }, _) => ServerCall::Unlock(lock(is_shared)?),
+            (Effect::UnlockAll, _) => ServerCall::UnlockAll,
+            (Effect::Cancel, &[Int32(Some(pid))]) => ServerCall::Cancel { pid },
+            (Effect::Terminate, &[Int32(Some(pid))]) => ServerCall::Terminate { pid, wait_ms: 0 },
+            (Effect::Terminate, &[Int32(Some(pid)), Int64(Some(wait_ms))]) => {
+                let negative = |_| Error::new(Code::ValueOutOfRange, "the timeout must not be negative");
+                ServerCall::Terminate { pid, wait_ms: u64::try_from(wait_ms).map_err(negative)? }
+            }
+            (Effect::Sleep, &[Float64(Some(seconds))]) => {
+                tokio::time::sleep(Duration::try_from_secs_f64(seconds.clamp(0.0, SLEEP_MAX_S)).unwrap_or_default())
+                    .await;
+                return Ok(true);
+            }
+            _ => return Err(wrong()),
+        };
+        self.site.cluster.call_server(call, self.site.deadline).await
+    }
+}
+
+/// Returns None if the row does not reach the call, or if an argument is NULL.
+fn arguments_of_row(columns: &[ArrayRef], reached: &BooleanArray, row: usize) -> Result<Option<Vec<ScalarValue>>> {
+    let arguments = columns.iter().map(|column| ScalarValue::try_from_array(column, row));
+    let arguments = arguments.collect::<Result<Vec<_>, _>>().map_err(from_datafusion_error)?;
+    let is_called = reached.value(row) && !arguments.iter().any(ScalarValue::is_null);
+    Ok(is_called.then_some(arguments))
+}
+
+/// The last column of `PendingCall::rows`, which is never NULL.
+fn reached_rows(batch: &RecordBatch) -> &BooleanArray {
+    batch.column(batch.num_columns() - 1).as_boolean()
+}
+
+impl Engine {
+    /// Makes all calls with effects, and returns the plan that reads their results.
+    pub(super) async fn make_server_calls(
+        &self,
+        running: &mut RunningQuery,
+        mut plan: LogicalPlan,
+    ) -> Result<LogicalPlan> {
+        while let Some(call) =
+            server_calls::next_call(&plan, running.reservations.len()).map_err(from_datafusion_error)?
+        {
+            running.share_read_views();
+            let (CollectedRows { batches, reservation }, _) = self.execute(running, &call.rows, usize::MAX).await?;
+            running.reservations.push(reservation);
+            let count = batches.iter().map(|batch| reached_rows(batch).true_count()).sum();
+            call.check_count(count).map_err(from_datafusion_error)?;
+            let mut done = Vec::with_capacity(batches.len());
+            for batch in batches {
+                let results = running.call_for_rows(&call, &batch).await?;
+                done.push((batch, results));
+            }
+            plan = call.finish(plan, done).map_err(from_datafusion_error)?;
+        }
+        Ok(plan)
+    }
+}
+
+/// Errors: `Unsupported` if the plan has a call with an effect. EXPLAIN runs parts of a plan, and must make none.
+pub(super) fn check_explainable(plan: &LogicalPlan) -> Result<()> {
+    match server_calls::called_anywhere(plan, &server_calls::has_effect).map_err(from_datafusion_error)? {
+        Some(name) => {
+            Err(Error::new(Code::Unsupported, format!("EXPLAIN of a query that calls {name} is not supported")))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,121 @@
+//! Makes a resolved SELECT read the [key columns](model::index) of partial and expression indexes. The planners of both
+//! executors then choose such an index like any other.
+//!
+//! With an index on `(lower(email)) WHERE active`:
+//!
+//! | as written                           | as planned                                           |
+//! |--------------------------------------|------------------------------------------------------|
+//! | `WHERE active AND lower(email) = $1` | `WHERE active AND _pico_key_4 = $1 AND _pico_key_3`  |
+//! | `WHERE active ORDER BY lower(email)` | `WHERE active AND _pico_key_3 ORDER BY _pico_key_4`  |
+//! | `WHERE lower(email) = $1`            | the same, because the index lacks some of these rows |
+//!
+//! An outer join pads rows with NULL in the key columns too, while `coalesce(a, 0)` would be 0. So a clause is
+//! rewritten only for the tables that it sees unpadded.
+
+use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
+use crate::engine::resolve::scope::QueryLevel;
+use crate::syntax::fold_case;
+use crate::syntax::index_matching::{IndexPattern, compared_operands, conjuncts, facts_of, normal_form};
+use crate::syntax::parts::{alias, column, quoted};
+use crate::syntax::types::{element_of, is_plain_numeric};
+use generics::walk::{self, ReadingVisitor};
+use model::{Index, Result, Table};
+use sqlparser::ast::{
+    BinaryOperator, Expr, GroupByExpr, JoinConstraint, JoinOperator, ObjectName, OrderByExpr, Select, TableFactor,
+};
+
+pub fn use_key_columns(select: &mut Select, sorts: &mut [OrderByExpr], level: &QueryLevel) {
+    if !level.relations().flat_map(|it| &it.table).any(|table| table.indexes.iter().any(Index::has_key_columns)) {
+        return;
+    }
+    let sorts_table_rows =
+        select.distinct.is_none() && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let sorts = if sorts_table_rows { sorts } else { &mut [] };
+    for item in &mut select.from {
+        if item.joins.iter_mut().any(|join| inner_or_left(&mut join.join_operator).is_none()) {
+            continue;
+        }
+        rewrite_table(&mut item.relation, level, select.selection.iter_mut().collect(), sorts);
+        for join in &mut item.joins {
+            match inner_or_left(&mut join.join_operator) {
+                Some((on, true)) => {
+                    let conditions = on.into_iter().chain(&mut select.selection).collect();
+                    rewrite_table(&mut join.relation, level, conditions, sorts);
+                }
+                Some((on, false)) => rewrite_table(&mut join.relation, level, Vec::from_iter(on), &mut []),
+                None => {}
+            }
+        }
+    }
+}
+
+/// Returns the condition of a join and whether it is an inner one; None if it may pad its left side.
+fn inner_or_left(join: &mut JoinOperator) -> Option<(Option<&mut Expr>, bool)> {
+    let (constraint, is_inner) = match join {
+        JoinOperator::Join(on) | JoinOperator::Inner(on) | JoinOperator::CrossJoin(on) => (on, true),
+        JoinOperator::Left(on) | JoinOperator::LeftOuter(on) => (on, false),
+        _ => return None,
+    };
+    Some((if let JoinConstraint::On(condition) = constraint { Some(condition) } else { None }, is_inner))
+}
+
+/// A row of the table reaches the result only if all `conditions` are true for it.
+fn rewrite_table(factor: &mut TableFactor, level: &QueryLevel, conditions: Vec<&mut Expr>, sorts: &mut [OrderByExpr]) {
+    let TableFactor::Table { name, alias: known_as, .. } = factor else { return };
+    let planned = known_as.as_ref().map(|it| &it.name).or_else(|| name.0.last()?.as_ident()).map(fold_case);
+    if let Some(relation) = planned.and_then(|name| level.relations().find(|it| it.planned == name.text))
+        && let Some(table) = relation.table.as_ref().filter(|_| !relation.is_counted)
+        && rewrite_clauses(table, &relation.planned, conditions, sorts)
+    {
+        *name = ObjectName::from(vec![quoted(HIDDEN_COLUMNS_SCHEMA), quoted(&table.name)]);
+        *known_as = Some(alias(&relation.planned));
+    }
+}
+
+/// Returns whether the clauses now read a key column.
+fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, sorts: &mut [OrderByExpr]) -> bool {
+    let mut patterns: Vec<IndexPattern<'_>> = IndexPattern::all(table).collect();
+    if patterns.is_empty() {
+        return false;
+    }
+    let facts: Vec<Expr> = conditions.iter_mut().flat_map(|it| facts_of(it, table, Some(name))).collect();
+    patterns.retain(|pattern| pattern.covers(&facts) && pattern.conditions.iter().all(is_replaceable));
+    let keys = patterns.iter().flat_map(|pattern| pattern.keys.iter().zip(pattern.index.columns_of_keys()));
+    let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_)) && is_replaceable(key)).collect();
+    let mut is_changed = false;
+    let operands = conditions.iter_mut().flat_map(|it| conjuncts(it)).flat_map(compared_operands);
+    for operand in operands.chain(sorts.iter_mut().map(|sort| &mut sort.expr)) {
+        let normal = normal_form(operand, table, Some(name));
+        if let Some((_, at)) = keys.iter().find(|(key, _)| Some(*key) == normal.as_ref()) {
+            (*operand, is_changed) = (column(name, &table.columns[**at].name), true);
+        }
+    }
+    let partial = patterns.iter().filter(|pattern| !pattern.conditions.is_empty());
+    for at in std::collections::BTreeSet::from_iter(partial.filter_map(|pattern| pattern.index.columns.first())) {
+        let Some(condition) = conditions.first_mut() else { break };
+        let right = Box::new(column(name, &table.columns[*at].name));
+        let left = Box::new(Expr::Nested(Box::new(std::mem::replace(&mut **condition, (*right).clone()))));
+        (**condition, is_changed) = (Expr::BinaryOp { left, op: BinaryOperator::And, right }, true);
+    }
+    is_changed
+}
+
+/// Whether a key column can stand for this expression in a query. A constant cannot, because its place gives it its
+/// type. Nor can a cast to NUMERIC without a precision, which rounds in a definition but not for a PostgreSQL client.
+fn is_replaceable(normal: &Expr) -> bool {
+    #[derive(Default)]
+    struct Parts {
+        has_column: bool,
+        has_numeric_cast: bool,
+    }
+    impl ReadingVisitor for Parts {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.has_column |= matches!(expr, Expr::Identifier(_));
+            self.has_numeric_cast |=
+                matches!(expr, Expr::Cast { data_type, .. } if is_plain_numeric(element_of(data_type).1));
+            Ok(())
+        }
+    }
+    let mut parts = Parts::default();
+    walk::read(normal, &mut parts).is_ok() && parts.has_column && !parts.has_numeric_cast
+}

@@ -1,0 +1,50 @@
+//! Rewrites the calls of the `jsonb` functions that have a `json` twin, and of those that return rows.
+//!
+//! | as written                        | as planned                                                      |
+//! |-----------------------------------|-----------------------------------------------------------------|
+//! | `jsonb_agg(a)`, `to_jsonb(a)`     | `CAST(json_agg(a) AS JSONB)`, `CAST(to_json(a) AS JSONB)`       |
+//! | `jsonb_extract_path(a, 'b')`      | `json_extract_path(a, 'b')`, whose result has the type of `a`   |
+//! | `jsonb_array_elements(a)`         | `unnest` of an array: see `syntax::json_rows`                   |
+
+use crate::engine::rewrite::calls::arguments;
+use crate::engine::rewrite::typed::cast;
+use crate::engine::rewrite::{QueryRewriter, call, is_text_literal, text};
+use crate::syntax::json_rows::JsonRows;
+use crate::syntax::jsonb::{is_builder, twin_of};
+use crate::syntax::set_functions::UNNEST;
+use model::{Code, Error, Result};
+use sqlparser::ast::{DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
+
+impl QueryRewriter<'_> {
+    /// Returns None for a call of any other function.
+    ///
+    /// Errors: `Unsupported` for `jsonb_each` and the like outside FROM.
+    pub(super) fn jsonb_call(&self, name: &str, function: &mut Function) -> Result<Option<Expr>> {
+        if let Some(rows) = JsonRows::of(name) {
+            let arrays = rows.arrays(&arguments(function));
+            if arrays.len() > 1 {
+                let error = Error::new(Code::Unsupported, format!("{name} is supported only in FROM"));
+                return Err(error.with_hint(format!("write SELECT key, value FROM ..., {name}(...)")));
+            }
+            return Ok(Some(named(rows.typed(0, call(UNNEST, arrays)))));
+        }
+        let Some(twin) = twin_of(name) else { return Ok(None) };
+        function.name = twin;
+        if let FunctionArguments::List(list) = &mut function.args
+            && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(value))) = list.args.first_mut()
+            && !is_builder(name)
+            && is_text_literal(value)
+        {
+            *value = named(cast(value.clone(), DataType::JSONB));
+        }
+        let planned = self.rewrite_call(function)?.unwrap_or_else(|| Expr::Function(function.clone()));
+        Ok(Some(if is_builder(name) { named(cast(planned, DataType::JSONB)) } else { planned }))
+    }
+}
+
+/// Gives a CAST another name than that of its operand.
+fn named(value: Expr) -> Expr {
+    let Expr::Cast { data_type, .. } = &value else { return value };
+    let ty = text(&data_type.to_string());
+    call("as_written", vec![value, ty])
+}

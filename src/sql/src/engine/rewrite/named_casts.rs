@@ -1,0 +1,78 @@
+//! Rewrites the casts to types that the planner does not know.
+//!
+//! | as written                          | as planned                                  |
+//! |-------------------------------------|---------------------------------------------|
+//! | `a::inet`, also enums and arrays    | `cast_to_marked(a, 'inet')`                 |
+//! | `a::positive`, a domain of integers | `domain_value(a::integer, its definition)`  |
+
+use crate::cluster::Schema;
+use crate::engine::functions::user_types::{CAST_TO_MARKED, DOMAIN_VALUE};
+use crate::engine::rewrite::typed::cast;
+use crate::engine::rewrite::{call, null, text};
+use crate::engine::types::type_text;
+use crate::syntax::literal;
+use crate::syntax::types::{column_type_among, data_type_of, element_of, user_type_name};
+use generics::walk;
+use model::precision::rounded_digits;
+use model::user_type::UserType;
+use model::{Code, ColumnType, Error, Result, Value};
+use sqlparser::ast::{CastKind, DataType, Expr, Query};
+
+/// Each cast has a copy of its type's definition. This limits their total size in a query.
+const DEFINITION_BYTES_MAX: usize = 32 << 20;
+
+pub fn rewrite_as_calls(query: &mut Query, schema: &dyn Schema) -> Result<()> {
+    walk::change(query, &mut Rewriter { schema, definition_bytes: 0 })
+}
+
+struct Rewriter<'a> {
+    schema: &'a dyn Schema,
+    definition_bytes: usize,
+}
+
+impl walk::RewritingVisitor for Rewriter<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Expr::Cast { kind, expr: value, data_type, .. } = expr else { return Ok(()) };
+        let (depth, element @ DataType::Custom(..)) = element_of(data_type) else { return Ok(()) };
+        let refuse =
+            |what: &str| Err(Error::new(Code::Unsupported, format!("a cast to {data_type} is not supported {what}")));
+        let (function, operand, definition) =
+            match user_type_name(element).and_then(|name| self.schema.user_type(&name)) {
+                Some(UserType::Domain(_)) if depth > 0 => return refuse("for a domain"),
+                Some(UserType::Domain(domain)) => {
+                    let mut base = data_type_of(domain.ty)?;
+                    if let DataType::Time(digits, _) | DataType::Timestamp(digits, _) = &mut base {
+                        *digits = rounded_digits(domain.spelling).map(u64::from);
+                    }
+                    let encoded = wire::message::encode(&domain)?;
+                    self.definition_bytes += encoded.len();
+                    (
+                        DOMAIN_VALUE,
+                        cast(std::mem::replace(&mut **value, null()), base),
+                        literal::expression(&Value::Bytes(encoded)),
+                    )
+                }
+                found => {
+                    let known =
+                        if let Some(UserType::Enum(it)) = found { Some(ColumnType::Enum(it.intern())) } else { None };
+                    if !matches!(column_type_among(element, known), Ok(ColumnType::Inet | ColumnType::Enum(_))) {
+                        return Ok(());
+                    }
+                    if !self.schema.supports_jsonb() {
+                        return refuse("before cluster format 11");
+                    }
+                    let spelled = type_text(column_type_among(data_type, known)?);
+                    self.definition_bytes += spelled.len();
+                    (CAST_TO_MARKED, std::mem::replace(&mut **value, null()), text(&spelled))
+                }
+            };
+        if !matches!(kind, CastKind::Cast | CastKind::DoubleColon) {
+            return refuse("in TRY_CAST");
+        }
+        if self.definition_bytes > DEFINITION_BYTES_MAX {
+            return Err(Error::new(Code::LimitExceeded, "the statement has too many casts to large enums or domains"));
+        }
+        *expr = call(function, vec![operand, definition]);
+        Ok(())
+    }
+}

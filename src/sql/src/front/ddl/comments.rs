@@ -1,0 +1,52 @@
+//! Turns COMMENT ON into a schema change.
+
+use crate::front::names::NameResolver;
+use crate::front::statement::CommentDraft;
+use crate::syntax::Name;
+use model::extension::missing_error;
+use model::{Alteration, CommentTarget, Extension, ObjectPart, PrivilegeTarget, Result, SchemaChange};
+
+/// Errors: those of a missing object.
+pub(super) fn change(on: &CommentDraft, comment: Option<&String>, names: NameResolver<'_>) -> Result<SchemaChange> {
+    let of_table = |table: &Name, column: Option<&Name>| -> Result<SchemaChange> {
+        let table = names.table(table)?;
+        column.map(|column| names.column(&table, column)).transpose()?;
+        let (column, comment) = (column.map(|column| column.text.clone()), comment.cloned());
+        let alteration = Alteration::SetComment { column, comment };
+        Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
+    };
+    let part_of = |relation: &str, part| CommentTarget::Object(PrivilegeTarget::Table(relation.to_owned()), part);
+    let whole = |object| CommentTarget::Object(object, ObjectPart::Whole);
+    let on = match on {
+        CommentDraft::Table(table) => return of_table(table, None),
+        CommentDraft::Column { relation, name } => match names.schema.view(&relation.text) {
+            Some(view) => part_of(&view.name, ObjectPart::Column(name.text.clone())),
+            None => return of_table(relation, Some(name)),
+        },
+        CommentDraft::View(view) => names.require_view(view).map(|()| part_of(&view.text, ObjectPart::Whole))?,
+        CommentDraft::Index(index) => part_of(&table_of_index(index, names)?, ObjectPart::Index(index.text.clone())),
+        CommentDraft::Constraint { table, name } => {
+            part_of(&names.table(table)?.name, ObjectPart::Constraint(name.text.clone()))
+        }
+        CommentDraft::Sequence(sequence) => whole(PrivilegeTarget::Sequence(sequence.text.clone())),
+        CommentDraft::Routine(routine) => {
+            routine.check(names.schema)?;
+            whole(PrivilegeTarget::Routine(routine.text.clone()))
+        }
+        CommentDraft::Schema => whole(PrivilegeTarget::Schema),
+        CommentDraft::Extension(name) => {
+            CommentTarget::Extension(Extension::from_name(&name.text).ok_or_else(|| missing_error(&name.text))?)
+        }
+    };
+    // As in PostgreSQL, an empty comment is none.
+    Ok(SchemaChange::Comment { on, comment: comment.filter(|text| !text.is_empty()).cloned() })
+}
+
+/// The name of the table that has this index or primary key.
+fn table_of_index(index: &Name, names: NameResolver<'_>) -> Result<String> {
+    let table = names.table_of_index(index).or_else(|error| {
+        let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
+        tables.find(|table| table.key_name().as_ref() == Some(&index.text)).ok_or(error)
+    });
+    table.map(|table| table.name.clone())
+}

@@ -1,0 +1,63 @@
+//! Compiles the expressions of generated columns, and checks the schema changes that affect such columns.
+
+use crate::front::ddl::time_zones::check_no_named_zones;
+use crate::front::parse::ddl::check_text;
+use crate::front::program::{self, ExprContext, Form, Scope, columns_of, parse_text};
+use model::precision::rounded_digits;
+use model::program::Step;
+use model::{Alteration, Code, Column, ColumnType, Error, Program, Result, Table};
+use sqlparser::ast::Expr;
+
+/// Compiles an expression whose value is stored with each row, as a value of type `to` or else of its own type.
+///
+/// Errors: those of `program::immutable`.
+pub(super) fn compile_immutable(expr: &Expr, to: Option<ColumnType>, table: &Table) -> Result<(Program, ColumnType)> {
+    check_no_named_zones(table, expr)?;
+    let (columns, context) = (&columns_of(table), ExprContext::Conversion);
+    let scope = Scope { table: &table.name, columns, variables: &[], context, form: Form::Sql };
+    let (steps, ty) = program::immutable(expr, to, scope)?;
+    Ok((Program { text: check_text::to_sql(expr.clone())?, steps }, ty))
+}
+
+/// The parser leaves only the text of an expression, because it may name columns that are defined later.
+fn compile(column: &Column, written: &Program, table: &Table) -> Result<Program> {
+    let expr = parse_text(written).ok_or_else(|| Error::new(Code::Unsupported, "it cannot be stored as text"));
+    let compiled = expr.and_then(|expr| compile_immutable(&expr, Some(column.ty), table));
+    let (mut program, _) = compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))?;
+    program.steps.extend(rounded_digits(column.spelling).map(Step::RoundTime));
+    Ok(program)
+}
+
+/// Compiles the generated columns of a new table.
+pub(super) fn compile_all(mut table: Table) -> Result<Table> {
+    for at in 0..table.columns.len() {
+        if let Some(written) = &table.columns[at].expression {
+            table.columns[at].expression = Some(Box::new(compile(&table.columns[at], written, &table)?));
+        }
+    }
+    Ok(table)
+}
+
+/// Returns the alteration that adds a generated column, and computes it for the existing rows.
+pub(super) fn add(table: &Table, column: &Column, written: &Program) -> Result<Alteration> {
+    let values = compile(column, written, table)?;
+    Ok(Alteration::AddFilledColumn {
+        column: Column { expression: Some(Box::new(values.clone())), ..column.clone() },
+        values,
+    })
+}
+
+/// The positions of the generated columns that read the column at `at`.
+pub(super) fn readers_of(table: &Table, at: usize) -> impl Iterator<Item = usize> {
+    table.generated_columns().filter(move |(_, program)| program.columns().any(|read| read == at)).map(|(own, _)| own)
+}
+
+/// Errors: `Unsupported` for a generated column, and for a column that one reads.
+pub(super) fn check_type_may_change(table: &Table, at: usize) -> Result<()> {
+    let own = table.columns[at].expression.as_ref().map(|_| at);
+    let Some(generated) = own.or_else(|| readers_of(table, at).next()) else { return Ok(()) };
+    let name = &table.columns[generated].name;
+    let message =
+        format!("changing the type of generated column \"{name}\", or of a column that it reads, is not supported");
+    Err(Error::new(Code::Unsupported, message).with_hint("drop the generated column, and add it again afterwards"))
+}

@@ -1,0 +1,61 @@
+//! Translates ADD COLUMN with a computed default into catalog changes.
+//!
+//! A *stable* default, such as `now()`, is evaluated once, and the existing rows are not rewritten. A *volatile* one,
+//! such as `gen_random_uuid()`, is computed for each of them, like the values of a converted column.
+
+use crate::cluster::Cluster;
+use crate::front::ddl::time_zones::check_no_named_zones;
+use crate::front::dml::DefaultInputs;
+use crate::front::program::parse_text;
+use model::precision::rounded_digits;
+use model::program::Step;
+use model::seeded::SeededProgram;
+use model::{Alteration, Code, Column, Error, Program, Result, Table};
+use zones::TimeZone;
+
+/// The inputs of the default for the existing rows.
+#[derive(Clone, Copy)]
+pub(super) struct FillInputs<'a> {
+    /// The time of the statement, in microseconds since 1970-01-01 UTC.
+    pub now_us: i64,
+    /// The source of random values.
+    pub cluster: &'a dyn Cluster,
+}
+
+/// Returns the alterations that add a column whose default is `program`.
+///
+/// Errors: those of a stable default; `Unsupported` for a volatile one that depends on a time zone.
+pub(super) fn with_computed_default(
+    table: &Table,
+    column: &Column,
+    program: &Program,
+    FillInputs { now_us, cluster }: FillInputs<'_>,
+    zone: TimeZone,
+) -> Result<Vec<Alteration>> {
+    if is_stable(program) {
+        let after = Table { columns: vec![column.clone()], ..table.clone() };
+        let inputs = DefaultInputs { now_us, zone, random: &|| cluster.random(), numbers: Vec::new() };
+        let default = inputs.values(&after, 0, 1)?.pop().filter(|value| !value.is_null());
+        return Ok(vec![
+            Alteration::AddColumn { column: Column { default, generated: None, ..column.clone() } },
+            Alteration::SetDefault { column: column.name.clone(), default: None, generated: column.generated.clone() },
+        ]);
+    }
+    if !zone.is_utc() && program.steps.contains(&Step::Now) {
+        let message = format!("DEFAULT {} is supported only if the session's time zone is UTC", program.text);
+        return Err(Error::new(Code::Unsupported, message).with_hint("SET TIME ZONE 'UTC' first"));
+    }
+    parse_text(program).iter().try_for_each(|expr| check_no_named_zones(table, expr))?;
+    let (seed, key) = (cluster.random()?, table.primary_key.clone());
+    let seeded = SeededProgram { program: program.clone(), now_us, seed, key };
+    let mut steps = vec![Step::Seeded(Box::new(seeded)), Step::Convert { from: None, to: column.ty }];
+    steps.extend(rounded_digits(column.spelling).map(Step::RoundTime));
+    let values = Program { text: program.text.clone(), steps };
+    Ok(vec![Alteration::AddFilledColumn { column: column.clone(), values }])
+}
+
+/// Whether the value depends on nothing but the statement's time.
+fn is_stable(program: &Program) -> bool {
+    let steps = program.steps.iter().filter(|step| **step != Step::Now).cloned().collect();
+    Program { text: String::new(), steps }.is_constant()
+}

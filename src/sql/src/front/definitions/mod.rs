@@ -1,0 +1,73 @@
+//! Describes the SQL text that the catalog stores to PostgreSQL's clients: conditions, defaults and views.
+//!
+//! PostgreSQL prints them from its own trees, with its own parentheses and casts, and tools compare or parse that text.
+//! The common forms are printed in the same way here. Any other is shown as it is stored, which is valid SQL too.
+
+mod expressions;
+mod views;
+
+use crate::cluster::Schema;
+use crate::front::bridge::planner;
+use crate::front::describe::describe;
+use crate::front::parse::parse;
+use crate::front::program::to_sql;
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::extension_calls::spell_schema;
+use expressions::Printer;
+use model::{Error, Result, Table, View};
+use pgcatalog::SqlFrontEnd;
+use postgres::types::Type;
+use sqlparser::parser::Parser;
+use std::cell::Cell;
+use std::sync::Arc;
+
+pub struct Definitions {
+    schema: Arc<dyn Schema>,
+}
+
+impl Definitions {
+    pub fn new(schema: Arc<dyn Schema>) -> Self {
+        Self { schema }
+    }
+}
+
+thread_local! {
+    /// Planning evaluates some constants, and one of them may ask for the columns of the view that is being planned.
+    static IS_PLANNING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Clears `IS_PLANNING`, also after a panic.
+struct Planning;
+
+impl Drop for Planning {
+    fn drop(&mut self) {
+        IS_PLANNING.set(false);
+    }
+}
+
+impl SqlFrontEnd for Definitions {
+    fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, names_schema: bool) -> String {
+        let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
+        let Ok(mut expr) = parsed else { return text.to_owned() };
+        let is_respelled = spell_schema(&mut expr, names_schema).unwrap_or(false);
+        let tables = vec![(table.name.clone(), table)];
+        let printed = Printer { tables, is_qualified: false, is_pretty, names_schema }.print(&expr);
+        printed.or_else(|| to_sql(expr).ok().filter(|_| is_respelled)).unwrap_or_else(|| text.to_owned())
+    }
+
+    fn print_view(&self, view: &View, is_pretty: bool, names_schema: bool) -> String {
+        views::print(view, &*self.schema, is_pretty, names_schema)
+            .unwrap_or_else(|| views::print_stored(view, names_schema))
+    }
+
+    fn view_types(&self, view: &View) -> Result<Vec<(Type, i32)>> {
+        if IS_PLANNING.replace(true) {
+            return Err(Error::internal("the columns of a view depend on those of the views in the catalog"));
+        }
+        let _planning = Planning;
+        let text = format!("SELECT * FROM \"{}\"", view.name.replace('"', "\"\""));
+        let described = describe(planner(), &self.schema, (&text, &parse(&text)?), &[])?;
+        let fields = described.description.fields;
+        Ok(fields.iter().flat_map(|fields| fields.iter()).map(|field| (field.ty, field.modifier)).collect())
+    }
+}

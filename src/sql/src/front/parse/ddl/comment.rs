@@ -1,0 +1,62 @@
+//! Parses `COMMENT ON object IS 'text'`.
+
+use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::finish_statement;
+use crate::front::parse::ddl::routine::ROUTINES;
+use crate::front::statement::{CommentDraft, RoutineName, SchemaAction, SchemaStatement};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
+use model::Result;
+use sqlparser::ast::ObjectNamePart;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::Token;
+
+pub(super) fn comment(source: &mut StatementParser) -> Result<SchemaStatement> {
+    source.expect_word("COMMENT")?;
+    source.expect_word("ON")?;
+    let on = object(source)?;
+    source.expect_word("IS")?;
+    let comment = match source.parser.next_token().token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
+        Token::DollarQuotedString(quoted) => Some(quoted.value),
+        Token::Word(word) if word.keyword == Keyword::NULL => None,
+        _ => return source.expected("a string in quotes, or NULL"),
+    };
+    finish_statement(source, SchemaAction::Comment { on, comment })
+}
+
+fn object(source: &mut StatementParser) -> Result<CommentDraft> {
+    let at = source.position();
+    if let Some(kind) = ROUTINES.into_iter().find(|kind| source.take_word(kind)) {
+        let name = source.object_name()?.text;
+        return RoutineName::parse(source, kind, name).map(CommentDraft::Routine);
+    }
+    Ok(match source.parser.next_token().to_string().to_uppercase().as_str() {
+        "TABLE" => CommentDraft::Table(source.object_name()?),
+        "VIEW" => CommentDraft::View(source.object_name()?),
+        "INDEX" => CommentDraft::Index(source.object_name()?),
+        "SEQUENCE" => CommentDraft::Sequence(source.object_name()?),
+        "EXTENSION" => CommentDraft::Extension(source.name()?),
+        "COLUMN" => column(source)?,
+        "CONSTRAINT" => {
+            let name = source.name()?;
+            source.expect_word("ON")?;
+            CommentDraft::Constraint { table: source.object_name()?, name }
+        }
+        "SCHEMA" => match source.name()? {
+            name if name.text == PUBLIC_SCHEMA => CommentDraft::Schema,
+            name => return Err(source.unsupported("a schema besides \"public\"", name.at)),
+        },
+        other => return Err(source.unsupported(&format!("COMMENT ON {other}"), at)),
+    })
+}
+
+fn column(source: &mut StatementParser) -> Result<CommentDraft> {
+    let name = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold_case).collect();
+    let (relation, name) = match &parts[..] {
+        [relation, name] => (relation, name),
+        [schema, relation, name] if schema.text == PUBLIC_SCHEMA => (relation, name),
+        _ => return source.expected("a column as table.column"),
+    };
+    Ok(CommentDraft::Column { relation: relation.clone(), name: name.clone() })
+}

@@ -1,0 +1,59 @@
+//! Parses `ALTER DEFAULT PRIVILEGES [FOR ROLE ...] [IN SCHEMA public] {GRANT | REVOKE} ...`.
+
+use crate::front::parse::StatementParser;
+use crate::front::parse::access::{cascade, granted_names, list, rights_of, roles, schema, take_any, with_option};
+use crate::front::parse::tokens::current_user::CURRENT_USER;
+use model::default_privileges::{DefaultAction, DefaultPrivilegesChange, ObjectKind};
+use model::{AccessChange, Result};
+
+/// `ignored` receives the privileges that do not exist here.
+pub(super) fn parse(source: &mut StatementParser, ignored: &mut Vec<String>) -> Result<AccessChange> {
+    ["ALTER", "DEFAULT", "PRIVILEGES"].iter().try_for_each(|word| source.expect_word(word))?;
+    let (mut creators, mut is_in_schema) = (None, false);
+    let is_grant = loop {
+        if creators.is_none() && source.take_word("FOR") {
+            if take_any(source, &["ROLE", "USER"]).is_none() {
+                return source.expected("ROLE or USER");
+            }
+            creators = Some(roles(source)?);
+        } else if !is_in_schema && source.take_word("IN") {
+            source.expect_word("SCHEMA")?;
+            list(source, schema)?;
+            is_in_schema = true;
+        } else if let Some(verb) = take_any(source, &["GRANT", "REVOKE"]) {
+            break verb == "GRANT";
+        } else {
+            return source.expected("GRANT or REVOKE");
+        }
+    };
+    let option_only = !is_grant && source.take_word("GRANT");
+    if option_only {
+        ["OPTION", "FOR"].iter().try_for_each(|word| source.expect_word(word))?;
+    }
+    let names = granted_names(source)?;
+    source.expect_word("ON")?;
+    let (rights, kind) = (rights_of(source, names, ignored)?, object_kind(source)?);
+    source.expect_word(if is_grant { "TO" } else { "FROM" })?;
+    let grantees = roles(source)?;
+    let action = if is_grant {
+        DefaultAction::Grant { grantable: with_option(source, "GRANT")? }
+    } else {
+        // No grant depends on a default privilege, so CASCADE and RESTRICT mean the same.
+        cascade(source)?;
+        DefaultAction::Revoke { option_only }
+    };
+    let creators = creators.unwrap_or_else(|| vec![CURRENT_USER.into()]);
+    let change = DefaultPrivilegesChange { creators, is_in_schema, action, rights, kind, grantees };
+    Ok(AccessChange::AlterDefaultPrivileges(change))
+}
+
+fn object_kind(source: &mut StatementParser) -> Result<ObjectKind> {
+    let at = source.position();
+    match take_any(source, &["TABLES", "SEQUENCES", "FUNCTIONS", "ROUTINES", "TYPES", "SCHEMAS"]) {
+        Some("TABLES") => Ok(ObjectKind::Tables),
+        Some("SEQUENCES") => Ok(ObjectKind::Sequences),
+        Some("FUNCTIONS" | "ROUTINES") => Ok(ObjectKind::Routines),
+        Some(other) => Err(source.unsupported(&format!("ALTER DEFAULT PRIVILEGES ... ON {other}"), at)),
+        None => source.expected("TABLES, SEQUENCES, FUNCTIONS or ROUTINES"),
+    }
+}

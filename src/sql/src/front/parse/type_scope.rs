@@ -1,0 +1,79 @@
+//! Resolves the names of enums and domains in definitions.
+//!
+//! A text is first parsed without the catalog, so that the result can be cached. If a definition in it names an unknown
+//! type, it is parsed again with the types of the schema, as its own earlier statements change them.
+
+use super::StatementParser;
+use crate::cluster::Schema;
+use crate::front::statement::DeclaredType;
+use crate::syntax::types::{column_type, column_type_among, element_of, spelling, user_type_name};
+use model::user_type::{TypeChange, UserType};
+use model::{ColumnType, Error, Result, enums, sqlstate};
+use sqlparser::ast::DataType;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// Whether a text that failed to parse with this error may parse with `parse_in_schema`.
+pub fn needs_user_types(error: &Error) -> bool {
+    error.sqlstate() == sqlstate::UNDEFINED_OBJECT
+}
+
+pub(in crate::front) struct TypeScope<'a> {
+    schema: &'a dyn Schema,
+    /// The types that the text has changed so far; None for a name that is free again.
+    changed: RefCell<BTreeMap<String, Option<UserType>>>,
+}
+
+impl<'a> TypeScope<'a> {
+    pub fn new(schema: &'a dyn Schema) -> Self {
+        Self { schema, changed: RefCell::default() }
+    }
+}
+
+impl StatementParser<'_> {
+    pub fn user_type(&self, name: &str) -> Option<UserType> {
+        let scope = self.types?;
+        scope.changed.borrow().get(name).cloned().unwrap_or_else(|| scope.schema.user_type(name))
+    }
+
+    /// Lets the following statements see a change.
+    ///
+    /// Errors: those of an invalid definition.
+    pub fn record_type_change(&self, change: &TypeChange) -> Result<()> {
+        let Some(scope) = self.types else { return Ok(()) };
+        let after = match change {
+            TypeChange::Create(ty) => ty.validate().map(|()| Some(ty.clone()))?,
+            TypeChange::Alter { name, alteration } => {
+                self.user_type(name).map(|ty| ty.altered(alteration)).transpose()?
+            }
+            TypeChange::SetOwner { .. } => return Ok(()),
+            TypeChange::Drop { .. } => None,
+        };
+        if matches!(after, Some(UserType::Enum(_))) {
+            enums::check_capacity()?;
+        }
+        let mut changed = scope.changed.borrow_mut();
+        changed.insert(change.name().to_owned(), None);
+        changed.extend(after.map(|ty| (ty.name().to_owned(), Some(ty))));
+        Ok(())
+    }
+
+    /// Errors: those of `column_type`.
+    pub fn declared_type(&self, written: &DataType) -> Result<DeclaredType> {
+        let ty = match user_type_name(written).and_then(|name| self.user_type(&name)) {
+            Some(UserType::Domain(domain)) => {
+                self.reject_if(element_of(written).0 > 0, "an array of a domain")?;
+                return Ok(DeclaredType { ty: domain.ty, spelling: domain.spelling, domain: Some(domain) });
+            }
+            Some(UserType::Enum(definition)) => column_type_among(written, [ColumnType::Enum(definition.intern())])?,
+            None => column_type(written)?,
+        };
+        Ok(DeclaredType { ty, spelling: spelling(written), domain: None })
+    }
+
+    /// The type of a routine's parameter or result.
+    pub fn type_of_parameter(&self, written: &DataType) -> Result<ColumnType> {
+        let DeclaredType { ty, domain, .. } = self.declared_type(written)?;
+        self.reject_if(domain.is_some(), "a domain in the signature of a routine").map(|()| ty)
+    }
+}

@@ -1,0 +1,13 @@
+//! The places in which a whole row, such as `t` or `t.*`, is a value.
+
+/// The column that numbers the rows which RETURNING and DO UPDATE read, from 0.
+pub const ROW_NUMBER_COLUMN: &str = "#";
+
+pub const ROW_TO_JSON: &str = "row_to_json";
+
+/// Whether a function converts its arguments to JSON, and so takes a row as an object.
+pub fn takes_row_as_json(function: &str) -> bool {
+    let rest = function.strip_prefix("json_").or_else(|| function.strip_prefix("jsonb_"));
+    [ROW_TO_JSON, "to_json", "to_jsonb"].contains(&function)
+        || rest.is_some_and(|rest| ["agg", "object_agg", "build_array", "build_object"].contains(&rest))
+}

@@ -1,0 +1,1 @@
+"""Runs modules of Django's own tests on picodata or on PostgreSQL."""

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import ROOT, environment
+from harness import ROOT, environment, wait_until
 
 LIBRARIES = ["picodata.so", *(f"picodata/{name}.so" for name in ("core", "crud", "peer", "role", "schedule", "task"))]
 
@@ -77,5 +77,6 @@ def test_help_lists_every_start_option(tmp_path):
 
 def test_scan_prefetching_is_enabled_on_the_supported_tarantool(factory):
     instance = factory.cluster(1).start()[0]
-    assert "is online" in instance.log()
+    # The cluster is ready a moment before `start` returns.
+    wait_until(lambda: "is online" in instance.log(), "the end of the start")
     assert "scans do not prefetch" not in instance.log()

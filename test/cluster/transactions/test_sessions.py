@@ -493,6 +493,36 @@ def test_a_move_ends_a_transaction_that_keeps_its_locks(cluster, db, keys, conne
         move_all_buckets(db, REPLICASETS[0], 1)
 
 
+def test_a_transaction_that_a_move_has_ended_does_not_go_on_at_the_new_owner(db, keys, connect):
+    db.sql("CREATE TABLE line (tenant INT, id INT, v INT, PRIMARY KEY (tenant, id)) DISTRIBUTED BY (tenant)")
+    moved, kept = keys[:2]
+    requests = [
+        lambda session, n: session.sql("SELECT v FROM line WHERE tenant = ? AND id = ?", moved, n, executor="light"),
+        lambda session, n: session.sql("SELECT count(*) FROM line", executor="light"),
+        lambda session, n: session.sql("SELECT count(*) FROM line", executor="datafusion"),
+        lambda session, n: session.sql("SELECT v FROM line WHERE tenant = ? AND id = ? FOR UPDATE", moved, n),
+        lambda session, n: session.sql("UPDATE line SET v = 2 WHERE tenant = ? AND id = ?", moved, n),
+        lambda session, n: session.sql("INSERT INTO line VALUES (?, -1, 1)", moved),
+        lambda session, n: session.crud("get", "line", [moved, n]),
+        lambda session, n: session.crud("select", "line", []),
+        lambda session, n: session.crud("delete", "line", [moved, n]),
+    ]
+    losers, survivor = [connect().begin(idle_timeout=300) for _ in requests], connect().begin(idle_timeout=300)
+    for number, loser in enumerate(losers):
+        loser.sql("INSERT INTO line VALUES (?, ?, 1)", moved, number)
+    survivor.sql("INSERT INTO line VALUES (?, 0, 1)", kept)
+    try:
+        move_all_buckets(db, REPLICASETS[0], 0)
+        db.sql("INSERT INTO line VALUES (?, -1, 0)", moved)
+        outcomes = [outcome(request, losers[number], number) for number, request in enumerate(requests)]
+        assert outcomes == ["CONFLICT"] * len(requests)
+        assert survivor.sql("UPDATE line SET v = v + 10") == 2
+        survivor.sql("COMMIT")
+        assert db.sql("SELECT * FROM line ORDER BY tenant") == [[moved, -1, 10], [kept, 0, 11]]
+    finally:
+        move_all_buckets(db, REPLICASETS[0], 1)
+
+
 def test_a_snapshot_fails_to_read_rows_that_have_moved(db, keys, connect):
     reader = connect().begin(REPEATABLE_READ, idle_timeout=300)
     assert values_of(reader) == [10, 20]

@@ -116,6 +116,8 @@ pub struct RoutingSnapshot {
     pub may_change_definitions: bool,
     /// The catalog version at which rows last changed their tier (`Placement::switched`).
     pub switched: u64,
+    /// The catalog version at which rows last changed their replicaset, by a move of buckets or between tiers.
+    pub moved: u64,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
     by_id: HashMap<TableId, Rc<TableRoute>>,
     tasks: Option<Rc<TableRoute>>,
@@ -190,6 +192,7 @@ impl RoutingSnapshot {
             may_change_definitions: state.schema.pending.is_some()
                 || state.schema.tables.values().any(|table| !table.constraints.is_empty()),
             switched: state.placement.switched,
+            moved: state.placement.version.max(state.placement.switched),
             tiers,
             ..RoutingSnapshot::default()
         };

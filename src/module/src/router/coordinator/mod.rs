@@ -12,6 +12,7 @@ mod constraints;
 mod export;
 mod global_rows;
 mod locking;
+mod moves;
 mod nested;
 mod probes;
 pub mod registry;
@@ -85,6 +86,8 @@ struct Member {
     /// None while it is not known as a master.
     replicaset: Option<ReplicasetName>,
     holdings: Holdings,
+    /// The `RoutingSnapshot::moved` that was known before it last reported its holdings.
+    moved: u64,
     /// Whether it must be told when the transaction ends.
     needs_release: bool,
     /// Whether the transaction's snapshot was taken without it.

@@ -1,6 +1,6 @@
 //! Sends a statement's work to the masters, keeps track of what the transaction holds on each, and undoes it.
 
-use super::{Member, Statement, Transaction, registry};
+use super::{Member, Statement, Transaction, moves, registry};
 use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, fiber};
 use crate::node;
@@ -165,7 +165,7 @@ impl Statement {
         }
     }
 
-    /// Whether a read at a site sees more than the newest committed rows.
+    /// Whether a read at a site may have to see more than the newest committed rows.
     pub fn changes_reads_at(&self, site: Site<'_>) -> bool {
         let transaction = &self.transaction;
         let has_intents = |target: &ReplicasetRoute| {
@@ -176,7 +176,7 @@ impl Statement {
         self.is_open()
             && (transaction.snapshot.get().is_some()
                 || !transaction.global_rows.is_empty()
-                || site.is_some_and(has_intents))
+                || site.is_some_and(|target| has_intents(target) || self.may_have_lost_locks()))
     }
 
     /// Runs work at a site, once. If the transaction is closed, the work commits with it.
@@ -189,6 +189,7 @@ impl Statement {
         options: WorkOptions,
         deadline: Deadline,
     ) -> Result<Vec<u8>, AttemptFailure> {
+        self.check_locks_after_moves(deadline)?;
         let (name, member) = self.member_at(site)?;
         let member = self.copy_global_rows(&name, member, deadline)?;
         if site.is_none() {
@@ -211,6 +212,7 @@ impl Statement {
         let (policy, commits) =
             (LockPolicy { wait: options.wait, timeout_ms }, !self.is_open() && options.snapshot.is_none());
         self.change_member(name, |member| member.needs_release = true);
+        let moved = moves::last_move();
         let reply = match messages::send(name, Request::Work { context, policy, work, commits }, deadline) {
             Ok(reply) => reply,
             Err(AttemptFailure::NoAnswer(error)) if options.is_write && !commits => {
@@ -229,7 +231,7 @@ impl Statement {
         if reply.response.is_ok() || reply.holdings != Holdings::default() || !member.is_known_there() {
             let needs_release = reply.holdings != Holdings::default() || transaction.snapshot.get().is_some();
             self.change_member(name, |member| {
-                (member.holdings, member.needs_release) = (reply.holdings, needs_release)
+                (member.holdings, member.moved, member.needs_release) = (reply.holdings, moved, needs_release)
             });
         }
         match reply.response {

@@ -188,6 +188,7 @@ impl Statement {
         snapshot: Option<SnapshotRef>,
         deadline: Deadline,
     ) -> Result<Option<Context>, AttemptFailure> {
+        self.check_locks_after_moves(deadline)?;
         if snapshot.is_none() && !self.changes_reads_at(site) {
             return self.check().map(|()| None).map_err(AttemptFailure::NotSent);
         }

@@ -11,6 +11,8 @@ from harness.errors import expect_error
 from harness.programs import Client, deploy, keys_on, notes, submit, wait_finished, wait_for_state
 from harness.workers import Worker
 
+pytestmark = pytest.mark.default_timers
+
 # `hold` blocks until the test inserts the row `id` into the table gate.
 ROLE = """
 local function hold(id)
@@ -41,6 +43,23 @@ local connection = require('net.box').connect(...)
 rawset(_G, 'idle_connection', connection)
 rawset(_G, 'idle_claim', connection:call('picodata.task.claim', {{wait = 3600}}, {is_async = true}))
 assert(connection:ping())
+"""
+# Begins writes of the global table g at a steady rate, whether or not the earlier ones have ended.
+BEGIN_WRITES = """
+local fiber, picodata = require('fiber'), require('picodata')
+rawset(_G, 'writes', {begun = 0, ended = 0, errors = {}})
+local function write(id)
+    local ok, err = pcall(picodata.sql, 'INSERT INTO g VALUES (?)', {id}, {timeout = 60})
+    if not ok then table.insert(writes.errors, tostring(err)) end
+    writes.ended = writes.ended + 1
+end
+fiber.create(function()
+    while not writes.is_over do
+        writes.begun = writes.begun + 1
+        fiber.create(write, writes.begun)
+        fiber.sleep(0.01)
+    end
+end)
 """
 NUMBERS = itertools.count(1)
 
@@ -211,6 +230,31 @@ def test_clients_of_other_instances_see_no_error(cluster):
         restart_stopped(cluster)
     for client in clients:
         client.finish()
+
+
+def test_an_instance_that_lags_in_raft_sends_no_proposal_to_a_stopping_leader(factory):
+    cluster = factory.cluster(3)
+    for instance in cluster:
+        instance.env = {"PICODATA_FAILPOINTS": str(instance.folder / "failpoint")}
+    db = cluster.start()[0]
+    db.call("set_setting", "offline_after_ms", 20_000)
+    wait_until(lambda: sum(one["voter"] for one in db.status()["instances"]) == 3, "three voters")
+    db.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    leader = cluster.leader()
+    lagging = other_than(cluster, leader)
+    lagging.sql("INSERT INTO g VALUES (0)")
+
+    failpoint = lagging.folder / "failpoint"
+    failpoint.write_text("raft.written park 3000")
+    lagging.eval(BEGIN_WRITES)
+    wait_until(lambda: not failpoint.exists(), "the slow write of the log")
+    leader.stop()
+    assert leader.exit_code() == 0
+    lagging.eval("writes.is_over = true")
+    wait_until(lambda: lagging.eval("return writes.ended == writes.begun")[0], "the writes to end")
+    errors, count = lagging.eval("return writes.errors, writes.begun")
+    assert errors == []
+    assert lagging.sql("SELECT count(*) FROM g WHERE id > 0") == [[count]]
 
 
 def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(factory):

@@ -18,8 +18,8 @@ use crate::roles;
 use crate::router::stopping;
 use crate::tasks;
 use catalog::{Setting, State};
-use consensus::FollowerState;
-use model::{Code, Error, Result};
+use consensus::{FollowerProgress, FollowerState};
+use model::{Code, Error, RaftId, Result};
 use std::time::{Duration, Instant};
 use wire::message::encode;
 
@@ -150,24 +150,33 @@ fn try_to_hand_over(node: &Node, deadline: Deadline) -> Result<()> {
 }
 
 fn hand_raft_over(node: &Node) {
-    let status = node.raft.status();
-    if !node.raft.is_leader() {
-        return;
-    }
-    let is_fit = |follower: &&consensus::FollowerProgress| {
-        follower.is_active
-            && follower.state == FollowerState::Replicate
-            && status.membership.voters.contains(&follower.raft_id)
-    };
-    let Some(successor) = status.followers.iter().filter(is_fit).max_by_key(|follower| follower.matched) else {
-        return;
-    };
-    node.raft.transfer_leader(successor.raft_id);
     let deadline = Deadline::after_ms(RAFT_MS);
-    // Stay until local proposals finish, because their callers learn the outcome only from here, and until the next
-    // leader is known, which the others learn at about the same time.
-    let is_needed = || node.raft.is_leader() || node.raft.is_proposing() || node.raft.status().leader.is_none();
+    let successor = await_successor(node, deadline).inspect(|successor| node.raft.transfer_leader(*successor));
+    // Stay until proposals finish, also forwarded ones, because their callers learn the outcome only from here, and
+    // until the next leader is known, which the others learn at about the same time.
+    let knows_next_leader = || !node.raft.is_leader() && node.raft.status().leader.is_some();
+    let is_needed = || node.raft.is_proposing() || successor.is_some() && !knows_next_leader();
     while is_needed() && node.raft.changed.wait(deadline) == WaitOutcome::Woken {}
     // Responses are sent at the end of a turn of the event loop.
     fiber::sleep_zero();
+}
+
+/// Returns the voter that should lead next; None if there is none, or if this instance does not lead.
+///
+/// Each quorum check marks all followers as inactive until their next responses, so this may wait for one.
+fn await_successor(node: &Node, deadline: Deadline) -> Option<RaftId> {
+    while node.raft.is_leader() {
+        let status = node.raft.status();
+        let is_fit = |follower: &&FollowerProgress| {
+            follower.state == FollowerState::Replicate && status.membership.voters.contains(&follower.raft_id)
+        };
+        let best = status.followers.iter().filter(is_fit).max_by_key(|it| (it.is_active, it.matched))?;
+        if best.is_active {
+            return Some(best.raft_id);
+        }
+        if node.raft.changed.wait(deadline) != WaitOutcome::Woken {
+            break;
+        }
+    }
+    None
 }

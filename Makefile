@@ -7,8 +7,11 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 
 ROOT := $(patsubst %/,%,$(dir $(abspath $(lastword $(MAKEFILE_LIST)))))
-CARGO_TARGET_DIR ?= $(ROOT)/target
+# All checkouts and CI share one target folder, because the dependencies take long to compile.
+DEFAULT_TARGET_DIR := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/picodata/target
+CARGO_TARGET_DIR ?= $(DEFAULT_TARGET_DIR)
 export CARGO_TARGET_DIR
+CARGO := $(ROOT)/.ci/cargo
 # luarocks passes a compiler on the command line; each different value would rebuild the C code of dependencies.
 unexport CC CFLAGS LIBFLAG
 MAKEOVERRIDES :=
@@ -19,12 +22,14 @@ OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
 # Links the tests with the optimized libraries of `make build`, but does not optimize the unit tests themselves.
-CARGO_TEST := UNOPTIMIZED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc cargo test --release
+CARGO_TEST := UNOPTIMIZED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc $(CARGO) test --release
 
 # Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.
 TEST_JOBS ?= 3
 # Extra arguments for pytest, such as TEST='-k restart' or TEST='-m sql'.
 TEST ?=
+# The seed of the random inputs of `make test`. It is fixed, so that a commit passes or fails by its own changes.
+TEST_SEED ?= 1
 
 PREFIX ?= /usr/local
 BINDIR ?= $(PREFIX)/bin
@@ -50,7 +55,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance recordings functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
+	random-crud conformance recordings functions lint verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -69,7 +74,7 @@ place = mkdir -p $(dir $(2)) && { cmp -s $(1) $(2) || ln -f $(1) $(2) 2>/dev/nul
 
 # $(call module,PROFILE,FOLDER) builds the module, and nothing else, with a profile of Cargo.toml.
 define module
-cd $(ROOT) && cargo build --profile $(1) --package picodata --package picodata-trampolines
+$(CARGO) build --locked --profile $(1) --package picodata --package picodata-trampolines
 @$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_core.so,$(2)/picodata/core.so)
 @$(foreach library,picodata $(PACKAGES:%=picodata/%), \
 	$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_trampolines.so,$(2)/$(library).so);)
@@ -87,7 +92,7 @@ quick: deps ## build the module with little optimization into build/quick, for t
 
 # All packages are selected, so that their dependencies get the same features as in the other builds.
 build-tests: build ## build the module and the libraries that only the tests load
-	cd $(ROOT) && cargo build --release --workspace --lib
+	$(CARGO) build --release --workspace --lib
 	@$(call place,$(RELEASE)/libchecksum.so,$(BUILD)/checksum.so)
 	@$(call place,$(RELEASE)/libpicodata_floor.so,$(BUILD)/floor/picodata/core.so)
 	@$(call place,$(RELEASE)/libpicodata_trampolines.so,$(BUILD)/floor/picodata/peer.so)
@@ -172,31 +177,36 @@ test: deps-tests build-tests ## run all tests except the long ones of `make soak
 	@status=0; $(MAKE) -s test-unit || status=1; $(MAKE) -s test-cluster || status=1; exit $$status
 
 test-unit: ## run the Rust tests
-	cd $(ROOT) && $(CARGO_TEST) --workspace --no-fail-fast
+	PROPTEST_RNG_SEED=$(TEST_SEED) $(CARGO_TEST) --workspace --no-fail-fast
 
 test-cluster: ## run the tests on real processes; needs `make deps-tests build-tests`
 	@test -x $(PYTHON) -a -e $(BUILD)/checksum.so || \
 		{ echo "The cluster tests are not built: run 'make deps-tests build-tests' first." >&2; exit 1; }
-	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
+	cd $(ROOT)/test/cluster && PICODATA_TEST_SEED=$(TEST_SEED) PYTHONHASHSEED=$(TEST_SEED) \
+		$(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
 
-.PHONY: soak soak-cluster soak-balance
+.PHONY: soak soak-unit soak-cluster soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
 SOAK_SEEDS ?= 2000
-SOAK ?= soak-cluster soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
+SOAK ?= soak-unit soak-cluster soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
 soak: deps-tests build-tests ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
 	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
 	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
 
+soak-unit: ## run the Rust tests with a new seed
+	seed=$$RANDOM && echo "seed $$seed" && $(MAKE) -s test-unit TEST_SEED=$$seed
+
 soak-cluster: previous-build ## run the long forms of the cluster tests, and upgrade from the previous release
-	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) -m soak $(TEST)
+	seed=$$RANDOM && echo "seed $$seed" && cd $(ROOT)/test/cluster && \
+		PICODATA_TEST_SEED=$$seed PYTHONHASHSEED=$$seed $(PYTHON) -m pytest -n $(TEST_JOBS) -m soak $(TEST)
 
 soak-balance: ## balance 10,000 random clusters
-	cd $(ROOT) && BALANCE_CASES=10000 cargo test --release --package picodata-governor --test scale
+	BALANCE_CASES=10000 $(CARGO) test --release --package picodata-governor --test scale
 
 # Number of seeds for `make sim`.
 SEEDS ?= 10000
 sim: ## simulate clusters with SEEDS=10000 seeds; SIM_SEED=4711 SEEDS=1 repeats one run
-	cd $(ROOT) && SIM_SEEDS=$(SEEDS) cargo test --release --package picodata-sim --test seeds --test cluster -- --nocapture
+	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --package picodata-sim --test seeds --test cluster -- --nocapture
 
 # Number of statements for `make differential`, a seed to repeat a run, and extra arguments, such as
 # DIFFERENTIAL='--generator short'.
@@ -204,7 +214,7 @@ QUERIES ?= 200000
 SEED ?=
 DIFFERENTIAL ?=
 differential: deps-tests ## compare both executors and PostgreSQL on random statements; QUERIES=200000 SEED=...
-	cd $(ROOT) && cargo build --release --package picodata-sql --example memory_cluster
+	$(CARGO) build --release --package picodata-sql --example memory_cluster
 	cd $(ROOT)/test/differential && $(PYTHON) run.py --memory $(RELEASE)/examples/memory_cluster \
 		--queries $(QUERIES) $(if $(SEED),--seed $(SEED)) $(DIFFERENTIAL)
 
@@ -220,23 +230,25 @@ recordings: deps-tests ## record again what PostgreSQL clients send, in test/clu
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recordings
 
 functions: ## write docs/functions.md from the code
-	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
+	WRITE_FUNCTIONS=1 $(CARGO) test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
 
-verify: deps-tests build-tests ## check formatting, lints, style and symbols without changing files
+lint: deps-tests ## run the checks of `make verify` that need no build: rustfmt, ruff and luacheck
 	cd $(ROOT) && cargo fmt --all --check
 	cd $(ROOT)/test && $(VENV)/bin/ruff format --check . && $(VENV)/bin/ruff check .
 	cd $(ROOT) && luacheck --quiet lua lua/bin/picodata src test
-	cd $(ROOT) && cargo clippy --release --workspace --all-targets -- -D warnings
-	cd $(ROOT) && $(CARGO_TEST) --package picodata-tidy
+
+verify: lint build-tests ## check formatting, lints, style and symbols without changing files
+	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
+	$(CARGO_TEST) --package picodata-tidy
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest instance/test_module_loads.py sql/test_conformance.py
 
 fix: ## format the code and apply automatic lint fixes
-	cd $(ROOT) && cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
 	cd $(ROOT) && cargo fmt --all
 	cd $(ROOT)/test && $(VENV)/bin/ruff check --fix . && $(VENV)/bin/ruff format .
 
 bench: deps-python build-tests ## run the benchmarks and write build/bench.md
-	cd $(ROOT) && cargo build --release --workspace --bins
+	$(CARGO) build --release --workspace --bins
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.operations --out $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.short | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.transactions | tee -a $(BUILD)/bench.md
@@ -284,8 +296,8 @@ regression-files: deps-python build ## the same on its regression files; POSTGRE
 DECODERS ?=
 fuzz-decoders: ## fuzz each decoder with malformed input for MINUTES; DECODERS='frames ...'
 	@$(ROOT)/.ci/deps $(VENV) fuzz
-	cd $(ROOT) && RUSTC_WORKSPACE_WRAPPER=$(ROOT)/test/fuzz/rustc \
-		cargo build --release --package picodata-fuzz --features libfuzzer --examples
+	RUSTC_WORKSPACE_WRAPPER=$(ROOT)/test/fuzz/rustc \
+		$(CARGO) build --release --package picodata-fuzz --features libfuzzer --examples
 	$(PYTHON) $(ROOT)/test/fuzz/run.py --programs $(RELEASE)/examples --out $(BUILD)/fuzz --minutes $(MINUTES) $(DECODERS)
 
 # The demo is stopped first, because `make stop` finds its instances by the files in .run.

@@ -15,7 +15,8 @@ build = {
     type = 'make',
     build_target = 'build',
     install_target = 'install-module',
-    build_variables = {},
+    -- A temporary clone must not leave gigabytes in the user's cache.
+    build_variables = {DEFAULT_TARGET_DIR = 'target'},
     install_variables = {BINDIR = '$(BINDIR)', LUADIR = '$(LUADIR)', LIBDIR = '$(LIBDIR)'},
     copy_directories = {'docs'},
 }

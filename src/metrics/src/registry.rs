@@ -214,7 +214,7 @@ values of the label `operation`, and the metrics that roles add.
 
     #[test]
     fn the_documentation_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+        let path = "../../docs/metrics.md";
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, documentation()).unwrap();
         }

@@ -73,7 +73,8 @@ LONG_QUERIES = {
 
 def generator():
     """Returns the path of the load generator. PICODATA_BENCH overrides it."""
-    target = os.environ.get("CARGO_TARGET_DIR", str(ROOT / "target"))
+    cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    target = os.environ.get("CARGO_TARGET_DIR", os.path.join(cache, "picodata", "target"))
     return os.environ.get("PICODATA_BENCH", os.path.join(target, "release", "picodata-bench"))
 
 

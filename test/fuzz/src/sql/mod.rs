@@ -19,7 +19,9 @@ pub const TARGETS: &[Target] = targets! { texts points rows fragments light_mess
 
 /// The statements of `test/sql`.
 fn statements() -> Vec<String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sql");
+    // Checkouts share their builds, so this may run in another one than it was compiled in.
+    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let folder = Path::new(&package).join("../sql");
     let files = std::fs::read_dir(folder).expect("the folder test/sql").map(|entry| entry.expect("an entry").path());
     let mut files: Vec<_> = files.filter(|path| path.extension().is_some_and(|ending| ending == "slt")).collect();
     files.sort();

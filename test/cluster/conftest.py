@@ -2,12 +2,14 @@
 
 import functools
 import os
+import random
 import shutil
 import subprocess
 
 import pytest
 
 from harness import postgres
+from harness.cluster import LONG_TIMERS
 from harness.disk import SmallDisk
 from harness.factory import ClusterFactory
 from harness.instance import Instance
@@ -18,13 +20,20 @@ LOG_TAIL_CHARS = 6000
 _open_factories = []
 
 
-def _factory(folder):
-    factory = ClusterFactory(folder)
+def _factory(folder, settings=None):
+    factory = ClusterFactory(folder, settings)
     _open_factories.append(factory)
     yield factory
     factory.close()
     _open_factories.remove(factory)
     shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture(autouse=True)
+def _seeded(request):
+    """With PICODATA_TEST_SEED, a test draws the same numbers whichever tests ran before it."""
+    if seed := os.environ.get("PICODATA_TEST_SEED"):
+        random.seed(f"{seed} {request.node.nodeid}")
 
 
 @pytest.fixture
@@ -33,8 +42,10 @@ def factory(tmp_path):
 
 
 @pytest.fixture(scope="module")
-def shared_factory(tmp_path_factory):
-    yield from _factory(tmp_path_factory.mktemp("shared"))
+def shared_factory(request, tmp_path_factory):
+    """Its clusters get long timers, unless the file has the marker `default_timers`."""
+    settings = None if request.node.get_closest_marker("default_timers") else LONG_TIMERS
+    yield from _factory(tmp_path_factory.mktemp("shared"), settings)
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,8 @@ from harness import programs, wait_until
 from harness.errors import expect_error
 from harness.users import PASSWORD, expect_denied, login, sql
 
+pytestmark = pytest.mark.default_timers
+
 
 def lines(instance):
     # A read can overlap a write, and then ends in a part of a line.

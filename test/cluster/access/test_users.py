@@ -15,6 +15,8 @@ from harness.soak import short_and_long
 from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, functions, login, sql
 from harness.workers import Worker
 
+pytestmark = pytest.mark.default_timers
+
 
 @pytest.fixture(scope="module")
 def shop(cluster):

@@ -8,6 +8,8 @@ from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, Terminal, run, sql_prompt
 from harness.transactions import wait_blocked
 
+pytestmark = pytest.mark.default_timers
+
 # A password with every character that means something in an address or in the login file.
 APP_PASSWORD = "a:b@c #d/e"
 WHO = ["sql", "--csv", "-c", "SELECT upper(current_user)"]

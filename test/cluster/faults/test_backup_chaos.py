@@ -15,6 +15,8 @@ from harness.soak import short_and_long
 from harness.transactions import is_error, outcome
 from tools import faults
 
+pytestmark = pytest.mark.default_timers
+
 ACCOUNTS, BALANCE = 50, 100
 # Keeps the tasks of a long run within their memory limit, so that none is deleted from the history.
 PAYMENT_PAUSE_S = 0.005

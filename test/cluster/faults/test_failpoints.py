@@ -16,6 +16,8 @@ import tarantool
 
 from harness import ROOT, wait_until
 
+pytestmark = pytest.mark.default_timers
+
 POINT = re.compile(r'failpoint::trigger\("([a-z_.]+)"\)')
 SOURCES = pathlib.Path(ROOT) / "src" / "module" / "src"
 POINTS = sorted({point for file in SOURCES.rglob("*.rs") for point in POINT.findall(file.read_text())})

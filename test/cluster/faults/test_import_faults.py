@@ -11,6 +11,8 @@ import pytest
 from harness.imports import Files
 from harness.waiting import wait_until
 
+pytestmark = pytest.mark.default_timers
+
 ROWS = 1500
 # Every hundredth row is rejected.
 CONTENT = "n\n" + "".join(f"{n}\n" if n % 100 else f"bad {n}\n" for n in range(ROWS))
@@ -120,7 +122,7 @@ def test_an_import_goes_on_when_its_instance_dies_in_the_middle_of_a_batch(clust
 
 @pytest.mark.soak
 def test_an_import_survives_kills_failovers_and_bucket_moves(cluster, files):
-    db, chance, rows = cluster[0], random.Random(), 60_000
+    db, chance, rows = cluster[0], random.Random(random.random()), 60_000
     files.write("t.csv", "n\n" + "".join(f"{n}\n" for n in range(rows)))
     while True:
         process = files.start("import", "t", "t.csv", "--batch-rows", "500")

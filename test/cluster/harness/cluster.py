@@ -7,6 +7,9 @@ from harness import ports
 from harness.instance import Instance
 from harness.waiting import WAIT_S, wait_until
 
+# Settings under which a stalled process causes neither a failover nor a lost lease.
+LONG_TIMERS = {"offline_after_ms": 20_000, "lease_ms": 10_000}
+
 
 class Cluster:
     """Instances i1, i2, ... that list each other as peers. With a `network`, each runs on its own host."""
@@ -15,6 +18,8 @@ class Cluster:
         self.folder = pathlib.Path(folder)
         self.config = {"cluster": "test", "replication_factor": replication_factor, **config}
         self.instances = []
+        # The settings that the first `start` applies.
+        self.first_settings = {}
         hosts = [network.address(i) if network else "127.0.0.1" for i in range(size)]
         self.peers = [f"{host}:{3301 if network else ports.take()}" for host in hosts]
         for i, listen in enumerate(self.peers):
@@ -50,7 +55,11 @@ class Cluster:
         """Starts all instances at once and waits for them: see `wait_ready`."""
         for instance in self.instances:
             instance.start()
-        return self.wait_ready()
+        self.wait_ready()
+        settings, self.first_settings = self.first_settings, {}
+        for name, value in settings.items():
+            self[0].call("set_setting", name, value)
+        return self
 
     def stop(self):
         for instance in self.instances:

@@ -7,10 +7,12 @@ from harness.relay import Relay
 
 
 class ClusterFactory:
-    """Creates clusters and instances in a test's folder, and kills them after the test."""
+    """Creates clusters and instances in a test's folder, and kills them after the test. Clusters get `settings`
+    when they have started."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, settings=None):
         self.folder = folder
+        self.settings = settings or {}
         self.instances = []
         self.clusters = []
         self.relays = []
@@ -18,6 +20,7 @@ class ClusterFactory:
     def cluster(self, size, replication_factor=1, **config):
         """Returns a new cluster that is not started yet."""
         cluster = Cluster(self.folder / f"c{len(self.clusters) + 1}", size, replication_factor, **config)
+        cluster.first_settings = self.settings
         self.clusters.append(cluster)
         return cluster
 

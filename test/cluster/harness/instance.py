@@ -83,7 +83,7 @@ def plain_storage(options):
     return f"local options = {{{options}}} {quiet} {plain} box.cfg(options)"
 
 
-def connect(host, port, user="admin", password=PASSWORD, timeout_s=10):
+def connect(host, port, user="admin", password=PASSWORD, timeout_s=WAIT_S):
     return tarantool.Connection(
         host,
         port,
@@ -179,7 +179,7 @@ class Instance:
     def log(self):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
-    def connect(self, user="admin", password=None, timeout_s=10):
+    def connect(self, user="admin", password=None, timeout_s=WAIT_S):
         """Opens a new connection. The password defaults to `admin_password` from the configuration."""
         password = self.config["admin_password"] if password is None else password
         return connect(self.host, self.port, user, password, timeout_s)
@@ -187,7 +187,7 @@ class Instance:
     @property
     def connection(self):
         if self._connection is None or self._connection.is_closed():
-            self._connection = self.connect(timeout_s=60)
+            self._connection = self.connect()
         return self._connection
 
     def disconnect(self):

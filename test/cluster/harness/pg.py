@@ -103,7 +103,7 @@ def psql(instance, *arguments, input=None, **options):
     """Runs psql without a startup file, and returns the completed process with its output as text."""
     wait_ready(instance)
     command, env = ["psql", "-X", "-w", *arguments], environment(instance, **options)
-    return subprocess.run(command, input=input or "", env=env, capture_output=True, text=True, timeout=4 * WAIT_S)
+    return subprocess.run(command, input=input or "", env=env, capture_output=True, text=True, timeout=WAIT_S)
 
 
 class Message(NamedTuple):

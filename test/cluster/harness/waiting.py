@@ -4,7 +4,8 @@ import time
 
 import tarantool
 
-WAIT_S = 30
+# Generous, because a passing test does not wait that long, and a busy machine may stall for many seconds.
+WAIT_S = 120
 POLL_S = 0.02
 
 

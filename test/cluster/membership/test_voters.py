@@ -4,6 +4,8 @@ import pytest
 
 from harness import wait_until
 
+pytestmark = pytest.mark.default_timers
+
 
 def voters(instance):
     return {i["name"] for i in instance.status()["instances"] if i["voter"]}

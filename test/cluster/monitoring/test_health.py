@@ -11,6 +11,8 @@ from harness.http import ADMIN, get, request, scrape, scrape_once, wait_health, 
 from harness.programs import Client, deploy, notes
 from harness.users import PASSWORD
 
+pytestmark = pytest.mark.default_timers
+
 # Blocks the tx thread until the file is gone.
 HANG = "local ffi = require('ffi') ffi.cdef('int access(const char *, int); int usleep(unsigned);') "
 HANG += "while ffi.C.access(..., 0) == 0 do ffi.C.usleep(10000) end"

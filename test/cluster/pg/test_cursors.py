@@ -8,6 +8,8 @@ from harness.waiting import wait_until
 from pg.conversation import summaries
 from pg.waits import value
 
+pytestmark = pytest.mark.default_timers
+
 ALL = "SELECT id, v FROM t ORDER BY id"
 # Its 20 MB are more than all buffers between a storage and the client.
 ROWS, WIDTH = 20_000, 1_000

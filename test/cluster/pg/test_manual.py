@@ -25,7 +25,7 @@ def check_example(language, example, address, env):
     command, printed = LANGUAGES[language]
     script = "\n".join(re.findall(r"^\$ (.*)$", example, re.MULTILINE)) if language == "console" else example
     script = script.replace(ADDRESS, address)
-    done = subprocess.run(command, input=script, env=env, capture_output=True, text=True, timeout=4 * WAIT_S)
+    done = subprocess.run(command, input=script, env=env, capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 0, example + done.stderr
     assert done.stdout.splitlines() == re.findall(printed, example, re.MULTILINE), example + done.stderr
 

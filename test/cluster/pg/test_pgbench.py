@@ -16,7 +16,7 @@ BALANCES = {"accounts": "abalance", "tellers": "tbalance", "branches": "bbalance
 def run(instance, *words):
     """Runs a client, and returns all of its output."""
     options = {"env": pg.environment(instance), "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    done = subprocess.run(list(map(str, words)), text=True, timeout=10 * WAIT_S, check=False, **options)
+    done = subprocess.run(list(map(str, words)), text=True, timeout=4 * WAIT_S, check=False, **options)
     assert done.returncode == 0 and not re.search("error:|fatal", done.stdout, re.IGNORECASE), done.stdout
     return done.stdout
 

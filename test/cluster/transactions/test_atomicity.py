@@ -24,6 +24,8 @@ from harness.transactions import (
     wait_no_locks,
 )
 
+pytestmark = pytest.mark.default_timers
+
 FAILING = {
     f"INSERT INTO {{0}} VALUES {values((key, 1) for key in range(40, 19, -1))}": "DUPLICATE_KEY",
     "INSERT INTO {0} SELECT id + 100, v - 1 FROM {0}": "CHECK_VIOLATION",

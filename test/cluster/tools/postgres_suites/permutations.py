@@ -107,7 +107,7 @@ class _Database:
             can_block &= not any("lock_timeout" in text for actor in busy.values() for text, _ in actor.transaction)
             if not busy or (can_block and self.are_blocked([actor.session for actor in busy.values()])):
                 return set(busy)
-            if waited_s > 2 * WAIT_S:
+            if waited_s > WAIT_S:
                 raise TimeoutError(f"the sessions {sorted(busy)} neither finish nor wait for a lock")
 
 

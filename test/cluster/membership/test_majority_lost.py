@@ -61,19 +61,20 @@ def one_voter_of_each(cluster):
     return {first, next(name for name in others if replicaset_of[name] != replicaset_of[first])}
 
 
+def try_to_recover(survivors, lost):
+    """Calls `recover` on each survivor. Returns the plan of the one that accepts it, or None."""
+    for instance in survivors:
+        with contextlib.suppress(tarantool.error.DatabaseError):
+            plan = instance.call("recover", {"lost": sorted(lost)})
+            instance.call("recover", {"lost": sorted(lost), "confirm": plan["confirm"]})
+            instance.disconnect()
+            return plan
+    return None
+
+
 def recover(survivors, lost):
     """Retries `recover` on the survivors until the one with the longest log accepts it. Returns the plan."""
-
-    def attempt():
-        for instance in survivors:
-            with contextlib.suppress(tarantool.error.DatabaseError):
-                plan = instance.call("recover", {"lost": sorted(lost)})
-                instance.call("recover", {"lost": sorted(lost), "confirm": plan["confirm"]})
-                instance.disconnect()
-                return plan
-        return None
-
-    return wait_until(attempt, "a survivor that may go on")
+    return wait_until(lambda: try_to_recover(survivors, lost), "a survivor that may go on")
 
 
 def test_without_a_majority_reads_writes_and_ddl_are_refused(cluster):
@@ -165,10 +166,9 @@ def test_a_crash_during_recovery_applies_all_of_it_or_none(cluster, failpoint, p
     lost = one_voter_of_each(cluster)
     survivors = lose(cluster, lost)
     failpoint.write_text(f"{point} exit")
-    with contextlib.suppress(tarantool.error.Error, OSError, AssertionError):
-        recover(survivors, lost)
+    wait_until(lambda: not failpoint.exists() or try_to_recover(survivors, lost), "the failpoint")
     assert not failpoint.exists()
-    dead = next(i for i in survivors if not i.is_running())
+    (dead,) = wait_until(lambda: [i for i in survivors if not i.is_running()], "the crash")
     dead.disconnect()
     dead.start()
     if point == "recover.writing":

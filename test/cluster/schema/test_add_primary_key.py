@@ -11,6 +11,8 @@ import tarantool
 from harness import wait_until
 from harness.errors import expect_error
 
+pytestmark = pytest.mark.default_timers
+
 ROWS = 3000
 PASSWORD = "a good password"
 

@@ -10,15 +10,27 @@ TABLE = "CREATE TABLE {} (country TEXT, id INT, body TEXT, PRIMARY KEY (country,
 ROWS = "INSERT INTO {} SELECT c, n, repeat('x', 200) FROM generate_series(1, 5000) s(n), (VALUES ('DE'), ('US')) v(c)"
 
 
-def test_every_example_in_the_placement_guide_works(factory, tmp_path):
-    cluster = factory.cluster(1).start()
+def load_without_moves(cluster):
+    """Fills equal shares of the buckets. The sizes of moved rows are estimates at first, and their correction could
+    make `plan` show moves on a tier that was balanced a moment ago."""
     db = cluster[0]
+    wait_settled(db)
+    db.call("balance", "off")
     for name in ("orders", "customers", "invoices"):
         db.sql(TABLE.format(name))
         db.sql(ROWS.format(name))
-    # Reported sizes lag behind writes, and `plan` would show moves until they catch up.
-    wait_until(lambda: (db.replicaset("default_1")["bytes"] or 0) > 30_000 * 240, "the leader to know all sizes")
+    # Reported sizes lag behind writes.
+    for replicaset in [one["name"] for one in db.status()["replicasets"]]:
+        (keys,) = cluster.master_of(replicaset).eval("return box.space.orders:len()")
+        wait_until(lambda r=replicaset, n=keys: (db.replicaset(r)["bytes"] or 0) > 3 * n * 240, "the reported size")
+    db.call("balance", "on")
+
+
+def test_every_example_in_the_placement_guide_works(factory, tmp_path):
+    cluster = factory.cluster(1).start()
+    db = cluster[0]
     join(cluster), join(cluster)
+    load_without_moves(cluster.wait_ready().wait_balanced())
     for block in re.findall(r"```console\n.*?```", (ROOT / "docs/placement.md").read_text(), re.DOTALL):
         wait_settled(db)
         run_examples(block, db, tmp_path)

@@ -79,6 +79,7 @@ def test_a_renamed_audit_file_is_followed_by_a_new_one(factory):
     assert "after_rotation" not in rotated.read_text() and path.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.no_errors
 def test_an_unread_audit_pipe_does_not_block_statements(factory):
     pipe = factory.folder / "pipe"
     os.mkfifo(pipe)

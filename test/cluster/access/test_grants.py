@@ -7,6 +7,8 @@ from harness import FORMAT, programs, wait_until
 from harness.errors import CODES, expect_error
 from harness.programs import user
 
+pytestmark = pytest.mark.long_timers
+
 DENIED = "ACCESS_DENIED"
 
 

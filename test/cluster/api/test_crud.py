@@ -358,6 +358,7 @@ def test_a_select_above_the_result_size_limit_is_refused(cluster, table):
     cluster[0].call("crud.truncate", table, slow)
 
 
+@pytest.mark.no_errors
 def test_writes_continue_when_a_replica_dies(factory):
     cluster = factory.cluster(4, replication_factor=2).start()
     cluster[0].call("create_table", {"name": "t", "columns": [["id", "int"], ["v", "int"]], "primary_key": ["id"]})

@@ -402,6 +402,7 @@ def test_reads_go_to_the_members_that_the_options_choose(cluster, one, db):
     assert one.eval("local picodata = require('picodata') " + in_transaction)[0]["rows"] == [[1, "master"]]
 
 
+@pytest.mark.no_errors
 def test_the_master_serves_a_read_that_its_replica_does_not_answer(factory):
     cluster = factory.cluster(3, replication_factor=3, compat=["crud"]).start().wait_balanced()
     cluster.wait_in_sync()
@@ -417,6 +418,7 @@ def test_the_master_serves_a_read_that_its_replica_does_not_answer(factory):
     wait_until(lambda: master.connection.crud_storage_info()[silent.name]["status"] == "error", "its state")
 
 
+@pytest.mark.long_timers
 def test_replicas_return_every_row_while_buckets_move(factory):
     cluster = factory.pairs(bucket_count=60)
     one, readers = cluster[0], itertools.cycle(cluster)

@@ -5,6 +5,8 @@
 
 import sys
 
+import pytest
+
 from harness import ROOT
 
 sys.path.insert(0, str(ROOT / "test" / "differential"))
@@ -14,6 +16,7 @@ SEED = 20161
 REQUESTS = 2000
 
 
+@pytest.mark.long_timers
 def test_random_crud_requests_match_their_sql_equivalents(factory, capsys):
     cluster = factory.cluster(2).start().wait_balanced()
     tester = crud.Tester(SEED, cluster)

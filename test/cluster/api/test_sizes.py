@@ -62,6 +62,7 @@ def insert_large_rows(instance, keys, **options):
     instance.eval(code, list(keys), len(LARGE), {"noreturn": True, "timeout": TIMEOUT_S, **options})
 
 
+@pytest.mark.no_errors
 def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     gateway, other, remote_keys = pair
     with Bystander(gateway, remote_keys[-1]):
@@ -85,6 +86,7 @@ def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
+@pytest.mark.no_errors
 def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
     gateway, other, remote_keys = pair
     with Bystander(gateway, remote_keys[-1]):
@@ -93,6 +95,7 @@ def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
     assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
+@pytest.mark.no_errors
 def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
     gateway, _, remote_keys = pair
     keys = remote_keys[:150]
@@ -120,6 +123,7 @@ def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
     gateway.sql("UPDATE t SET x = ''")
 
 
+@pytest.mark.no_errors
 def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refused(pair):
     gateway, other, remote_keys = pair
     for instance in (gateway, other):
@@ -133,6 +137,7 @@ def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refus
 
 
 @pytest.mark.parametrize("shift", [0, 1])
+@pytest.mark.no_errors
 def test_a_long_error_message_is_delivered_without_affecting_others(pair, shift):
     gateway, other, remote_keys = pair
     for instance in (gateway, other):
@@ -180,6 +185,7 @@ LIMITS = {
 
 
 @pytest.mark.parametrize("what", LIMITS)
+@pytest.mark.no_errors
 def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
     gateway, _, remote_keys = pair
     call, largest = LIMITS[what]
@@ -231,6 +237,8 @@ def owns_all(instance, name):
     return lambda: not instance.status()["moves"] and instance.replicaset(name)["buckets"] == 2
 
 
+@pytest.mark.long_timers
+@pytest.mark.no_errors
 def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
     cluster, first, second, tenant, count = large_tenants(factory, 280_000_000)
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
@@ -262,6 +270,8 @@ def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
 
 
 @pytest.mark.parametrize("size_bytes", [20_000_000, 280_000_000], ids=["small", "large"])
+@pytest.mark.long_timers
+@pytest.mark.no_errors
 def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factory, size_bytes):
     """Either the bucket moves, or the log and the status report why it cannot."""
     cluster, first, second, tenant, count = large_tenants(factory, size_bytes, env={"PICODATA_PROTOCOL": "0"})

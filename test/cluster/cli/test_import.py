@@ -13,6 +13,8 @@ from harness.errors import expect_error
 from harness.imports import Files
 from harness.placement import add_tier
 
+pytestmark = pytest.mark.long_timers
+
 # Three values of each type, as SQL.
 VALUES = {
     "BOOLEAN": ("true", "false", "true"),

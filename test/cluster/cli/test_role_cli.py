@@ -11,6 +11,8 @@ from harness import ROOT, environment, programs, wait_until
 from harness.cli import PROGRAM, address, run, run_examples
 from harness.workers import Worker
 
+pytestmark = pytest.mark.long_timers
+
 
 def role(*words, status=0):
     code, out, err = run("role", *map(str, words))
@@ -134,6 +136,7 @@ def test_the_readme_example_deploys_and_calls_a_function(cluster, tmp_path):
     )
 
 
+@pytest.mark.no_errors
 def test_the_tutorial_works_under_load(factory, tmp_path):
     db, other, *_ = factory.pairs()
     beginning, changes = (ROOT / "docs/tutorial.md").read_text().split("## Upgrade")

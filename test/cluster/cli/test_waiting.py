@@ -9,6 +9,7 @@ import pytest
 
 from harness import PASSWORD, environment, wait_until
 from harness.cli import PROGRAM, Terminal, address, run
+from harness.cluster import LONG_TIMERS
 
 
 @contextlib.contextmanager
@@ -31,7 +32,11 @@ def db(shared_factory):
         out, err = waiting.communicate(timeout=90)
     assert waiting.returncode == 0, err
     assert {instance["state"] for instance in json.loads(out)["instances"]} == {"Online"}
-    return cluster.wait_ready().wait_balanced()[0]
+    cluster.wait_ready()
+    # Only `Cluster.start` applies them by itself.
+    for name, value in LONG_TIMERS.items():
+        cluster[0].call("set_setting", name, value)
+    return cluster.wait_balanced()[0]
 
 
 def test_weight_and_balance_wait_for_the_buckets(db):

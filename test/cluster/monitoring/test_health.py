@@ -49,6 +49,7 @@ def test_an_instance_that_waits_for_its_cluster_is_live_but_not_ready(factory):
         assert [request(instance, method, f"/health/{check}").status for check in ("live", "ready")] == [200, 503]
 
 
+@pytest.mark.no_errors
 def test_a_stopping_master_is_unready_before_it_hands_over(cluster, tmp_path):
     code = "function role.functions.wait(path) note('began') while io.open(path) do fiber.sleep(0.02) end end"
     deploy(cluster[0], "slow", code)

@@ -14,6 +14,8 @@ from harness.users import PASSWORD
 from harness.waiting import wait_until
 from pg.waits import value
 
+pytestmark = pytest.mark.long_timers
+
 SESSIONS, PENDING, SHED = (f"picodata_pg_{name}" for name in ("sessions", "pending_logins", "connections_shed_total"))
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from harness import pg, pg_text, postgres
 
+pytestmark = pytest.mark.long_timers
+
 SCHEMA = (pathlib.Path(__file__).parent / "restored_schema.sql").read_text()
 SCHEMA_WITH_SEQUENCES = """
 CREATE SEQUENCE invoices START 7;

@@ -23,6 +23,7 @@ def refusal(instance):
         return client.log_in().fields
 
 
+@pytest.mark.no_errors
 def test_a_stopping_instance_finishes_running_statements_and_its_clients_move_on(factory):
     cluster = pg.start(factory.cluster(3, replication_factor=3))
     cluster.wait_in_sync()
@@ -50,6 +51,7 @@ def test_a_stopping_instance_finishes_running_statements_and_its_clients_move_on
     assert moved.execute("SELECT v FROM t ORDER BY id").fetchall() == [(11,), (0,)]
 
 
+@pytest.mark.no_errors
 def test_neither_a_long_statement_nor_a_slow_reader_holds_up_a_stop(factory):
     db = pg.start(factory.cluster(1), tls=False)[0]
     db.call("set_setting", "role_drain_s", 1)

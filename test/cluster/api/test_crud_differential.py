@@ -20,6 +20,8 @@ REQUESTS = 2000
 def test_random_crud_requests_match_their_sql_equivalents(factory, capsys):
     cluster = factory.cluster(2).start().wait_balanced()
     tester = crud.Tester(SEED, cluster)
-    tester.run(REQUESTS)
-    assert not tester.differences, capsys.readouterr().out
+    try:
+        tester.run(REQUESTS)
+    finally:
+        assert not tester.differences, capsys.readouterr().out
     assert tester.refused * 3 < tester.asked, "most of the requests were refused, so little was compared"

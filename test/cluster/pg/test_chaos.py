@@ -91,6 +91,21 @@ def kill_a_master_during_a_move(cluster, clients, round_):
     cluster.wait_in_sync(SETTLE_S)
 
 
+def check_transfers(db, clients):
+    transfers = db.sql("SELECT id, source, target, amount FROM transfers")
+    stored = {transfer[0] for transfer in transfers}
+    acknowledged = set().union(*(client.acknowledged for client in clients))
+    in_doubt = set().union(*(client.in_doubt for client in clients))
+    errors = sum((client.errors for client in clients), collections.Counter())
+    print(f"{len(acknowledged)} acknowledged, {len(in_doubt)} in doubt, errors {dict(errors)}")
+    assert len(stored) == len(transfers) and acknowledged <= stored <= acknowledged | in_doubt
+    balances = dict.fromkeys(range(ACCOUNTS), BALANCE)
+    for _, source, target, amount in transfers:
+        balances[source] -= amount
+        balances[target] += amount
+    assert dict(db.sql("SELECT id, balance FROM accounts")) == balances
+
+
 @short_and_long("rounds", 2, 30)
 def test_money_is_conserved_and_each_acknowledged_transfer_happens_once(factory, rounds):
     cluster = pg.start(factory.cluster(4, replication_factor=2), tls=False).wait_balanced()
@@ -110,19 +125,8 @@ def test_money_is_conserved_and_each_acknowledged_transfer_happens_once(factory,
     finally:
         for client in clients:
             client.done.set()
-    for client in clients:
-        client.finish()
-
-    transfers = db.sql("SELECT id, source, target, amount FROM transfers")
-    stored = {transfer[0] for transfer in transfers}
-    acknowledged = set().union(*(client.acknowledged for client in clients))
-    in_doubt = set().union(*(client.in_doubt for client in clients))
-    errors = sum((client.errors for client in clients), collections.Counter())
-    print(f"{len(acknowledged)} acknowledged, {len(in_doubt)} in doubt, errors {dict(errors)}")
-    assert len(stored) == len(transfers) and acknowledged <= stored <= acknowledged | in_doubt
-    assert errors["lost"] > 0
-    balances = dict.fromkeys(range(ACCOUNTS), BALANCE)
-    for _, source, target, amount in transfers:
-        balances[source] -= amount
-        balances[target] += amount
-    assert dict(db.sql("SELECT id, balance FROM accounts")) == balances
+        for client in clients:
+            client.finish()
+        # Also after a timeout, which must not hide a lost transfer.
+        check_transfers(db, clients)
+    assert any(client.errors["lost"] for client in clients)

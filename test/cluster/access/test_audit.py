@@ -12,6 +12,7 @@ import tarantool
 
 from harness import programs, wait_until
 from harness.errors import expect_error
+from harness.settings import changed_settings
 from harness.users import PASSWORD, expect_denied, login, sql
 
 pytestmark = pytest.mark.default_timers
@@ -56,8 +57,8 @@ def test_logins_changes_and_denials_are_logged(audited):
     with pytest.raises(tarantool.error.DatabaseError):
         login(second, "ann", "geheim geheim")
     wait_for(second, "login refused", user="ann")
-    first.call("set_setting", "sql_timeout_s", 33)
-    wait_for(second, "change", what="sql_timeout_s")
+    with changed_settings(first, sql_timeout_s=33):
+        wait_for(second, "change", what="sql_timeout_s")
     second.stop()
     assert lines(second)[-1]["event"] == "stop"
     for instance in audited:

@@ -273,7 +273,7 @@ def test_every_function_authorizes_its_caller(shop):
 @short_and_long("revocations", 100, 1000)
 def test_no_call_that_starts_after_a_revoke_succeeds(factory, revocations):
     """Also through an instance that is partitioned from the Raft leader but can reach the masters."""
-    net = network.Network(5)
+    net, readers = network.Network(5), []
     try:
         cluster = factory.cluster(5, replication_factor=1, network=net).start().wait_balanced()
         leader = cluster.leader()
@@ -317,4 +317,7 @@ def test_no_call_that_starts_after_a_revoke_succeeds(factory, revocations):
         for reader in readers:
             reader.finish()
     finally:
+        # A reader takes a lost connection for a refusal, so it would outlive a failed test.
+        for reader in readers:
+            reader.done.set()
         net.close()

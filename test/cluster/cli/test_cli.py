@@ -414,14 +414,18 @@ def test_a_table_is_described_with_its_keys(shop):
 
 def test_admin_commands_work_from_the_cli(shop):
     at = address(shop[0])
-    assert run("weight", "default_2", "2", at)[0] == 0
-    assert shop[0].replicaset("default_2")["weight"] == 2
-    assert run("set", "balance", "off", at)[:2] == (0, "balance is false\n")
-    settings = run("settings", at)[1]
-    assert all(setting["meaning"] in settings for setting in json.loads(run("settings", at, "--json")[1]))
-    assert any(line.split()[:4] == ["balance", "|", "false", "|"] for line in settings.splitlines()), settings
-    assert run("set", "balance", "default", at)[:2] == (0, "balance is true, its default\n")
-    assert run("weight", "default_2", "1", at)[0] == 0
+    try:
+        assert run("weight", "default_2", "2", at)[0] == 0
+        assert shop[0].replicaset("default_2")["weight"] == 2
+        assert run("set", "balance", "off", at)[:2] == (0, "balance is false\n")
+        settings = run("settings", at)[1]
+        assert all(setting["meaning"] in settings for setting in json.loads(run("settings", at, "--json")[1]))
+        assert any(line.split()[:4] == ["balance", "|", "false", "|"] for line in settings.splitlines()), settings
+        assert run("set", "balance", "default", at)[:2] == (0, "balance is true, its default\n")
+        assert run("weight", "default_2", "1", at)[0] == 0
+    finally:
+        shop[0].call("balance", "on")
+        shop[0].call("set_weight", "default_2", 1)
     assert run("switchover", "default_1", at)[1] == "", "there is no other member"
     status, _, err = run("switchover", "default_1", "i2", at)
     assert status == 1 and "error 20002" in err

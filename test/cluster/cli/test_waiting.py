@@ -10,6 +10,7 @@ import pytest
 from harness import PASSWORD, environment, wait_until
 from harness.cli import PROGRAM, Terminal, address, run
 from harness.cluster import LONG_TIMERS
+from harness.settings import changed_settings
 
 
 @contextlib.contextmanager
@@ -41,15 +42,17 @@ def db(shared_factory):
 
 def test_weight_and_balance_wait_for_the_buckets(db):
     at = address(db)
-    assert run("balance", "off", at, "--wait")[0] == 0 and not db.status()["moves"]
-    status, out, err = run("weight", "default_2", "0", at, "--wait", "--timeout", "0")
-    assert (status, out) == (1, "") and "has not finished within the timeout" in err
-    with started("weight", "default_2", "0", at, "--wait") as waiting:
-        assert any("moves are paused" in line for line in waiting.stderr)
-        status, out, err = run("status", at, "--wait", "--timeout", "0")
-        assert status == 3 and "Online" in out and "not ready within the timeout" in err
-        assert run("balance", "1G", at, "--wait")[:2] == (0, "moves run at up to 1024 MiB a second\n")
-        assert db.replicaset("default_2")["buckets"] == 0 and waiting.wait(60) == 0
+    # The commands change both settings.
+    with changed_settings(db, balance=True, move_mib_per_s=0):
+        assert run("balance", "off", at, "--wait")[0] == 0 and not db.status()["moves"]
+        status, out, err = run("weight", "default_2", "0", at, "--wait", "--timeout", "0")
+        assert (status, out) == (1, "") and "has not finished within the timeout" in err
+        with started("weight", "default_2", "0", at, "--wait") as waiting:
+            assert any("moves are paused" in line for line in waiting.stderr)
+            status, out, err = run("status", at, "--wait", "--timeout", "0")
+            assert status == 3 and "Online" in out and "not ready within the timeout" in err
+            assert run("balance", "1G", at, "--wait")[:2] == (0, "moves run at up to 1024 MiB a second\n")
+            assert db.replicaset("default_2")["buckets"] == 0 and waiting.wait(60) == 0
 
 
 def test_a_wait_ends_at_a_wrong_password(db):

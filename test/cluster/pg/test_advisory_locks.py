@@ -8,6 +8,7 @@ import pytest
 from harness import pg
 from harness.errors import expect_error
 from harness.placement import wait_settled
+from harness.settings import changed_settings
 from harness.waiting import wait_until
 from pg.waits import Background, value
 
@@ -131,11 +132,8 @@ def test_more_waiters_than_query_slots_take_turns(pg_cluster, sessions):
                 connection.execute("UPDATE counter SET n = %s", [value(connection, "SELECT n FROM counter") + 1])
                 assert value(connection, "SELECT pg_advisory_unlock(1)")
 
-    before = next(it["value"] for it in pg_cluster[0].call("settings") if it["name"] == "sql_concurrent_max")
-    pg_cluster[0].call("set_setting", "sql_concurrent_max", 1)
-    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+    with changed_settings(pg_cluster[0], sql_concurrent_max=1), concurrent.futures.ThreadPoolExecutor(count) as pool:
         list(pool.map(increment, range(count)))
-    pg_cluster[0].call("set_setting", "sql_concurrent_max", before)
     assert value(a, "SELECT n FROM counter") == 5 * count
 
 

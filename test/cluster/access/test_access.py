@@ -10,6 +10,7 @@ import pytest
 import tarantool
 
 from harness import PASSWORD, TARANTOOL, wait_until
+from harness.waiting import WAIT_S
 
 REQUEST_TYPE, SYNC, FUNCTION, TUPLE = 0x00, 0x01, 0x22, 0x21
 CALL = 0x0A
@@ -253,7 +254,7 @@ def test_random_arguments_do_not_crash_an_instance(cluster):
 
 def test_garbage_bytes_on_the_port_do_not_crash_an_instance(cluster):
     for noise in [b"\x00" * 1000, b"GET / HTTP/1.1\r\n\r\n", b"\xce\xff\xff\xff\xff" + b"x" * 100, b"\xc1" * 64]:
-        with socket.create_connection(("127.0.0.1", cluster[3].port), 5) as client:
+        with socket.create_connection(("127.0.0.1", cluster[3].port), WAIT_S) as client:
             client.recv(128)
             client.sendall(noise)
             client.shutdown(socket.SHUT_WR)

@@ -14,6 +14,7 @@ from harness import programs, wait_until
 from harness.errors import expect_error
 from harness.settings import changed_settings
 from harness.users import PASSWORD, expect_denied, login, sql
+from harness.waiting import WAIT_S
 
 pytestmark = pytest.mark.default_timers
 
@@ -241,7 +242,7 @@ def test_delayed_logins_do_not_take_all_message_slots(audited):
     programs.user(first, "forgetful")
     request = msgpack.packb({0: 7, 1: 1}) + msgpack.packb({0x23: "forgetful", 0x21: ["chap-sha1", "x" * 20]})
     free, delayed, surplus = 5, 32, 63
-    with socket.create_connection((first.host, first.port), 30) as client:
+    with socket.create_connection((first.host, first.port), WAIT_S) as client:
         client.recv(128, socket.MSG_WAITALL)
         client.sendall((msgpack.packb(len(request)) + request) * (free + delayed + surplus))
         results = b""

@@ -109,7 +109,7 @@ def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
             for _, key in pairs(keys) do
                 left = left + 1
                 fiber.create(function()
-                    local ok, answer = pcall(require('picodata').crud.get, 't', key, {timeout = 30})
+                    local ok, answer = pcall(require('picodata').crud.get, 't', key, {timeout = 60})
                     if ok then bytes = bytes + #answer.rows[1][2] else failure = tostring(answer) end
                     left = left - 1
                 end)
@@ -143,7 +143,7 @@ def test_a_long_error_message_is_delivered_without_affecting_others(pair, shift)
     for instance in (gateway, other):
         instance.eval("function boom(n) error(('x'):rep(n) .. ('ошибка '):rep(60)) end")
     with Bystander(gateway, remote_keys[-1]), pytest.raises(tarantool.error.DatabaseError) as raised:
-        gateway.call("call", "t", remote_keys[0], "read", "boom", [shift], {"timeout": 5})
+        gateway.call("call", "t", remote_keys[0], "read", "boom", [shift], {"timeout": TIMEOUT_S})
     assert raised.value.args[0] == PROCEDURE and "ошибка ошибка" in raised.value.args[1]
 
 
@@ -162,6 +162,10 @@ def transaction(texts):
     return ["sql", f"BEGIN; {'; '.join(texts)}; COMMIT"]
 
 
+def empty_rows(count):
+    return ["crud.replace_many", "t", [[key, ""] for key in range(count)], {"noreturn": True, "timeout": TIMEOUT_S}]
+
+
 def conditions(count):
     return ["crud.select", "t", [[">=", "id", 0]] * count, {"first": 1}]
 
@@ -175,7 +179,7 @@ def operations(key, count):
 LIMITS = {
     "a row": (lambda keys, n: ["crud.replace", "t", [keys[0], "x" * n], {"noreturn": True}], 1_048_000),
     "a parameter": (lambda keys, n: ["sql", f"UPDATE t SET x = ? WHERE id = {keys[0]}", ["x" * n]], 1_048_000),
-    "rows": (lambda _, n: ["crud.replace_many", "t", [[key, ""] for key in range(n)], {"noreturn": True}], 100_000),
+    "rows": (lambda _, n: empty_rows(n), 100_000),
     "operations": (lambda keys, n: operations(keys[0], n), 4_000),
     "conditions": (lambda _, n: conditions(n), 256),
     "statements": (lambda keys, n: transaction([f"UPDATE t SET x = '' WHERE id = {keys[0]}"] * n), 1_000),
@@ -242,7 +246,7 @@ def owns_all(instance, name):
 def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
     cluster, first, second, tenant, count = large_tenants(factory, 280_000_000)
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
-    connection, written = first.connect(timeout_s=60), [0]
+    connection, written = first.connect(timeout_s=2 * TIMEOUT_S), [0]
 
     def write(round_number):
         # Rows swap their unique values, so that two chunks of the bucket may temporarily hold the same value.

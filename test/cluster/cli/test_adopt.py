@@ -10,6 +10,7 @@ import pytest
 
 from harness import PASSWORD, cli, environment, plain_storage, wait_until
 from harness.instance import Instance
+from harness.waiting import WAIT_S
 
 BUCKETS = 30
 
@@ -360,7 +361,7 @@ def test_a_change_of_the_source_during_the_copy_is_noticed(storages, db, index, 
         for storage, change in zip(storages, changes, strict=False):
             storage.eval(change)
         process.send_signal(signal.SIGCONT)
-        _, err = process.communicate(timeout=60)
+        _, err = process.communicate(timeout=WAIT_S)
     assert process.returncode == 1 and message in err and tables(db) == []
 
 

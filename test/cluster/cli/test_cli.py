@@ -14,6 +14,7 @@ from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, address, plain_environment, run, sql_prompt
 from harness.errors import CODES
 from harness.transactions import Session, wait_blocked
+from harness.waiting import WAIT_S
 
 
 @pytest.fixture(scope="module")
@@ -138,7 +139,7 @@ def test_csv_keeps_separators_line_breaks_and_null(shop):
 def test_an_output_write_error_fails_the_command(shop):
     with open("/dev/full", "w") as full:
         words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
-        done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
+        done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=WAIT_S)
     assert done.returncode == 1 and "cannot be written" in done.stderr
 
 
@@ -147,7 +148,7 @@ def test_a_closed_output_pipe_prints_no_error(shop):
     os.close(reading)
     with open(writing, "w") as pipe:
         words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
-        done = subprocess.run(words, env=environment(), stdout=pipe, stderr=subprocess.PIPE, text=True, timeout=60)
+        done = subprocess.run(words, env=environment(), stdout=pipe, stderr=subprocess.PIPE, text=True, timeout=WAIT_S)
     assert (done.returncode, done.stderr) == (1, "")
 
 
@@ -321,13 +322,13 @@ def test_scripts_are_read_in_common_encodings_and_line_endings(shop, tmp_path, s
     for piped in (False, True):
         with open(file, "rb") as text:
             source = {"input": script} if piped else {"stdin": text}
-            done = subprocess.run(words, env=environment(), capture_output=True, timeout=60, **source)
+            done = subprocess.run(words, env=environment(), capture_output=True, timeout=WAIT_S, **source)
         assert (done.returncode, done.stderr) == (0, b"") and "Köln" in done.stdout.decode()
 
 
 def test_only_the_first_byte_order_mark_counts(shop):
     script, words = b"\xef\xbb\xbf\xfe\xff" + "SELECT 1;".encode("utf-16-be"), [PROGRAM, "sql", address(shop[0])]
-    done = subprocess.run(words, input=script, env=environment(), capture_output=True, timeout=60)
+    done = subprocess.run(words, input=script, env=environment(), capture_output=True, timeout=WAIT_S)
     assert done.returncode != 0 and b"0xFE" in done.stderr
 
 
@@ -371,7 +372,7 @@ def test_the_prompt_survives_ctrl_c(shop, tmp_path):
         prompt.shows("ERROR 20203")
         wait_until(lambda: not running(), "the end of the statement")
         prompt.type("exit\n")
-        assert prompt.process.wait(30) == 0, "who sits there has seen the errors"
+        assert prompt.process.wait(WAIT_S) == 0, "who sits there has seen the errors"
 
 
 def test_the_prompt_shows_the_state_of_its_transaction(shop, tmp_path):
@@ -498,7 +499,7 @@ def test_an_instance_runs_from_a_yaml_file(factory, tmp_path):
         wait_until(lambda: instance.sql("SELECT 1") == [[1]], "the instance to answer")
         assert instance.eval("return box.cfg.memtx_memory, box.cfg.log_level") == [100 << 20, 6]
         process.terminate()
-        assert process.wait(30) == 0
+        assert process.wait(WAIT_S) == 0
     finally:
         process.kill()
 
@@ -545,7 +546,7 @@ def test_yaml_accepted_by_tarantools_parser_is_accepted(text, value):
     code = """local value = require('picodata.yaml_file').decode(io.read('*a'), {strings = true, variables = true})
         io.write(require('json').encode(value)) os.exit(0)"""
     env = {**environment(), "PW": "pw"}
-    done = subprocess.run(["tarantool", "-e", code], input=text.encode(), env=env, capture_output=True, timeout=30)
+    done = subprocess.run(["tarantool", "-e", code], input=text.encode(), env=env, capture_output=True, timeout=WAIT_S)
     assert done.returncode == 0 and json.loads(done.stdout) == value, done.stderr
 
 
@@ -554,7 +555,7 @@ def test_a_folder_with_a_colon_is_not_parsed_as_an_address(folder):
     code = f"""local arguments = require('picodata.arguments')
         local given = arguments.parse(arguments.find_command(require('picodata.commands'), {{'backup', '{folder}'}}))
         io.write(given.folder) os.exit(0)"""
-    done = subprocess.run(["tarantool", "-e", code], env=environment(), capture_output=True, text=True, timeout=30)
+    done = subprocess.run(["tarantool", "-e", code], env=environment(), capture_output=True, text=True, timeout=WAIT_S)
     assert done.stdout == folder, done.stderr
 
 
@@ -565,6 +566,7 @@ def test_run_refuses_a_folder_as_its_options_file(tmp_path):
 def test_status_without_a_leader_warns_that_it_is_stale(factory):
     cluster = factory.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
+    wait_until(lambda: all(it["voter"] for it in cluster[0].status()["instances"]), "three voters")
     cluster[1].kill()
     cluster[2].kill()
     wait_until(lambda: cluster[0].status()["leader"] is None, "the end of the leader's office")

@@ -10,6 +10,7 @@ import pytest
 
 from harness import ROOT, environment
 from harness.cli import PROGRAM, Terminal, run
+from harness.waiting import WAIT_S
 
 
 def evaluate(code, value=None):
@@ -126,6 +127,6 @@ def test_fish_completes(tmp_path):
     script = "picodata completion fish | source; for line in $argv; complete --do-complete $line; end"
     env = {**environment(), "PATH": PATH, "HOME": str(tmp_path)}
     words = ["fish", "--no-config", "-c", script, *TYPED]
-    done = subprocess.run(words, env=env, cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(words, env=env, cwd=tmp_path, capture_output=True, text=True, timeout=WAIT_S)
     found = [line.split("\t")[0] for line in done.stdout.splitlines()]
     assert found == [completed.split()[-1] for completed in TYPED.values()], done.stderr

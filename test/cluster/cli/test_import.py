@@ -12,6 +12,7 @@ from harness.cli import run_examples
 from harness.errors import expect_error
 from harness.imports import Files
 from harness.placement import add_tier
+from harness.waiting import WAIT_S
 
 pytestmark = pytest.mark.long_timers
 
@@ -157,7 +158,7 @@ def test_a_short_export_to_a_full_disk_fails(db, files):
     db.sql("CREATE TABLE short (v INT)")
     with open("/dev/full", "w") as full:
         process = files.start("export", "short", stdout=full)
-    _, err = process.communicate(timeout=60)
+    _, err = process.communicate(timeout=WAIT_S)
     assert process.returncode == 1 and "No space left" in err, err
 
 

@@ -7,6 +7,7 @@ import pytest
 from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, Terminal, run, sql_prompt
 from harness.transactions import wait_blocked
+from harness.waiting import WAIT_S
 
 pytestmark = pytest.mark.default_timers
 
@@ -66,12 +67,12 @@ def test_the_password_is_asked_for_without_echo_while_a_script_is_the_input(db, 
     with (tmp_path / "script.sql").open() as script, Terminal(words, tmp_path, stdin=script) as terminal:
         terminal.shows(f"Password of app at {db.address}: ")
         terminal.type(f"{APP_PASSWORD}\n")
-        assert APP_PASSWORD not in terminal.shows("APP") and terminal.process.wait(30) == 0
+        assert APP_PASSWORD not in terminal.shows("APP") and terminal.process.wait(WAIT_S) == 0
     with Terminal(words, tmp_path) as terminal:
         terminal.shows("Password of app")
         assert not terminal.echoes()
         terminal.type("half\x03")
-        assert terminal.process.wait(30) == 130 and terminal.echoes()
+        assert terminal.process.wait(WAIT_S) == 130 and terminal.echoes()
 
 
 # The cursor is at the bar.

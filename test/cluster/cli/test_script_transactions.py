@@ -7,6 +7,7 @@ import pytest
 
 from harness import environment
 from harness.errors import CODES
+from harness.waiting import WAIT_S
 
 CODE = """
 local json = require('json')
@@ -26,7 +27,7 @@ def sent_for(script, errors):
     """Runs a script with --force. Returns whether it succeeded, and the texts sent, with `*` if they had a handle."""
     case = json.dumps({"script": script, "errors": {text: CODES[name] for text, name in errors.items()}})
     words = ["tarantool", "-e", CODE]
-    done = subprocess.run(words, input=case, env=environment(), capture_output=True, text=True, timeout=30)
+    done = subprocess.run(words, input=case, env=environment(), capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 0, done.stderr
     return tuple(json.loads(done.stdout))
 
@@ -66,5 +67,5 @@ def test_the_rest_of_a_lost_transaction_is_not_sent(statement, errors, sent):
 def test_status_lists_the_transactions_in_doubt():
     code = """require('picodata.status').print({cluster = 'c', catalog_version = 1, instances = {}, replicasets = {},
         transactions_in_doubt = {{id = 'tx-1-abc', instance = 'i1', home = 'r2', seconds = 7.5}}}) os.exit(0)"""
-    done = subprocess.run(["tarantool", "-e", code], env=environment(), capture_output=True, text=True, timeout=30)
+    done = subprocess.run(["tarantool", "-e", code], env=environment(), capture_output=True, text=True, timeout=WAIT_S)
     assert all(text in done.stdout for text in ["transaction in doubt", "tx-1-abc", "r2", "7 s"]), done

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from harness import environment
+from harness.waiting import WAIT_S
 
 CODE = """
 local json, script = require('json'), require('picodata.script')
@@ -28,7 +29,7 @@ def statements(*pieces):
         env=environment(),
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=WAIT_S,
     )
     assert done.returncode == 0, done.stderr
     return [item["text"] for item in json.loads(done.stdout)]
@@ -47,7 +48,7 @@ def test_a_byte_order_mark_is_stripped_only_at_the_start_of_a_file():
 def migration(text):
     code = "io.write(require('json').encode(require('picodata.migration').read(io.read('*a')))) os.exit(0)"
     words = ["tarantool", "-e", code]
-    done = subprocess.run(words, input=text, env=environment(), capture_output=True, text=True, timeout=30)
+    done = subprocess.run(words, input=text, env=environment(), capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 0, done.stderr
     file = json.loads(done.stdout)
     return file | {way: [statement["text"] for statement in file[way]] for way in ("up", "down") if way in file}

@@ -11,6 +11,7 @@ from harness import PASSWORD, environment, wait_until
 from harness.cli import PROGRAM, Terminal, address, run
 from harness.cluster import LONG_TIMERS
 from harness.settings import changed_settings
+from harness.waiting import WAIT_S
 
 
 @contextlib.contextmanager
@@ -30,7 +31,7 @@ def db(shared_factory):
     with started("status", address(cluster[0]), "--wait", "--json") as waiting:
         for instance in cluster:
             instance.start()
-        out, err = waiting.communicate(timeout=90)
+        out, err = waiting.communicate(timeout=WAIT_S)
     assert waiting.returncode == 0, err
     assert {instance["state"] for instance in json.loads(out)["instances"]} == {"Online"}
     cluster.wait_ready()
@@ -52,7 +53,7 @@ def test_weight_and_balance_wait_for_the_buckets(db):
             status, out, err = run("status", at, "--wait", "--timeout", "0")
             assert status == 3 and "Online" in out and "not ready within the timeout" in err
             assert run("balance", "1G", at, "--wait")[:2] == (0, "moves run at up to 1024 MiB a second\n")
-            assert db.replicaset("default_2")["buckets"] == 0 and waiting.wait(60) == 0
+            assert db.replicaset("default_2")["buckets"] == 0 and waiting.wait(WAIT_S) == 0
 
 
 def test_a_wait_ends_at_a_wrong_password(db):
@@ -65,7 +66,7 @@ def test_an_interrupted_command_does_not_report_success(db, number):
     with started("queries", address(db), "--watch", "--json") as watching:
         assert json.loads(watching.stdout.readline())["queries"] == []
         watching.send_signal(number)
-        assert watching.wait(30) == -number
+        assert watching.wait(WAIT_S) == -number
 
 
 def test_watch_redraws_a_terminal_and_outlasts_a_restart(factory, tmp_path):

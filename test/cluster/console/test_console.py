@@ -115,7 +115,7 @@ def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):
     expect(console.editor).to_be_focused()
     page.keyboard.type("SELECT 1 FROM t WHERE t.am")
     option = page.get_by_role("option", name="amount")
-    wait_until(lambda: page.keyboard.press("Control+Space") or option.is_visible(), "the completion", 60)
+    wait_until(lambda: page.keyboard.press("Control+Space") or option.is_visible(), "the completion")
     page.keyboard.type("\n > 10")
     expect(console.editor).to_have_value("SELECT 1 FROM t WHERE t.amount > 10")
     tab_to("Run")

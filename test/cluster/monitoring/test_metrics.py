@@ -15,6 +15,7 @@ from harness.http import ADMIN, get, scrape, wait_health, wait_metric, with_http
 from harness.instance import die_with_parent
 from harness.pg import with_pg
 from harness.programs import Client, deploy, run, submit
+from harness.waiting import WAIT_S
 
 FILES = ROOT / "docs/monitoring"
 DOCUMENTED = set(re.findall(r"^\| `(\w+)` \|", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE))
@@ -71,7 +72,9 @@ def prometheus(pair, tmp_path_factory):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def call(path, **parameters):
-        with opener.open(f"http://{address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}", timeout=30) as answer:
+        with opener.open(
+            f"http://{address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}", timeout=WAIT_S
+        ) as answer:
             return json.load(answer)["data"]
 
     yield call
@@ -222,7 +225,7 @@ def test_prometheus_has_data_for_each_panel_and_raises_an_alert(pair, prometheus
             expect_error("NO_SUCH_TABLE", master.call, "crud.get", "missing", 1)
             return prometheus("query", query=query)["result"]
 
-        wait_until(has_data, query, 60)
+        wait_until(has_data, query)
 
     def unhealthy():
         alerts = [alert["labels"] for alert in prometheus("alerts")["alerts"]]

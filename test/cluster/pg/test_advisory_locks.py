@@ -163,6 +163,7 @@ def test_a_held_lock_delays_neither_schema_changes_nor_bucket_moves(pg_cluster, 
 def test_a_lock_outlives_the_leader_and_ends_with_its_own_instance(factory):
     cluster = pg.start(factory.cluster(3, replication_factor=3))
     cluster.wait_in_sync()
+    wait_until(lambda: all(it["voter"] for it in cluster[0].status()["instances"]), "three voters")
     wait_settled(cluster[0])
     leader = cluster.leader()
     first, second = (instance for instance in cluster if instance is not leader)

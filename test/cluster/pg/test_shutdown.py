@@ -27,6 +27,7 @@ def refusal(instance):
 def test_a_stopping_instance_finishes_running_statements_and_its_clients_move_on(factory):
     cluster = pg.start(factory.cluster(3, replication_factor=3))
     cluster.wait_in_sync()
+    wait_until(lambda: all(it["voter"] for it in cluster[0].status()["instances"]), "three voters")
     stopping = cluster.master_of(cluster[0].status()["replicasets"][0]["name"])
     hosts = [stopping, *(instance for instance in cluster if instance is not stopping)]
     holder, busy = pg.connect(hosts[1]), connect_to_first_of(hosts)

@@ -292,7 +292,7 @@ def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factor
     reason = wait_until(lambda: first.status()["moves"][0]["trouble"], "the reason why it stays")
     assert "MiB" in reason and f"is stalled: {reason}" in first.log()
     for _ in range(100):
-        first.call("crud.replace", "w", [tenant, 1], {"noreturn": True, "timeout": 2})
+        first.call("crud.replace", "w", [tenant, 1], {"noreturn": True, "timeout": TIMEOUT_S})
     assert "broke" not in first.log()
 
 

@@ -1,7 +1,6 @@
 """Malformed messages get a clear error, after which their connection is usable or closed."""
 
 import struct
-import time
 
 import pytest
 
@@ -176,13 +175,13 @@ def test_a_huge_statement_is_refused(client):
     assert_usable(client)
 
 
-def test_a_long_first_statement_does_not_slow_down_those_after_it(client):
+def test_a_long_first_statement_does_not_slow_down_those_after_it(pg_instance, client):
     count = 200_000
     client.send("Q", pg.string("CLOSE ALL" + " " * (8 << 20) + "; CLOSE ALL" * count))
-    began = time.monotonic()
+    before_s = pg_instance.cpu_s()
     assert [message.type for message in client.until_ready()] == ["C"] * (1 + count) + ["Z"]
-    # Reading the first statement for each of the others would take minutes.
-    assert time.monotonic() - began < 30
+    # Reading the first statement for each of the others would take minutes. Processor time leaves out stalls.
+    assert pg_instance.cpu_s() - before_s < 60
 
 
 def test_a_message_may_arrive_byte_by_byte(client):

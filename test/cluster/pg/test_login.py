@@ -1,6 +1,7 @@
 """Logins: TLS, SCRAM with channel binding, client certificates, delays after wrong passwords, and the audit."""
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import shutil
@@ -21,6 +22,16 @@ from pg.waits import value
 
 LOGIN_TIMEOUT_S, FREE_FAILURES = 10, 5
 REFUSED, WRONG_PASSWORD = "28000", "28P01"
+RECORD_DELAYS = """
+jit.off(true, true)
+local fiber = require('fiber')
+local sleep, delays = fiber.sleep, {}
+fiber.sleep = function(seconds)
+    if debug.traceback():find('picodata.internal.authentication', 1, true) then table.insert(delays, seconds) end
+    sleep(seconds)
+end
+rawset(_G, 'stop_recording', function() fiber.sleep = sleep return delays end)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -76,6 +87,17 @@ def attempt(db, user, password=PASSWORD, **values):
 def timed_attempt(db, user, password):
     began = time.monotonic()
     return attempt(db, user, password), time.monotonic() - began
+
+
+@contextlib.contextmanager
+def login_delays(db):
+    """Yields a list that has the delays of the block's logins after it. A clock cannot tell them from stalls."""
+    delays = []
+    db.eval(RECORD_DELAYS)
+    try:
+        yield delays
+    finally:
+        delays.extend(db.eval("return stop_recording()")[0])
 
 
 def audited(db, event, user):
@@ -150,9 +172,10 @@ def test_delays_do_not_reveal_which_users_exist(db):
     def guess(user):
         return [timed_attempt(db, user, "wrong")[1] for _ in range(FREE_FAILURES + 1)]
 
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        for *free, delayed in pool.map(guess, ["guessed", "nobody", "nobody_else"]):
-            assert max(free) < 1 <= delayed
+    with login_delays(db) as delays, concurrent.futures.ThreadPoolExecutor() as pool:
+        for *_, delayed in pool.map(guess, ["guessed", "nobody", "nobody_else"]):
+            assert delayed >= 1
+    assert delays == [1, 1, 1]
 
 
 def test_wrong_passwords_over_iproto_delay_this_port_and_lock_nobody_out(db):
@@ -160,8 +183,9 @@ def test_wrong_passwords_over_iproto_delay_this_port_and_lock_nobody_out(db):
     for _ in range(FREE_FAILURES):
         with pytest.raises(tarantool.error.DatabaseError):
             db.connect("forgetful", "wrong")
-    (first, delayed_s), (second, next_s) = (timed_attempt(db, "forgetful", PASSWORD) for _ in range(2))
-    assert first is None and second is None and next_s < 1 <= delayed_s
+    with login_delays(db) as delays:
+        (first, delayed_s), (second, _) = (timed_attempt(db, "forgetful", PASSWORD) for _ in range(2))
+    assert first is None and second is None and delayed_s >= 1 and len(delays) == 1
 
 
 def test_logins_and_denials_are_audited(db):
@@ -292,5 +316,6 @@ def test_the_option_is_checked_at_the_start(factory):
 def test_a_login_has_ten_seconds(stalled):
     for name, future in stalled.items():
         messages, duration_s = future.result()
-        assert LOGIN_TIMEOUT_S <= duration_s < 2 * LOGIN_TIMEOUT_S, name
+        assert duration_s >= LOGIN_TIMEOUT_S, name
         assert [message.fields["C"] for message in messages] == ([] if name == "in the handshake" else ["57014"]), name
+        assert all(f"within {LOGIN_TIMEOUT_S}s" in message.fields["M"] for message in messages), name

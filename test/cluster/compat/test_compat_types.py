@@ -1,8 +1,11 @@
 """Functions, operators and casts have the same argument and result types as at commit 684f1fe."""
 
+import pytest
 from tarantool.error import DatabaseError
 
 from compat import result_types
+
+pytestmark = pytest.mark.long_timers
 
 
 def changes(instance, wanted):

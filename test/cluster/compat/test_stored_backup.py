@@ -6,9 +6,13 @@ again: add another archive when the format of backups changes.
 
 import subprocess
 
+import pytest
+
 from harness import ROOT, backups, programs
 from harness.errors import expect_error
 from harness.programs import Client
+
+pytestmark = pytest.mark.long_timers
 
 ARCHIVE = ROOT / "test/compat/backup-a80dabaa.tar.gz"
 

@@ -80,6 +80,7 @@ def builds(instance):
     return {i["name"]: i["build_format"] for i in instance.status()["instances"]}
 
 
+@pytest.mark.no_errors
 def test_a_cluster_is_upgraded_under_load_without_an_error(factory, old):
     cluster = factory.pairs(env=old.env)
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")

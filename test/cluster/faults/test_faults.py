@@ -40,6 +40,7 @@ def test_a_schema_change_that_times_out_is_rolled_back_everywhere(cluster):
     assert cluster[2].sql("SELECT count(*) FROM half") == [[0]]
 
 
+@pytest.mark.no_errors
 def test_statements_succeed_across_a_failover(cluster):
     _, master, _, gateway = cluster.pick()
     master.kill()

@@ -11,7 +11,7 @@ from harness.errors import expect_error
 from harness.programs import Client, deploy, keys_on, notes, submit, wait_finished, wait_for_state
 from harness.workers import Worker
 
-pytestmark = pytest.mark.default_timers
+pytestmark = [pytest.mark.default_timers, pytest.mark.no_errors]
 
 # `hold` blocks until the test inserts the row `id` into the table gate.
 ROLE = """

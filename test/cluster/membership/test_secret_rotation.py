@@ -32,6 +32,7 @@ def restart(cluster, instance):
     cluster.wait_ready().wait_in_sync()
 
 
+@pytest.mark.no_errors
 def test_the_secret_is_rotated_under_load_without_restarts(factory):
     cluster = factory.cluster(4, replication_factor=2)
     write_secrets(cluster, OLD)

@@ -27,6 +27,7 @@ def imbalance(sizes):
     return (max(sizes) - min(sizes)) * len(sizes) / sum(sizes)
 
 
+@pytest.mark.long_timers
 def test_replicasets_with_equal_buckets_but_unequal_bytes_are_rebalanced(factory):
     cluster = factory.cluster(3, bucket_count=600).start().wait_balanced()
     db = cluster[0]
@@ -56,6 +57,7 @@ def test_a_weight_follows_memtx_memory_unless_set_explicitly(factory):
         assert db.replicaset("default_2")["buckets"] == buckets
 
 
+@pytest.mark.long_timers
 def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(factory):
     cluster = factory.cluster(1, memtx_memory=1024 * MIB).start()
     db = cluster[0]
@@ -70,6 +72,7 @@ def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(fa
     assert db.sql("SELECT count(*) FROM t") == [[90_000]]
 
 
+@pytest.mark.long_timers
 def test_moves_leave_free_memory_for_writes_on_a_small_instance(factory):
     cluster = factory.cluster(2, memtx_memory=64 * MIB).start()
     db = cluster[0]
@@ -100,6 +103,7 @@ def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(f
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None
 
 
+@pytest.mark.long_timers
 def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(factory):
     db = factory.cluster(2, bucket_count=300).start().wait_balanced()[0]
     db.sql(PLAIN)
@@ -112,6 +116,7 @@ def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(factory):
         wait_until(lambda: set(keys) & set(keys_on(db, "default_1", 7)) == {keys[0]}, "the others to leave")
 
 
+@pytest.mark.long_timers
 def test_a_running_move_can_be_throttled_paused_and_resumed(factory):
     cluster = factory.cluster(1).start()
     db = cluster[0]
@@ -138,6 +143,7 @@ def test_a_running_move_can_be_throttled_paused_and_resumed(factory):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
+@pytest.mark.long_timers
 def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(factory, engine):
     db = factory.cluster(2, bucket_count=2).start().wait_balanced()[0]
     columns = "tenant INT, id INT, seat INT, body TEXT, PRIMARY KEY (tenant, id), UNIQUE (tenant, seat)"
@@ -160,6 +166,7 @@ def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(factory, engine)
     assert dict(db.sql("SELECT id, seat FROM t")) == seats
 
 
+@pytest.mark.long_timers
 def test_a_300_mib_bucket_moves_under_writes(factory):
     cluster = factory.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()
     db, client = cluster[0], Client(cluster[0])

@@ -8,6 +8,8 @@ from harness import wait_until
 from harness.placement import is_balanced
 from harness.workers import Worker, retrying
 
+pytestmark = pytest.mark.long_timers
+
 KEYS = 2000
 
 
@@ -67,6 +69,7 @@ def test_a_new_replicaset_receives_its_share_under_load(factory):
     ["UPDATE t SET v = v + 1", "INSERT INTO t SELECT id, v + 1 FROM t ON CONFLICT DO REPLACE"],
     ids=["update", "insert-select"],
 )
+@pytest.mark.no_errors
 def test_large_statements_succeed_while_buckets_move(factory, statement):
     rows = 20_000
     cluster = factory.cluster(2).start()

@@ -72,6 +72,7 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_skip_other_tiers(tiers):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
+@pytest.mark.no_errors
 def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine):
     db, name = tiers[0], f"round_{engine}"
     rows, (reader, writer, caller) = customers(db, name, engine), map(Client, tiers[1:])

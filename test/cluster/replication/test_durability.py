@@ -52,6 +52,7 @@ class Write(threading.Thread):
 
 
 @pytest.mark.parametrize("through", ["master", "replica"])
+@pytest.mark.no_errors
 def test_a_local_write_does_not_wait_for_the_replica(pair, through):
     master, replica = pair
     gateway = master if through == "master" else replica

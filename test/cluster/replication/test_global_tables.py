@@ -81,6 +81,7 @@ def test_an_instance_behind_the_compacted_raft_log_gets_global_tables_from_a_sna
 
 
 @pytest.mark.parametrize("unique", ["", "UNIQUE"])
+@pytest.mark.long_timers
 def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(factory, unique):
     """Replicas get the index by replication, either before or after its Raft entry."""
     cluster = factory.cluster(4, replication_factor=2).start()
@@ -123,6 +124,7 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     assert all(other == rows[0] for other in rows), [len(other) for other in rows]
 
 
+@pytest.mark.long_timers
 def test_a_row_written_through_one_instance_can_be_changed_at_once_through_another(trio):
     """A change reads its rows from the local copy, which may lag slightly."""
     trio[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")

@@ -84,6 +84,7 @@ def test_nagles_algorithm_is_enabled_only_on_the_replication_connection(factory)
     wait_until(has_expected_options, "the follower to follow again")
 
 
+@pytest.mark.long_timers
 def test_replicas_have_every_acknowledged_row(cluster):
     gateway = cluster[0]
     for key in range(100):

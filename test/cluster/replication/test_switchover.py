@@ -74,6 +74,7 @@ def lost_acknowledgement(factory):
         yield master, replica, name, writing
 
 
+@pytest.mark.no_errors
 def test_a_replicated_write_succeeds_although_its_acknowledgement_is_lost_in_a_switchover(lost_acknowledgement):
     _, replica, _, writing = lost_acknowledgement
     writing.result()
@@ -91,6 +92,7 @@ def test_a_new_master_gives_replicas_time_to_acknowledge_before_removing_them(lo
     assert len(changes) == 1, "the replica was counted in when it joined"
 
 
+@pytest.mark.no_errors
 def test_a_switchover_is_not_seen_by_clients(cluster):
     name, master, replica, gateway = cluster.pick()
     uuids = [i.eval("return box.info.uuid")[0] for i in (master, replica)]
@@ -121,6 +123,7 @@ def test_a_switchover_without_a_valid_target_is_refused(cluster):
 
 
 @pytest.mark.parametrize("with_leader", [False, True])
+@pytest.mark.no_errors
 def test_a_master_that_shuts_down_hands_over_first(cluster, with_leader):
     name, master, replica, gateway = cluster.pick(with_leader)
     writers = Writers(gateway)

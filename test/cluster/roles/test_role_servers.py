@@ -54,6 +54,7 @@ def is_open(port):
         ("installed", "outside.require('socket')", STOP, "all"),
     ],
 )
+@pytest.mark.no_errors
 def test_upgrades_and_restarts_refuse_no_connection_and_drop_closes_the_port(db, name, library, stop, place):
     port, seen, has_seen = ports.take(), [], threading.Event()
     code, rest = serving(port, library) + stop, {"place": place, "config": {"word": {"default": "a"}}}

@@ -12,6 +12,8 @@ from harness.errors import expect_error
 from harness.programs import Client, deploy, files, notes, user
 from harness.workers import Worker
 
+pytestmark = pytest.mark.long_timers
+
 WHO = "function role.functions.who() return {me(), VERSION} end\n"
 LIFE = """
 function role.start(config) note('start ' .. VERSION .. (config.word or '')) end
@@ -220,6 +222,7 @@ def test_running_calls_finish_on_their_version_or_are_interrupted(db):
         assert "interrupted" in expect_error("CANCELLED", hangs.result)
 
 
+@pytest.mark.no_errors
 def test_upgrades_under_load_fail_no_call(cluster, db):
     code = "local is_up function role.start() fiber.sleep(0.01) is_up = true end function role.stop() is_up = false end"
     code += " function role.functions.f() fiber.sleep(0.001) return assert(is_up) end"

@@ -10,6 +10,8 @@ from harness import wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, notes, run, submit, user, wait_finished, wait_for_state
 
+pytestmark = pytest.mark.long_timers
+
 ROLE = """
 local function store(tx, result) tx.upsert('t', {tx.key, result}, {{'+', 'v', result}}) end
 role.tasks.render = {queue = 'video', apply = store}

@@ -11,6 +11,8 @@ from harness import wait_until
 from harness.errors import expect_error
 from harness.programs import deploy, keys_on, notes, run, submit, task_spec, user, wait_finished, wait_for_state
 
+pytestmark = pytest.mark.long_timers
+
 ROLE = """
 local function add(tx, amount) tx.upsert('t', {tx.key, amount}, {{'+', 'v', amount}}) end
 function role.tasks.add(tx, amount) add(tx, amount) return tx.get('t', tx.key).rows[1][2] end

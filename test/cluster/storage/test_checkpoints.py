@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from harness import TARANTOOL, wait_until
 
 MIB = 1 << 20
@@ -37,6 +39,7 @@ def threshold(instance):
     return instance.eval("return box.cfg.checkpoint_wal_threshold")[0]
 
 
+@pytest.mark.long_timers
 def test_each_member_writes_a_snapshot_when_its_log_has_grown(factory):
     cluster = start_cluster(factory, 2)
     write(cluster[0], 40)

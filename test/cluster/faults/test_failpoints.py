@@ -15,6 +15,7 @@ import pytest
 import tarantool
 
 from harness import ROOT, wait_until
+from harness.waiting import ClusterNotReady
 
 pytestmark = pytest.mark.default_timers
 
@@ -37,7 +38,7 @@ REACH_S = 60
 SETTLE_S = 60
 # Rows of a global table go through Raft's log, which is compacted at 16 MiB.
 BIG_ROWS, BIG_BYTES = 30, 200_000
-FAULTS = (tarantool.error.Error, OSError, AssertionError)
+FAULTS = (tarantool.error.Error, OSError, AssertionError, ClusterNotReady)
 
 
 class Writer(threading.Thread):

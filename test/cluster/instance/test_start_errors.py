@@ -2,6 +2,7 @@
 instances."""
 
 import re
+import signal
 import socket
 import subprocess
 
@@ -222,6 +223,10 @@ def test_two_instances_starting_with_the_same_name_are_detected(factory):
     wait_until(lambda: not (first.is_running() and second.is_running()), "one of them to give up")
     for ended in [i for i in (first, second) if not i.is_running()]:
         expect_exit_error(ended, NAME_TAKEN, '"i1"')
+    # If their requests crossed, the other one may be about to give up too.
+    for instance in (first, second):
+        instance.kill()
+        assert instance.exit_code() in (1, -signal.SIGKILL)
 
 
 def test_a_peer_of_another_cluster_is_refused(one, factory):

@@ -108,7 +108,7 @@ def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(factory)
             file.unlink()
     failpoint.write_text("copy.kept exit")
     replica.start()
-    assert replica.process.wait(60) == 137
+    assert replica.exit_code() == 137
     replica.disconnect()
     replica.start()
     cluster.wait_ready()
@@ -144,7 +144,7 @@ def test_a_retried_copy_reuses_the_same_snapshot(factory):
     master.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
     failpoint.write_text("copy.written exit")
     replica = cluster.add().start()
-    assert replica.process.wait(60) == 137
+    assert replica.exit_code() == 137
     replica.disconnect()
     replica.start()
     cluster.wait_ready()
@@ -249,7 +249,7 @@ def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(factory):
             file.unlink()
     failpoint.write_text("copy.kept exit")
     replica.start()
-    assert replica.process.wait(60) == 137
+    assert replica.exit_code() == 137
     replica.disconnect()
     memory = replica.config["memtx_memory"]
     replica.config["memtx_memory"] = 32 << 20
@@ -258,6 +258,7 @@ def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(factory):
     wait_until(lambda: replica.log().count("can't initialize storage") > 2, "attempts that fail")
     assert time.monotonic() - began > 2, "there is a pause between them"
     replica.stop(timeout_s=5)
+    replica.exit_code()  # The status depends on the step of the attempt that the signal interrupts.
     replica.config["memtx_memory"] = memory
     replica.start()
     cluster.wait_ready().wait_in_sync()

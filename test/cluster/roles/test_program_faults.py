@@ -46,13 +46,13 @@ def total(db):
 @contextlib.contextmanager
 def restarting(cluster):
     """Restarts every process that exits, as a service manager does. Yields the list of their exit statuses."""
-    statuses = []
+    statuses, restarted = [], set()
 
     def restart_exited(_):
         for instance in cluster:
             if not instance.is_running():
-                statuses.append(instance.process.returncode)
-                instance.start()
+                statuses.append(instance.exit_code())
+                restarted.add(instance.start())
         time.sleep(0.02)
 
     manager = Worker(restart_exited)
@@ -61,6 +61,10 @@ def restarting(cluster):
         yield statuses
     finally:
         manager.finish()
+        # A process gets SIGKILL when the thread that started it ends, so these exits are planned.
+        for instance in restarted:
+            instance.kill()
+            instance.exit_code()
 
 
 def test_a_returning_or_new_instance_serves_the_current_role_version(factory):
@@ -148,7 +152,7 @@ def test_a_version_that_crashes_its_instance_is_rolled_back(factory):
     assert "went away" in expect_error(
         "ROLE_FAILED", deploy, cluster[2], "r", f"function role.start() {CRASH} end", "2"
     )
-    assert len(cluster.running()) == 2
+    assert cluster[0].exit_code() == 3 and len(cluster.running()) == 2
     cluster[0].start()
     cluster.wait_ready()
     assert cluster[0].call("role.call", "r.who", [], {"on": "i1"}) == ["i1", "1"]

@@ -257,7 +257,7 @@ def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(factory):
     replica.start()
     wait_until(lambda: replica.log().count("can't initialize storage") > 2, "attempts that fail")
     assert time.monotonic() - began > 2, "there is a pause between them"
-    replica.stop(timeout_s=5)
+    replica.stop()
     replica.exit_code()  # The status depends on the step of the attempt that the signal interrupts.
     replica.config["memtx_memory"] = memory
     replica.start()

@@ -6,6 +6,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.waiting import WAIT_S
 
 ARGUMENT, INVALID_STATEMENT, UNKNOWN, SCHEMA_ABORTED = 20002, 20106, 20202, 20311
 
@@ -46,7 +47,7 @@ class Write(threading.Thread):
 
     def run(self):
         try:
-            self.connection.call("picodata.crud.insert", self.words)
+            self.connection.call("picodata.crud.insert", (*self.words, {"timeout": WAIT_S}))
         except tarantool.error.DatabaseError as error:
             self.error = error.args[0]
 
@@ -56,6 +57,8 @@ class Write(threading.Thread):
 def test_a_local_write_does_not_wait_for_the_replica(pair, through):
     master, replica = pair
     gateway = master if through == "master" else replica
+    # The replicated writes must still be waiting when the local ones have ended.
+    master.call("set_setting", "ack_timeout_ms", WAIT_S * 1000)
     follow = stop_following(replica)
     waits = [Write(gateway, "safe", [key, key]) for key in range(3)]
     for key in range(100):
@@ -70,7 +73,7 @@ def test_a_local_write_does_not_wait_for_the_replica(pair, through):
     assert all(write.is_alive() for write in waits), "the others wait"
     follow()
     for write in waits:
-        write.join(60)
+        write.join(WAIT_S)
         assert not write.is_alive() and write.error is None
     assert replica.eval("return box.space.safe:count()")[0] == len(waits)
     wait_until(lambda: replica.eval("return box.space.fast:count()")[0] == 102, "the replica to have the others too")

@@ -9,6 +9,7 @@ import pytest
 import tarantool
 
 from harness import PASSWORD, ROOT, environment, wait_until
+from harness.waiting import WAIT_S
 
 ROWS = 50
 SECONDS = 8
@@ -105,23 +106,30 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     writers = [threading.Thread(target=write, args=(number,)) for number in range(3)]
     for writer in writers:
         writer.start()
-    rounds, end = 0, time.monotonic() + SECONDS
-    while time.monotonic() < end:
-        gateway.sql("DELETE FROM g")
-        try:
-            gateway.sql(f"CREATE {unique} INDEX gv ON g (v)")
-            gateway.sql("DROP INDEX gv")
-        except tarantool.error.DatabaseError as error:
-            assert "Duplicate key" in error.args[1], error
-        rounds += 1
-    is_over.set()
-    for writer in writers:
-        writer.join()
-    assert rounds > 3 and written[0] > 100, (rounds, written)
+    rounds, began = 0, time.monotonic()
+
+    def has_done_enough():
+        return rounds > 3 and written[0] > 100
+
+    try:
+        while time.monotonic() - began < (SECONDS if has_done_enough() else WAIT_S):
+            gateway.sql("DELETE FROM g")
+            try:
+                gateway.sql(f"CREATE {unique} INDEX gv ON g (v)")
+                gateway.sql("DROP INDEX gv")
+            except tarantool.error.DatabaseError as error:
+                if "Duplicate key" not in str(error):
+                    raise
+            rounds += 1
+    finally:
+        is_over.set()
+        for writer in writers:
+            writer.join()
     gateway.sql("INSERT INTO g VALUES (-1, -1)")
     wait_until(lambda: all((-1, -1) in rows_of(i) for i in cluster), "the last row everywhere")
     rows = [rows_of(i) for i in cluster]
     assert all(other == rows[0] for other in rows), [len(other) for other in rows]
+    assert has_done_enough(), (rounds, written)
 
 
 @pytest.mark.long_timers

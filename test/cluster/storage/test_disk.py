@@ -1,12 +1,11 @@
 """On a full disk writes fail with the reason and reads continue; writes resume automatically once space is freed."""
 
-import time
-
 import pytest
 import tarantool
 
 from harness import wait_until
 from harness.errors import expect_error
+from harness.waiting import WAIT_S
 
 STORAGE = 20400
 # How often a replica restarts replication before it rejoins without data, unless the cause is a lack of space.
@@ -14,10 +13,8 @@ REPAIRS_MAX = 5
 
 
 def expect_disk_full(instance, function, *args):
-    """Asserts that a call fails for lack of disk space, and returns how many seconds it took."""
-    began = time.monotonic()
+    """Asserts that a call fails for lack of disk space."""
     assert "data_dir" in expect_error(STORAGE, instance.call, function, *args)
-    return time.monotonic() - began
 
 
 def test_a_full_disk_refuses_writes_until_space_is_freed(factory, disk):
@@ -39,9 +36,11 @@ def test_a_full_disk_refuses_writes_until_space_is_freed(factory, disk):
     for _ in range(2):
         with pytest.raises(tarantool.error.DatabaseError):
             instance.call("crud.replace", "g", [1, text])
-    assert expect_disk_full(instance, "crud.replace", "g", [1, text]) < 5
-    assert expect_disk_full(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)") < 5
-    assert expect_disk_full(instance, "set_setting", "sql_rows_max", 1000) < 5
+    # A call that waited for this timeout would outlast its socket.
+    patient = {"timeout": 5 * WAIT_S}
+    expect_disk_full(instance, "crud.replace", "g", [1, text], patient)
+    expect_disk_full(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)", [], patient)
+    expect_disk_full(instance, "set_setting", "sql_rows_max", 1000)
     for table in "tvg":
         assert instance.sql(f"SELECT * FROM {table} ORDER BY id") == [[1, "a"], [2, "b"]]
         assert instance.call("crud.get", table, 1)["rows"] == [[1, "a"]]

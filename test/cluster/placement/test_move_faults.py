@@ -76,6 +76,8 @@ class Load:
         assert [row[0] for row in rows] == list(range(KEYS))
         wrong = [(key, value) for key, value in rows if value not in self.values[key]]
         assert not wrong
+        # After the rows, so that a worker's timeout cannot hide a lost write.
+        self.finish()
         wait_until(lambda: sum(i.eval("return box.space.t:count()")[0] for i in cluster) == KEYS, "donors to be clean")
 
 
@@ -104,7 +106,6 @@ def test_slices_whose_responses_are_lost_are_resent(factory, engine):
         wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
         for relay in relays:
             relay.losing = False
-        load.finish()
     load.check(cluster)
     broken = sum(relay.broken for relay in relays)
     again = sum(i.log().count("the latest slice is sent again") for i in cluster)
@@ -138,7 +139,6 @@ def test_a_move_restarts_after_its_destination_fails(factory, fault):
                 late.resume()
             cluster.wait_ready()
         wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
-        load.finish()
     load.check(cluster)
 
 

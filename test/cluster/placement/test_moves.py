@@ -56,12 +56,12 @@ def test_a_new_replicaset_receives_its_share_under_load(factory):
     wait_until(lambda: failed() or all(w.rounds > r + 20 for w, r in zip(workers, after, strict=True)), "work after")
     for worker in workers:
         worker.finish()
-    assert all(b < a for b, a in zip(before, after, strict=True)), "readers and writers went on during the move"
     rows = late.sql("SELECT id, v FROM t ORDER BY id")
     assert rows == [[key, written[key]] for key in range(KEYS)]
     # Once the sources have cleaned up, each row is stored only once.
     wait_until(lambda: sum(i.eval("return box.space.t:count()")[0] for i in cluster) == KEYS, "donors to be clean")
     assert late.eval("return box.space.t:count()")[0] > KEYS // 6
+    assert all(b < a for b, a in zip(before, after, strict=True)), "readers and writers went on during the move"
 
 
 @pytest.mark.parametrize(

@@ -192,11 +192,13 @@ def test_a_rollback_says_that_its_migrations_wait_for_a_paused_relocation(tiers)
         status = db.call("role.status", "patient")
     finally:
         db.call("balance", "on")
-    wait_until(lambda: db.call("role.status", "patient")["state"] == "healthy", "the rollback to end")
-    expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM added")
-    db.sql("DROP TABLE held")
-    assert status["state"] == "migrating"
-    assert "picodata balance on" in message and "picodata balance on" in status["waits_for"]
+    try:
+        wait_until(lambda: db.call("role.status", "patient")["state"] == "healthy", "the rollback to end")
+        expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM added")
+        db.sql("DROP TABLE held")
+    finally:
+        assert status["state"] == "migrating"
+        assert "picodata balance on" in message and "picodata balance on" in status["waits_for"]
 
 
 def test_tasks_tokens_idempotency_keys_and_schedules_relocate_with_their_rows(tiers):

@@ -47,6 +47,12 @@ def one(cluster):
     return cluster[0]
 
 
+@pytest.fixture
+def resumes_balancing(one):
+    yield
+    one.call("balance", "on")
+
+
 def options_of(function):
     return [option for name, option in SURFACE["function option"] if name == function]
 
@@ -107,6 +113,7 @@ def test_sql_and_table_functions_accept_their_options(one):
     one.call("create_table", {"name": "made_too", "format": formatted, "primary_key": ["a"], "distribution": "global"})
 
 
+@pytest.mark.usefixtures("resumes_balancing")
 def test_placement_functions_accept_their_options(cluster, one):
     each_option("picodata.balance", {}, ["speed 'off'", "speed in MiB a second", "speed 'on'", "dry_run"])
     for speed in ("off", 10, "on"):
@@ -225,6 +232,7 @@ def lacks(value, path):
     return False
 
 
+@pytest.mark.usefixtures("resumes_balancing")
 def test_results_keep_their_fields(one, tmp_path):
     deploy(one, "failing")
     deploy(one, "failing", version="2")
@@ -249,7 +257,6 @@ def test_results_keep_their_fields(one, tmp_path):
         "backup": one.call("backup", str(tmp_path / "copy")),
         **{function: one.call(function) for function in ("queries", "settings", "options", "status", "plan")},
     }
-    one.call("balance", "on")
     fields = [(function.removeprefix("picodata."), path) for function, path in SURFACE["answer field"]]
     assert {function for function, _ in fields} - set(results) == {"recover"}
     missing = {f"{name}:{path}" for name, path in fields if name in results and lacks(results[name], path)}

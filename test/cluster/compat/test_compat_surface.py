@@ -64,8 +64,8 @@ def test_start_options_and_settings_still_exist(one):
     assert set(names("setting")) <= settings
     for name in names("setting"):
         value = next(s["value"] for s in one.call("settings") if s["name"] == name)
-        one.call("set_setting", name, value)
         one.call("set_setting", name, None)
+        one.call("set_setting", name, value)
 
 
 def test_crud_operations_and_conditions_still_work(one):

@@ -8,6 +8,7 @@ import pytest
 from harness import environment, ports, wait_until
 from harness.cli import address, run
 from harness.errors import expect_error
+from harness.settings import changed_settings
 
 
 @pytest.fixture(scope="module")
@@ -89,22 +90,25 @@ def test_settings_in_mib_take_sizes(db):
     def value_of(name):
         return next(setting["value"] for setting in db.call("settings") if setting["name"] == name)
 
-    assert run("set", "sql_memory_max_mb", "1.5G", address(db))[0] == 0
-    assert value_of("sql_memory_max_mb") == 1536
-    db.call("balance", "20M")
-    assert value_of("move_mib_per_s") == 20
-    for name, value in [("move_mib_per_s", "512K"), ("sql_memory_max_mb", "1M"), ("sql_rows_max", "1M")]:
-        expect_error("CONFIG", db.call, "set_setting", name, value)
-    assert db.sql("SELECT 1", memory_max_mb="64M") == [[1]]
-    assert "'1G'" in expect_error("ARGUMENT", db.sql, "SELECT 1", memory_max_mb="much")
+    try:
+        assert run("set", "sql_memory_max_mb", "1.5G", address(db))[0] == 0
+        assert value_of("sql_memory_max_mb") == 1536
+        db.call("balance", "20M")
+        assert value_of("move_mib_per_s") == 20
+        for name, value in [("move_mib_per_s", "512K"), ("sql_memory_max_mb", "1M"), ("sql_rows_max", "1M")]:
+            expect_error("CONFIG", db.call, "set_setting", name, value)
+        assert db.sql("SELECT 1", memory_max_mb="64M") == [[1]]
+        assert "'1G'" in expect_error("ARGUMENT", db.sql, "SELECT 1", memory_max_mb="much")
+    finally:
+        for name in ("sql_memory_max_mb", "move_mib_per_s"):
+            db.call("set_setting", name, None)
 
 
 def test_every_line_of_the_json_log_is_an_object(db):
     # Names that are longer than Tarantool's own limit for a message, and that grow when they are escaped.
     columns = ", ".join(f'count(*) AS "{n}{"é" * 20}\\""\n\t\x03\x03\x03\x03\x03\x03"' for n in range(200))
-    db.call("set_setting", "sql_slow_ms", 1)
-    db.sql(f"SELECT {columns} FROM generate_series(1, 100000)")
-    db.call("set_setting", "sql_slow_ms", None)
+    with changed_settings(db, sql_slow_ms=1):
+        db.sql(f"SELECT {columns} FROM generate_series(1, 100000)")
     lines = records(wait_until(lambda: "slow statement" in (log := db.log()) and log.endswith("\n") and log, "the log"))
     assert all({"time", "level", "message"} <= set(line) for line in lines)
     slow = next(line for line in lines if "statement" in line)

@@ -121,18 +121,20 @@ def test_random_queries_during_relocations_match_postgresql(tiers, server, queri
         form = rng.choice(["= {!r}", "> {!r}", "<= {!r}", "<> {!r}", "IN ({!r}, {!r})", "BETWEEN {!r} AND {!r}"])
         return f"{column} {form.format(*sorted(rng.sample(values, 2)))}"
 
-    with Loop(move) as moving:
-        for _ in itertools.takewhile(
-            lambda n: n < queries or moving.is_alive() and moving.count < 7, itertools.count()
-        ):
-            where = f"{condition()} {rng.choice(['AND', 'AND', 'OR'])} {condition()}"
-            change = f"UPDATE m SET v = (v + 1) % 7 WHERE id = {rng.randrange(500)}"
-            assert db.sql(change) == postgres.run(peer, change)
-            text = f"SELECT * FROM m WHERE {where} ORDER BY country, id"
-            assert list(map(tuple, db.sql(text))) == postgres.run(peer, text), text
-    db.sql("DROP TABLE m")
-    for tier in ("default", "eu"):
-        db.call("set_weight", f"{tier}_1", 1)
+    try:
+        with Loop(move) as moving:
+            for _ in itertools.takewhile(
+                lambda n: n < queries or moving.is_alive() and moving.count < 7, itertools.count()
+            ):
+                where = f"{condition()} {rng.choice(['AND', 'AND', 'OR'])} {condition()}"
+                change = f"UPDATE m SET v = (v + 1) % 7 WHERE id = {rng.randrange(500)}"
+                assert db.sql(change) == postgres.run(peer, change)
+                text = f"SELECT * FROM m WHERE {where} ORDER BY country, id"
+                assert list(map(tuple, db.sql(text))) == postgres.run(peer, text), text
+        db.sql("DROP TABLE m")
+    finally:
+        for tier in ("default", "eu"):
+            db.call("set_weight", f"{tier}_1", 1)
     wait_settled(db)
 
 
@@ -165,15 +167,17 @@ def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled
     db.sql(PLAIN)
     fill(db, 20_000, 1000)
     db.call("balance", 1)
-    assert "continues" in expect_error("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
-    item = wait_until(lambda: (item := pending_work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
-    assert 0 < item["bytes_done"] < item["bytes_total"] < 21 * MIB and item["why"] == "ALTER TABLE t SET TIER eu"
-    db.call("balance", "off")
-    for text in ["ALTER TABLE t SET TIER default", "DROP TABLE t", "TRUNCATE t", "DROP TIER eu"]:
-        expect_error("IN_USE", db.sql, text)
-    assert local_bytes(tiers[2]) > 0 and db.call("crud.len", "t") == 20_000
-    db.sql(f"ALTER TABLE t CANCEL MOVE{WAIT}")
-    db.call("balance", "on")
+    try:
+        assert "continues" in expect_error("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
+        item = wait_until(lambda: (item := pending_work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
+        assert 0 < item["bytes_done"] < item["bytes_total"] < 21 * MIB and item["why"] == "ALTER TABLE t SET TIER eu"
+        db.call("balance", "off")
+        for text in ["ALTER TABLE t SET TIER default", "DROP TABLE t", "TRUNCATE t", "DROP TIER eu"]:
+            expect_error("IN_USE", db.sql, text)
+        assert local_bytes(tiers[2]) > 0 and db.call("crud.len", "t") == 20_000
+        db.sql(f"ALTER TABLE t CANCEL MOVE{WAIT}")
+    finally:
+        db.call("balance", "on")
     assert (local_bytes(tiers[2]), db.sql("SELECT count(*) FROM t")) == (0, [[20_000]])
     db.sql("DROP TABLE t")
 

@@ -10,6 +10,7 @@ import tarantool
 from harness import wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, files, notes, user
+from harness.settings import changed_settings
 from harness.workers import Worker
 
 pytestmark = pytest.mark.long_timers
@@ -210,16 +211,16 @@ def test_running_calls_finish_on_their_version_or_are_interrupted(db):
     code = """function role.functions.slow(flag)
         note('called') while not rawget(outside, flag) do pcall(fiber.sleep, 0.01) end return VERSION
     end"""
-    db.call("set_setting", "role_drain_s", 5)
-    deploy(db, "drain", WHO + code)
-    with ThreadPoolExecutor() as pool:
-        ends, hangs = (pool.submit(Client(db).call, "role.call", "drain.slow", [f], {"timeout": 60}) for f in "ab")
-        wait_until(lambda: len(notes(db, "drain")) == 2, "both calls")
-        deploy(db, "drain", WHO + code, "2")
-        assert versions(db, "drain") == {"2"}
-        db.eval("rawset(_G, 'a', true)")
-        assert ends.result() == "1"
-        assert "interrupted" in expect_error("CANCELLED", hangs.result)
+    with changed_settings(db, role_drain_s=5):
+        deploy(db, "drain", WHO + code)
+        with ThreadPoolExecutor() as pool:
+            ends, hangs = (pool.submit(Client(db).call, "role.call", "drain.slow", [f], {"timeout": 60}) for f in "ab")
+            wait_until(lambda: len(notes(db, "drain")) == 2, "both calls")
+            deploy(db, "drain", WHO + code, "2")
+            assert versions(db, "drain") == {"2"}
+            db.eval("rawset(_G, 'a', true)")
+            assert ends.result() == "1"
+            assert "interrupted" in expect_error("CANCELLED", hangs.result)
 
 
 @pytest.mark.no_errors

@@ -9,6 +9,7 @@ import pytest
 from harness import wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, notes, run, submit, user, wait_finished, wait_for_state
+from harness.settings import changed_settings
 
 pytestmark = pytest.mark.long_timers
 
@@ -85,12 +86,12 @@ def test_cancel_stops_a_compute_step_before_the_next_task_of_its_key_begins(clus
 
 def test_a_compute_step_interrupted_by_an_upgrade_does_not_count_as_an_attempt(db):
     code = "role.tasks.long = {compute = function() if VERSION == '1' then fiber.sleep(1000) end return VERSION end}"
-    db.call("set_setting", "role_drain_s", 1)
-    deploy(db, "renewed", code)
-    task = submit(db, "renewed.long", attempts=1)
-    wait_for_state(db, task, "running")
-    deploy(db, "renewed", code, "2")
-    assert wait_finished(db, task)["result"] == "2"
+    with changed_settings(db, role_drain_s=1):
+        deploy(db, "renewed", code)
+        task = submit(db, "renewed.long", attempts=1)
+        wait_for_state(db, task, "running")
+        deploy(db, "renewed", code, "2")
+        assert wait_finished(db, task)["result"] == "2"
 
 
 def test_extend_without_a_duration_reuses_the_last_lease_length(db, queue):

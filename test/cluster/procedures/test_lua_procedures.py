@@ -166,6 +166,7 @@ def test_a_procedure_is_interrupted_at_its_timeout(bank):
     assert bank[0].eval("return gone_on")[0] is False
 
 
+@pytest.mark.no_errors
 def test_many_sleeping_procedures_do_not_block_other_requests(bank):
     procedure(bank, "picodata.sql('SELECT count(*) FROM accounts') require('fiber').sleep(0.3) return 1")
 
@@ -267,6 +268,7 @@ def test_the_size_of_a_procedures_result_is_limited(factory):
     assert "more than 64 MiB" in error_of(cluster[0].sql, "CALL t()").message
 
 
+@pytest.mark.no_errors
 def test_atomic_waits_for_the_lease_of_a_master_that_was_stalled(factory):
     db = factory.cluster(1).start()[0]
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")

@@ -127,6 +127,7 @@ def test_a_declared_sharding_key_stays_and_truncated_rows_are_not_copied(db):
     assert db.sql("SELECT count(*) FROM t") == [[0]]
 
 
+@pytest.mark.no_errors
 def test_no_concurrent_write_is_lost(cluster, db, failpoint):
     ids, is_done = set(range(1, ROWS + 1)), threading.Event()
 
@@ -198,6 +199,7 @@ def test_writes_through_box_are_refused_until_the_old_space_is_dropped(cluster, 
     assert_rows_are_found_by_key(db, range(1, ROWS + 1))
 
 
+@pytest.mark.no_errors
 def test_writes_of_a_user_wait_for_the_key_also_in_a_transaction(cluster, db, failpoint):
     db.sql(f"CREATE USER writer PASSWORD '{PASSWORD}'")
     db.sql("GRANT ALL ON t TO writer")

@@ -75,6 +75,7 @@ def test_a_ddl_batch_checks_privileges_for_every_statement(cluster):
     assert maker.call("picodata.sql", ("SELECT * FROM shown",))[0]["rows"] == []
 
 
+@pytest.mark.no_errors
 def test_concurrent_ddl_batches_all_succeed(cluster):
     cluster[0].sql("CREATE TABLE raced (id INT PRIMARY KEY)")
 
@@ -104,6 +105,8 @@ def test_the_next_master_finishes_a_conversion(factory, tmp_path):
     assert other.sql("SELECT count(*) FROM kept WHERE v = id::text") == [[ROWS]]
 
 
+@pytest.mark.long_timers
+@pytest.mark.no_errors
 def test_rows_in_moving_buckets_are_converted_too(factory):
     cluster = factory.cluster(2).start().wait_balanced()
     admin = cluster[0]

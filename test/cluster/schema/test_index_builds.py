@@ -5,6 +5,8 @@ import tarantool
 
 from harness import wait_until
 
+pytestmark = pytest.mark.long_timers
+
 ROWS = 100_000
 # Runs a statement that builds an index of t, and runs a write in every event loop turn during the build.
 WRITE_DURING_BUILD = """

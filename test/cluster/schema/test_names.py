@@ -55,6 +55,7 @@ def test_other_unicode_names_are_accepted(db):
     assert db.eval("return box.space[...] ~= nil", name) == [True]
 
 
+@pytest.mark.no_errors
 def test_a_table_that_a_master_cannot_rename_blocks_nothing(factory):
     cluster = factory.pairs()
     name, master, replica, other = cluster.pick()

@@ -9,7 +9,7 @@ import tarantool
 from harness import wait_until
 from harness.placement import is_balanced
 
-pytestmark = pytest.mark.usefixtures("on_datafusion")
+pytestmark = [pytest.mark.usefixtures("on_datafusion"), pytest.mark.long_timers]
 
 ROWS = 12_000
 TOTALS = "SELECT count(*), sum(v), max(s), count(DISTINCT v) FROM t"
@@ -237,6 +237,7 @@ def test_a_space_truncated_directly_invalidates_the_copy(factory):
         assert cluster[0].sql("SELECT count(*), count(v) FROM t") == [[5000, 5000]]
 
 
+@pytest.mark.no_errors
 def test_a_copy_stays_correct_while_buckets_move(factory):
     rows = 2 * ROWS
     cluster = factory.cluster(2).start().wait_balanced()

@@ -125,6 +125,8 @@ class Load:
                 assert 0 <= value - self.acknowledged(counter, key) <= self.unknown(counter, key), (counter, key)
 
 
+@pytest.mark.long_timers
+@pytest.mark.no_errors
 def test_no_update_is_lost_or_doubled_and_no_row_is_missed_while_buckets_move(factory):
     cluster = factory.cluster(2, bucket_count=120).start().wait_balanced()
     db = cluster[0]
@@ -238,6 +240,7 @@ def test_a_join_of_tables_that_are_not_co_located_sees_one_snapshot_of_each_repl
         wait_until(check_balances, "50 transfers of each pair to run beside the queries")
 
 
+@pytest.mark.no_errors
 def test_a_cluster_with_an_instance_of_an_older_protocol_gives_right_results(factory):
     cluster = factory.cluster(2).start().wait_balanced()
     create_counters(cluster[0])

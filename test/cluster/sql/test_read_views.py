@@ -6,6 +6,8 @@ import pytest
 
 from harness import wait_until
 
+pytestmark = pytest.mark.long_timers
+
 # Only DataFusion uses read views.
 OPTIONS = {"executor": "datafusion"}
 ACCOUNTS = 20_000

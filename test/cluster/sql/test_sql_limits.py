@@ -11,8 +11,6 @@ import tarantool
 from harness import wait_until
 from harness.errors import error_of
 
-pytestmark = pytest.mark.default_timers
-
 LIMIT_EXCEEDED, TIMEOUT, CANCELLED, ARGUMENT = 20200, 20201, 20203, 20002
 NO_SUCH_INSTANCE, UNREACHABLE, NO_MASTER = 20309, 20305, 20302
 ROWS = 3000

@@ -6,6 +6,8 @@ import tarantool
 from harness import postgres, tpch
 from harness.soak import short_and_long
 
+pytestmark = pytest.mark.long_timers
+
 
 @pytest.fixture
 def server():

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from harness import wait_until
+from harness.cluster import LONG_TIMERS
 from harness.errors import expect_error
 from harness.placement import local_rows
 from harness.soak import short_and_long
@@ -36,6 +37,14 @@ FAILING = {
     "DELETE FROM {0} RETURNING 1 / (v - 7)": "DIVISION_BY_ZERO",
     "BEGIN; DELETE FROM {0} WHERE id < 10; INSERT INTO {0} VALUES (20, 1); COMMIT": "DUPLICATE_KEY",
 }
+
+
+@pytest.fixture(scope="module")
+def cluster(cluster):
+    """Only the clusters of `Crashes` lose instances and need the default timers."""
+    for name, value in LONG_TIMERS.items():
+        cluster[0].call("set_setting", name, value)
+    return cluster
 
 
 @pytest.mark.parametrize("clause", ["USING memtx", "USING vinyl", "DISTRIBUTED GLOBALLY"])

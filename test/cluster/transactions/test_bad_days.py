@@ -150,6 +150,7 @@ HOME_OR_NOT = pytest.mark.parametrize("is_home", [True, False], ids=["home", "pa
 
 
 @HOME_OR_NOT
+@pytest.mark.no_errors
 def test_a_commit_that_cannot_be_logged_releases_its_rows_at_once(factory, is_home):
     (_, full, db), keys = start_three(factory)
     session = write_two(db, keys, (10, 1000) if is_home else (1000, 10))
@@ -185,6 +186,7 @@ def test_the_locks_of_a_coordinator_end_with_it(factory, end):
     wait_no_locks(db)
 
 
+@pytest.mark.no_errors
 def test_a_stopping_coordinator_ends_a_wait_for_a_lock_with_an_error(factory):
     (db, _, coordinator), keys = start_three(factory)
     holder, waiter = Session(db).begin(), Session(coordinator).begin()

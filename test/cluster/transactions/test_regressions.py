@@ -222,6 +222,7 @@ def test_an_open_write_cannot_break_a_new_constraint_or_index(db, connect, name)
     assert db.sql(violations) == []
 
 
+@pytest.mark.no_errors
 def test_checks_do_not_walk_over_all_rows_that_the_transaction_has_deleted(db, connect):
     """If each check did, these statements would exceed their timeout many times over."""
     count = 10_000

@@ -443,6 +443,7 @@ def test_truncate_ends_an_older_snapshot(db, keys, connect):
 
 
 @pytest.mark.parametrize("text", ["UPDATE t SET v = 0 WHERE id = ?", "SELECT * FROM t WHERE id = ? FOR UPDATE"])
+@pytest.mark.no_errors
 def test_a_switchover_fails_the_transactions_whose_locks_it_drops(cluster, db, keys, connect, text):
     loser, bystander = connect().begin(), connect().begin()
     loser.sql(text, keys[0])
@@ -458,6 +459,7 @@ def test_a_switchover_fails_the_transactions_whose_locks_it_drops(cluster, db, k
     cluster.wait_ready().wait_in_sync()
 
 
+@pytest.mark.no_errors
 def test_a_switchover_lets_a_running_transaction_commit(cluster, db, keys, connect):
     holder, operator, probe = connect(), connect(), connect()
 

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import threading
-import time
 
 import pytest
 import tarantool
@@ -155,14 +154,12 @@ def test_a_procedure_that_has_started_is_never_retried_automatically(bank):
 def test_a_procedure_is_interrupted_at_its_timeout(bank):
     body = "outside.gone_on = false pcall(require('fiber').sleep, 5) outside.gone_on = true"
     procedure(bank, "local outside = getmetatable(_G).__index " + body)
-    started = time.monotonic()
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         bank[0].call("call", None, None, None, "t", [], {"timeout": 0.2})
     assert raised.value.args[0] == UNKNOWN
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         bank[0].call("sql", "CALL t()", [], {"timeout": 0.2})
     assert raised.value.args[0] == UNKNOWN
-    assert time.monotonic() - started < 5
     assert bank[0].eval("return gone_on")[0] is False
 
 

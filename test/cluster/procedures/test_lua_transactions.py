@@ -73,7 +73,8 @@ def test_an_interrupted_function_leaves_no_transaction(db):
     body = f"picodata.transaction(function() {ADD_TO_ALL} while true do end end)"
     db.sql(f"CREATE PROCEDURE endless() LANGUAGE lua AS $$ {body} $$")
     error_of(db.sql, "CALL endless()")
-    assert db.sql("UPDATE t SET n = n + 5", lock_timeout=10) == 20
+    # The wait ends before the default idle timeout would release the locks.
+    assert db.sql("UPDATE t SET n = n + 5", lock_timeout=50) == 20
     assert total(db) == 100
 
 

@@ -133,7 +133,7 @@ def test_no_concurrent_write_is_lost(cluster, db, failpoint):
 
     def write(number):
         """Inserts new rows and deletes old ones."""
-        with contextlib.closing(cluster[number].connect(timeout_s=60)) as connection:
+        with contextlib.closing(cluster[number].connect()) as connection:
             for old in itertools.takewhile(lambda _: not is_done.is_set(), range(1 + number, ROWS, 4)):
                 connection.call("picodata.sql", ["INSERT INTO t VALUES (?, ?)", [ROWS + old, -ROWS - old]])
                 ids.add(ROWS + old)
@@ -175,7 +175,7 @@ def test_writes_through_box_are_refused_during_the_copy(cluster, db, failpoint):
     master = cluster.master_of(db.status()["replicasets"][0]["name"])
     delete = "local row = box.space.t.index[0]:min() box.space.t:delete{row[1], row[4]}"
     failpoint.write_text("reshard.stored park 1000\n")
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect(timeout_s=60)) as other:
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect()) as other:
         altered = pool.submit(other.call, "picodata.sql", ["ALTER TABLE t ADD PRIMARY KEY (id)"])
         wait_until(lambda: not failpoint.exists() and master.trigger_count("t"), "the copy to begin")
         assert "getting a primary key" in expect_error("BUCKET_LOCKED", master.eval, delete)
@@ -188,7 +188,7 @@ def test_writes_through_box_are_refused_until_the_old_space_is_dropped(cluster, 
     masters = [cluster.master_of(replicaset["name"]) for replicaset in db.status()["replicasets"]]
     old = space_of(db)
     failpoint.write_text("schema.dropping park 2000\n")
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect(timeout_s=60)) as other:
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect()) as other:
         altered = pool.submit(other.call, "picodata.sql", ["ALTER TABLE t ADD PRIMARY KEY (id)"])
         wait_until(lambda: any(space_of(master) != old for master in masters), "one master to drop the old space")
         (late,) = [master for master in masters if space_of(master) == old]
@@ -205,12 +205,12 @@ def test_writes_of_a_user_wait_for_the_key_also_in_a_transaction(cluster, db, fa
     db.sql("GRANT ALL ON t TO writer")
 
     def write(text):
-        with contextlib.closing(db.connect("writer", PASSWORD, timeout_s=60)) as writer:
+        with contextlib.closing(db.connect("writer", PASSWORD)) as writer:
             writer.call("picodata.sql", [text])
 
     masters = [cluster.master_of(replicaset["name"]) for replicaset in db.status()["replicasets"]]
     failpoint.write_text("reshard.stored park 1000\n")
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect(timeout_s=60)) as other:
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect()) as other:
         altered = pool.submit(other.call, "picodata.sql", ["ALTER TABLE t ADD PRIMARY KEY (id)"])
         wait_until(lambda: not failpoint.exists() and all(it.trigger_count("t") for it in masters), "the copy to begin")
         texts = ["INSERT INTO t VALUES (0, 0)", "BEGIN; DELETE FROM t WHERE id = 1; DELETE FROM t WHERE id = 2; COMMIT"]

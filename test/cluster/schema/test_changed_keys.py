@@ -33,7 +33,7 @@ def db(cluster):
 
 def alter_with_a_write_meanwhile(db, failpoint, pause, text):
     failpoint.write_text(f"{pause} park 300\n")
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect(timeout_s=60)) as other:
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(db.connect()) as other:
         altered = pool.submit(other.call, "picodata.sql", [text])
         wait_until(lambda: not failpoint.exists(), "the change to begin")
         assert db.sql("INSERT INTO t (id, v) VALUES (0, 0)") == 1

@@ -104,7 +104,7 @@ def test_a_truncate_is_atomic_when_a_master_dies_during_it(cluster):
         gateway = cluster.leader()
         fill(gateway)
         outcome = []
-        thread = threading.Thread(target=truncate, args=(gateway.connect(timeout_s=60), outcome))
+        thread = threading.Thread(target=truncate, args=(gateway.connect(), outcome))
         thread.start()
         # The delay randomizes the time of the crash; it does not wait for anything.
         time.sleep(rng.random() * 0.02)
@@ -130,7 +130,7 @@ def test_a_count_concurrent_with_truncate_or_drop_sees_all_rows_or_none(factory,
             instance.call(
                 "crud.insert_many", "t", [[key, 1] for key in range(first, first + 20_000)], {"noreturn": True}
             )
-        results, connection = [], instance.connect(timeout_s=60)
+        results, connection = [], instance.connect()
 
         def count(results=results, connection=connection):
             while not results or results[-1] == rows:

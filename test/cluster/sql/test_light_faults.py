@@ -138,7 +138,7 @@ def test_no_update_is_lost_or_doubled_and_no_row_is_missed_while_buckets_move(fa
         for emptied, filled in ("default_1", "default_2"), ("default_2", "default_1"):
             db.call("set_weight", filled, 1)
             db.call("set_weight", emptied, 0)
-            wait_until(lambda name=emptied: db.replicaset(name)["buckets"] == 0, f"{emptied} to be empty", 90)
+            wait_until(lambda name=emptied: db.replicaset(name)["buckets"] == 0, f"{emptied} to be empty")
             load.wait_progress()
     wait_settled(db)
     assert not any(load.unknown("n", key) for key in range(ROWS)), "no instance has failed, so each outcome is known"
@@ -156,7 +156,7 @@ def test_no_update_is_lost_or_doubled_and_no_row_is_missed_when_masters_change(f
         outsider.wait_for_failover(name, master)
         load.wait_progress()
         master.start()
-        wait_until(lambda: outsider.in_sync(name) == {master.name, replica.name}, "the old master to be in sync", 60)
+        wait_until(lambda: outsider.in_sync(name) == {master.name, replica.name}, "the old master to be in sync")
         # The restarted instance has none of the plans that the routers have sent to its replicaset.
         retrying(lambda: outsider.call("switchover", name, master.name))
         wait_until(lambda: outsider.replicaset(name)["master"] == master.name, "the old master to be master again")

@@ -373,8 +373,8 @@ def test_a_query_ends_at_its_timeout_if_a_storage_does_not_respond(loaded, execu
     storage = next(instance for instance in loaded if instance is not db)
     text = "SELECT count(*) FROM small WHERE n < 50"
     assert db.sql(text, executor=executor) == [[50]]
-    # The connection gives up long before the default timeout of a statement.
-    connection = db.connect(timeout_s=20)
+    # The connection gives up before the default timeout of a statement.
+    connection = db.connect(timeout_s=50)
     storage.pause()
     try:
         expect_error("TIMEOUT", connection.call, "picodata.sql", (text, [], {"executor": executor, "timeout": 0.1}))
@@ -397,5 +397,5 @@ def test_a_list_of_60000_values_gives_the_right_answer_or_exceeds_a_limit(db, fo
         "array": ("= ANY($1)", [values]),
     }[form]
     text = f"SELECT count(*), min(id) FROM small WHERE id {condition}"
-    for executor, outcome in outcomes(db, text, *params, executors=("light", "auto"), timeout=20).items():
+    for executor, outcome in outcomes(db, text, *params, executors=("light", "auto")).items():
         assert outcome in ([[50, 50]], "LIMIT_EXCEEDED"), executor

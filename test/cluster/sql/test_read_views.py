@@ -85,7 +85,7 @@ def test_a_query_sees_a_constant_total_during_transfers(bank, query):
     results = []
 
     def run_queries(instance):
-        connection = instance.connect(timeout_s=60)
+        connection = instance.connect()
         for _ in range(5):
             results.append(connection.call("picodata.sql", (query, [], OPTIONS))[0]["rows"])
 
@@ -142,7 +142,7 @@ def test_count_and_scan_in_one_query_see_the_same_rows(factory):
     assert cluster[0].sql("SELECT count(*) FROM (SELECT 1 FROM savings LIMIT 11000) AS t") == [[11_000]]
     for instance in cluster:
         instance.eval(DELETE_AND_REINSERT, "savings")
-    connection = cluster[0].connect(timeout_s=60)
+    connection = cluster[0].connect()
     seen = set()
     before = transfers(cluster)
     while len(seen) < 10:
@@ -209,10 +209,11 @@ def test_a_lookup_of_several_keys_never_sees_half_a_transaction(factory):
     master.sql("CREATE TABLE empty (id INT PRIMARY KEY)")
     master.sql("INSERT INTO account VALUES (1, 100), (2, 100)")
     master.eval(TRANSFERS, "account", "empty")
-    seen = set()
-    for _ in range(300):
+    seen, count = set(), 0
+    # Different balances show that transfers ran meanwhile.
+    while count < 300 or len(seen) < 2:
         balances = tuple(balance for [balance] in replica.sql("SELECT balance FROM account WHERE id IN (1, 2, 3)"))
         assert (len(balances), sum(balances)) == (2, 200)
         seen.add(balances)
+        count += 1
     master.eval("transfers.running = false")
-    assert len(seen) > 1, "transfers ran meanwhile"

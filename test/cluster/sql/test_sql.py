@@ -303,7 +303,7 @@ def test_an_instance_without_buckets_has_table_size_estimates(factory):
     def owns_nothing():
         return [r["buckets"] for r in router.status()["replicasets"] if r["name"] == mine] == [0]
 
-    wait_until(owns_nothing, "the router to own no bucket", timeout_s=60)
+    wait_until(owns_nothing, "the router to own no bucket")
     router.sql("CREATE TABLE shop (id INT PRIMARY KEY, name TEXT) DISTRIBUTED GLOBALLY")
     router.sql("CREATE TABLE sale (id INT PRIMARY KEY, shop INT)")
     router.call("crud.insert_many", "shop", [[i, f"s{i}"] for i in range(20)])

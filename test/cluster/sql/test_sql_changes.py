@@ -150,7 +150,7 @@ def test_identity_values_are_unique_across_the_cluster(cluster, table):
     found, errors = [], []
 
     def take(number, instance):
-        connection = instance.connect(timeout_s=60)
+        connection = instance.connect()
         try:
             for _ in range(40):
                 text = "INSERT INTO ticket (who) VALUES (?) RETURNING id"
@@ -179,7 +179,7 @@ def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table
     stop, errors, wrote = threading.Event(), [], []
 
     def work(number, instance):
-        connection = instance.connect(timeout_s=60)
+        connection = instance.connect()
         key = 1000 * (number + 1)
         try:
             while not stop.is_set():

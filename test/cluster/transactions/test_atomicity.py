@@ -162,7 +162,7 @@ class Crashes:
             if not instance.is_running():
                 instance.disconnect()
                 instance.start()
-        self.cluster.wait_ready(60).wait_in_sync(60)
+        self.cluster.wait_ready().wait_in_sync()
 
     def arm(self, failpoint):
         self.file.with_name("next").write_text(f"{failpoint}\n")

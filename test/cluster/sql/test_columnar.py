@@ -50,14 +50,14 @@ def cluster(factory):
 
 
 def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
-    results = [cluster[0].sql(TOTALS)]
+    expected = [[ROWS, sum(id % 100 for id in range(ROWS)), "s9999", 100]]
+    assert cluster[0].sql(TOTALS) == expected
     assert columnar_bytes(cluster) == [0, 0]
     wait_until(lambda: triggers(cluster) == [0, 0], "the trigger of the query's snapshot to go")
-    results.append(cluster[0].sql(TOTALS))
+    assert cluster[0].sql(TOTALS) == expected
     assert triggers(cluster) == [1, 1]
     wait_until_copied(cluster)
-    results.append(cluster[0].sql(TOTALS))
-    assert results == [[[ROWS, sum(id % 100 for id in range(ROWS)), "s9999", 100]]] * 3
+    assert cluster[0].sql(TOTALS) == expected
     # Other columns are added on demand, and a write invalidates only the chunk that contains its row.
     before = columnar_bytes(cluster)
     for _ in range(2):

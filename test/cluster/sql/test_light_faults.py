@@ -151,17 +151,19 @@ def test_no_update_is_lost_or_doubled_and_no_row_is_missed_when_masters_change(f
     cluster.wait_in_sync()
     name, master, replica, outsider = cluster.pick()
     load = Load([replica, outsider])
-    with load.running():
-        master.kill()
-        outsider.wait_for_failover(name, master)
-        load.wait_progress()
-        master.start()
-        wait_until(lambda: outsider.in_sync(name) == {master.name, replica.name}, "the old master to be in sync")
-        # The restarted instance has none of the plans that the routers have sent to its replicaset.
-        retrying(lambda: outsider.call("switchover", name, master.name))
-        wait_until(lambda: outsider.replicaset(name)["master"] == master.name, "the old master to be master again")
-        load.wait_progress()
-    load.check_counters(outsider)
+    try:
+        with load.running():
+            master.kill()
+            outsider.wait_for_failover(name, master)
+            load.wait_progress()
+            master.start()
+            wait_until(lambda: outsider.in_sync(name) == {master.name, replica.name}, "the old master to be in sync")
+            # The restarted instance has none of the plans that the routers have sent to its replicaset.
+            retrying(lambda: outsider.call("switchover", name, master.name))
+            wait_until(lambda: outsider.replicaset(name)["master"] == master.name, "the old master to be master again")
+            load.wait_progress()
+    finally:
+        load.check_counters(outsider)
 
 
 # Moves money from rows of t to the rows of u that they refer to, in transactions, until stopped.

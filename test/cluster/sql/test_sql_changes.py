@@ -229,9 +229,9 @@ def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table
         stop.set()
         for thread in threads:
             thread.join()
-    assert not errors, errors
-    assert wrote
+        assert not errors, errors
     assert cluster[0].sql("SELECT count(*), sum(n) FROM busy WHERE id < 200") == [[200, 200]]
+    assert wrote
 
 
 def test_a_restart_keeps_definitions_and_never_reuses_sequence_values(factory):

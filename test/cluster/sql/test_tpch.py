@@ -1,7 +1,6 @@
 """The 22 TPC-H queries return the same results on three replicasets as on PostgreSQL."""
 
 import pytest
-import tarantool
 
 from harness import postgres, tpch
 from harness.soak import short_and_long
@@ -27,14 +26,8 @@ def test_all_queries_return_the_same_results_as_postgresql(factory, server, tmp_
     tpch.load_postgresql(connection, tmp_path)
     for table, count in counts.items():
         assert cluster[0].sql(f"SELECT count(*) FROM {table}") == [[count]]
-    wrong = []
     for number, text in tpch.queries(scale).items():
         expected = postgres.run(connection, text)
         assert expected, f"query {number} has no answer, so it compares nothing"
-        try:
-            found = tpch.difference(cluster[number % len(cluster)].sql(text), expected)
-        except tarantool.error.DatabaseError as error:
-            found = f"refused: {error}"
-        if found:
-            wrong.append(f"query {number}: {found}")
-    assert not wrong, "\n".join(wrong)
+        found = tpch.difference(cluster[number % len(cluster)].sql(text), expected)
+        assert not found, f"query {number}: {found}"

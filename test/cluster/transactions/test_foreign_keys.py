@@ -240,11 +240,14 @@ def test_concurrent_writers_leave_no_orphan(db, connect, layout, action, rounds)
     def check(_):
         assert reader.sql(f"SELECT * FROM {child} WHERE ref NOT IN (SELECT id FROM {parent})") == []
 
-    run_together([adder(), adder(), remover, check], rounds)
-    check(None)
     # Rows of global tables have no locks, so contention on them is an error.
     allowed = {"done", "FOREIGN_KEY_VIOLATION", *(["CONFLICT"] if layout == "global" else [])}
-    assert {"done"} <= set(results) <= allowed, collections.Counter(results)
+    try:
+        run_together([adder(), adder(), remover, check], rounds)
+        check(None)
+    finally:
+        assert set(results) <= allowed, collections.Counter(results)
+    assert "done" in results, collections.Counter(results)
 
 
 @short_and_long("count", 2000, 200_000)

@@ -131,17 +131,21 @@ def test_faults_cause_no_anomaly(tmp_path, level, seconds):
     with running_cluster(tmp_path, "partitions" not in lacking, has_tiers=False, is_instrumented=True) as running:
         faults = Faults(*running, seed=level, kinds=TRANSACTION_KINDS)
         short = [kind for kind in ("clocks", "moves", "commits", "partitions") if kind not in lacking]
-        history = record_history(faults, level, faults.shuffled_kinds(seconds) if seconds else short)
-        wait_no_locks(faults.cluster[0])
-        found = history.anomalies(faults.cluster[0])
-    print(f"{history.committed_count()} committed; {history.errors}; {faults.injected}; anomalies {list(found)}")
-    assert set(found) <= ALLOWED[level], found
-    assert not NOT_CAUSED_BY_FAULTS.intersection(history.errors), history.errors
+        faults.cluster[0].sql(TABLE)
+        history = History(level)
+        try:
+            record_history(faults, history, faults.shuffled_kinds(seconds) if seconds else short)
+            wait_no_locks(faults.cluster[0])
+        finally:
+            print(f"{history.committed_count()} committed; {history.errors}; {faults.injected}")
+            assert not NOT_CAUSED_BY_FAULTS.intersection(history.errors), history.errors
+            found = history.anomalies(faults.cluster.running()[0])
+            print(f"anomalies {list(found)}")
+            assert set(found) <= ALLOWED[level], found
 
 
-def record_history(faults, level, kinds):
-    faults.cluster[0].sql(TABLE)
-    history, sessions = History(level), []
+def record_history(faults, history, kinds):
+    sessions = []
 
     def connect():
         sessions.append(Session(random.choice(faults.cluster.running())))
@@ -159,4 +163,3 @@ def record_history(faults, level, kinds):
         for kind in kinds:
             faults.inject_fault(kind)
             wait_for_commits()
-    return history

@@ -123,9 +123,12 @@ def test_concurrent_writers_create_no_duplicate_and_lose_no_value(db, connect, u
     def check(_):
         assert duplicates(reader, users) == []
 
-    run_together([*(writer(connect()) for _ in range(3)), check], rounds)
-    # Two calls of the procedure can both find no row to delete, which is a duplicate too.
-    assert {"done"} <= set(results) <= {"done", "DUPLICATE_KEY"}, collections.Counter(results)
+    try:
+        run_together([*(writer(connect()) for _ in range(3)), check], rounds)
+    finally:
+        # Two calls of the procedure can both find no row to delete, which is a duplicate too.
+        assert set(results) <= {"done", "DUPLICATE_KEY"}, collections.Counter(results)
+    assert "done" in results, collections.Counter(results)
     taken = {value for _, value in db.sql(f"SELECT * FROM {users}")}
     for value in range(5):
         result = outcome(db.sql, f"INSERT INTO {users} VALUES (?, ?)", 100 + value, value)

@@ -7,6 +7,7 @@ import pytest
 import tarantool
 
 from harness.errors import error_of
+from harness.settings import changed_settings
 from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, login, sql
 from procedures.helpers import balances
 
@@ -193,26 +194,24 @@ def test_the_number_of_concurrent_procedures_is_limited(bank):
 
 
 def test_a_procedure_that_never_yields_is_interrupted(bank):
-    bank[0].call("set_setting", "lua_busy_max_ms", 50)
-    for body in ("while true do end", "while true do pcall(function() while true do end end) end"):
-        procedure(bank, body)
-        code, message = error_of(bank[0].sql, "CALL t()")
-        assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
-    # A procedure that yields may run longer.
-    procedure(bank, "for _ = 1, 30 do for _ = 1, 1e5 do end require('fiber').sleep(0.005) end return 1")
-    assert bank[0].sql("CALL t()") == [["1"]]
-    bank[0].call("set_setting", "lua_busy_max_ms", None)
+    with changed_settings(bank[0], lua_busy_max_ms=50):
+        for body in ("while true do end", "while true do pcall(function() while true do end end) end"):
+            procedure(bank, body)
+            code, message = error_of(bank[0].sql, "CALL t()")
+            assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
+        # A procedure that yields may run longer.
+        procedure(bank, "for _ = 1, 30 do for _ = 1, 1e5 do end require('fiber').sleep(0.005) end return 1")
+        assert bank[0].sql("CALL t()") == [["1"]]
 
 
 def test_a_procedure_named_like_an_internal_script_is_interrupted(bank):
     name = '"picodata.internal_job"'
-    bank[0].call("set_setting", "lua_busy_max_ms", 50)
-    # The loop ends by itself, so that a failure does not hang the instance.
-    procedure(bank, "for _ = 1, 2e9 do end", head=f"{name}()")
-    code, message = error_of(bank[0].sql, f"CALL {name}()")
-    assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
-    bank[0].sql(f"DROP PROCEDURE {name}")
-    bank[0].call("set_setting", "lua_busy_max_ms", None)
+    with changed_settings(bank[0], lua_busy_max_ms=50):
+        # The loop ends by itself, so that a failure does not hang the instance.
+        procedure(bank, "for _ = 1, 2e9 do end", head=f"{name}()")
+        code, message = error_of(bank[0].sql, f"CALL {name}()")
+        assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
+        bank[0].sql(f"DROP PROCEDURE {name}")
 
 
 def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(bank):

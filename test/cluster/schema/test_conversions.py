@@ -50,6 +50,9 @@ def test_a_type_change_loses_no_write_and_corrupts_no_read(cluster, kind):
             seen = [(worker, worker.rounds) for worker in workers]
             wait_until(lambda seen=seen: all(w.failure or w.rounds > rounds for w, rounds in seen), "all to go on")
     finally:
+        # `finish` raises a worker's failure, which must not leave the others running.
+        for worker in workers:
+            worker.done.set()
         for worker in workers:
             worker.finish()
     by_crud, by_sql, inserts = (worker.rounds for worker in workers[:3])

@@ -261,7 +261,7 @@ def test_the_change_is_atomic_when_a_master_dies(cluster, db, failpoint):
     # The outcome is unknown if the dead master was the Raft leader.
     with contextlib.suppress(tarantool.error.DatabaseError):
         client.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
-    (dead,) = [instance for instance in cluster if not instance.is_running()]
+    (dead,) = wait_until(lambda: [instance for instance in cluster if not instance.is_running()], "a master to exit")
     wait_until(lambda: client.call("crud.get", "t", 1), "the key")
     assert_rows_are_found_by_key(client, range(1, ROWS + 1))
     dead.disconnect()

@@ -129,6 +129,8 @@ def test_a_transaction_finds_its_own_rows_and_holds_their_keys(cluster, db):
             assert first.execute("SELECT id FROM t WHERE state = 'new' AND n < 9").fetchall() == [(1,)]
             with pytest.raises(psycopg.errors.LockNotAvailable):
                 second.execute("INSERT INTO t (id, name) VALUES (0, 'MINE')")
+        # COMMIT may return before all replicasets have released its locks.
+        second.execute("SET lock_timeout = 0")
         with pytest.raises(psycopg.errors.UniqueViolation, match=r"Key \(lower\(name\)\)=\(mine\)"):
             second.execute("INSERT INTO t (id, name) VALUES (0, 'MINE')")
         plan = first.execute("EXPLAIN SELECT id FROM t WHERE state = %s AND n < %s", ["new", 9]).fetchall()

@@ -24,6 +24,11 @@ def fill(instance):
     instance.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
 
 
+def stored_counts(cluster):
+    """The sorted numbers of rows in the instances' spaces. A restarted instance may still be catching up."""
+    return sorted(instance.eval("return box.space.t:count()")[0] for instance in cluster)
+
+
 def forget_truncation(master):
     """Puts the master in the state of a crash between the catalog commit and the truncation of its rows."""
     master.eval("box.space._pico_truncations:delete(box.space.t.id)")
@@ -82,8 +87,7 @@ def test_a_promoted_replica_applies_a_missed_truncate_before_it_serves(cluster):
     master.start()
     cluster.wait_ready()
     cluster.wait_in_sync()
-    here = [i.eval("return box.space.t:count()")[0] for i in cluster]
-    assert sorted(here) == sorted([0, 0, elsewhere, elsewhere])
+    wait_until(lambda: stored_counts(cluster) == [0, 0, elsewhere, elsewhere], "only one replicaset to have rows")
 
 
 def truncate(connection, outcome):
@@ -116,7 +120,7 @@ def test_a_truncate_is_atomic_when_a_master_dies_during_it(cluster):
         master.start()
         cluster.wait_ready()
         cluster.wait_in_sync()
-        assert sum(i.eval("return box.space.t:count()")[0] for i in cluster) == 2 * left
+        wait_until(lambda left=left: sum(stored_counts(cluster)) == 2 * left, f"two copies of {left} rows")
 
 
 @pytest.mark.parametrize("where", ["", "DISTRIBUTED GLOBALLY"])

@@ -212,8 +212,11 @@ def test_a_disconnect_releases_locks(db, keys, connect):
 
 
 def test_an_idle_transaction_ends_and_releases_its_locks(db, keys, connect):
-    holder = connect().begin(idle_timeout=1)
-    holder.sql("UPDATE t SET v = 0")
+    holder = connect()
+    # One request, so that a stalled client does not idle before it has the locks.
+    holder.handle = holder.lua("""local handle = picodata.sql('BEGIN', {}, {idle_timeout = 1}).transaction
+        picodata.sql('UPDATE t SET v = 0', {}, {transaction = handle})
+        return handle""")
     # The wait ends before the default idle timeout would release the locks.
     assert db.sql("UPDATE t SET v = v + 1", lock_timeout=50) == 2
     expect_error("NO_SUCH_TRANSACTION", holder.sql, "COMMIT")

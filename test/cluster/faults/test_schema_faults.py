@@ -144,7 +144,7 @@ def test_each_change_is_applied_on_all_instances_or_on_none(factory, rounds):
                 client.worker.done.set()
             for client in clients:
                 client.worker.finish()
-            cluster.wait_ready(60).wait_in_sync(60)
+            cluster.wait_ready().wait_in_sync()
             # This statement waits for any earlier change whose client has given up.
             wait_until(lambda: cluster[0].sql("TRUNCATE t") == 0, "one more change")
             for client in clients:

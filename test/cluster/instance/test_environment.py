@@ -9,6 +9,8 @@ import socket
 import pytest
 import tarantool
 
+from harness.waiting import WAIT_S
+
 
 def start_instance(factory, prefix=(), env=None):
     cluster = factory.cluster(1)
@@ -27,7 +29,7 @@ def db(cluster):
 
 def test_connections_can_exceed_the_soft_open_file_limit(factory):
     instance = start_instance(factory, prefix=["prlimit", "--nofile=128:1024"])
-    clients = [socket.create_connection((instance.host, instance.port), timeout=10) for _ in range(150)]
+    clients = [socket.create_connection((instance.host, instance.port), timeout=WAIT_S) for _ in range(150)]
     assert all(client.recv(9) == b"Tarantool" for client in clients)
     assert instance.eval("return box.snapshot()") == ["ok"]
 

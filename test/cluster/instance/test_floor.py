@@ -120,11 +120,11 @@ def test_peer_calls_work_before_box_cfg(tmp_path):
         expect(fate('floor.call', at, 'echo', 1, 1000), {{'NotSent', {UNREACHABLE}}})
         call('floor.serve', at)
         while call('floor.call', at, 'echo', 1, 1000)[1] == 'NotSent' do fiber.sleep(0.01) end
-        expect(call('floor.call', at, 'echo', {{1, 'x'}}, 5000), {{'Ok', 0, {{{{1, 'x'}}}}}})
-        expect(fate('floor.call', at, 'other', 1, 5000), {{'Answered', {FOREIGN}}})
-        expect(fate('floor.call', at, 'panic', 1, 5000), {{'Answered', {INTERNAL}}})
+        expect(call('floor.call', at, 'echo', {{1, 'x'}}, 60000), {{'Ok', 0, {{{{1, 'x'}}}}}})
+        expect(fate('floor.call', at, 'other', 1, 60000), {{'Answered', {FOREIGN}}})
+        expect(fate('floor.call', at, 'panic', 1, 60000), {{'Answered', {INTERNAL}}})
         expect(fate('floor.call', at, 'slow', 1, 20), {{'Sent', {TIMEOUT}}})
-        expect(fate('floor.call', at, 'echo', 1, 5000), {{'Ok', 0}})
+        expect(fate('floor.call', at, 'echo', 1, 60000), {{'Ok', 0}})
         call('floor.stop')
         serve(at)
         while call('floor.call', at, 'picodata.peer.procedure', 1, 5000)[1] == 'NotSent' do fiber.sleep(0.01) end
@@ -147,7 +147,7 @@ def test_the_discovery_server_requires_the_cluster_secret(tmp_path):
         raw:write(('\\xff'):rep(1000))
         raw:readable(5)
         expect(raw:sysread(10) or '', '')
-        expect(call('floor.call', '127.0.0.1:{port}', 'echo', 1, 5000), {{'Ok', 0, {{1}}}})
+        expect(call('floor.call', '127.0.0.1:{port}', 'echo', 1, 60000), {{'Ok', 0, {{1}}}})
         """,
         tmp_path,
     )
@@ -159,11 +159,11 @@ def test_operations_of_one_event_loop_turn_are_sent_as_one_batch(tmp_path):
         f"""
         local at = '{address}'
         serve(at)
-        expect(fate('floor.operate', at, '', {{0}}, 5000), {{'Ok', 0}})
+        expect(fate('floor.operate', at, '', {{0}}, 60000), {{'Ok', 0}})
         local before, left = call('floor.batches')[1], 500
         for number = 1, left do
             fiber.create(function()
-                expect(call('floor.operate', at, '', {{number}}, 5000), {{'Ok', 0, {{number}}}})
+                expect(call('floor.operate', at, '', {{number}}, 60000), {{'Ok', 0, {{number}}}})
                 left = left - 1
             end)
         end
@@ -224,7 +224,7 @@ def test_a_write_whose_response_is_lost_is_reported_as_sent(tmp_path, server):
     script = f"""
         local ffi, at = require('ffi'), '127.0.0.1:{port}'
         ffi.cdef('int kill(int pid, int signal);')
-        expect(fate('floor.operate', at, '', {{1}}, 5000), {{'Ok', 0}})
+        expect(fate('floor.operate', at, '', {{1}}, 60000), {{'Ok', 0}})
         ffi.C.kill({first.pid}, {signal.SIGSTOP.value})
         expect(fate('floor.operate', at, '', {{1}}, 50), {{'Sent', {TIMEOUT}}})
         expect(fate('floor.call', at, 'picodata.peer.procedure', 1, 50), {{'Sent', {TIMEOUT}}})

@@ -130,6 +130,7 @@ def test_the_whole_cluster_can_restart_and_keep_its_data(factory, how):
 def test_a_killed_leader_is_replaced(factory):
     cluster = factory.cluster(3).start()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    wait_until(lambda: all(i["voter"] for one in cluster for i in one.status()["instances"]), "three voters")
     old = cluster.leader()
     old.kill()
     killed = time.monotonic()

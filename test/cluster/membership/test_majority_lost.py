@@ -31,6 +31,8 @@ def cluster(factory, failpoint):
     gateway.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
     gateway.sql("INSERT INTO g VALUES (1, 10), (2, 20)")
     wait_until(lambda: len(voters(cluster)) == 3, "three voters")
+    # A global write that only the lost voters have does not survive a recovery.
+    cluster.wait_global_writes(gateway)
     return cluster
 
 

@@ -67,16 +67,16 @@ def test_a_spare_replaces_a_member_that_stays_offline(pair_and_spare):
     member.kill()
     wait_for_reason(db, "copies of default_1", "i2 is offline")
     db.call("set_setting", "replace_after_s", 2)
-    wait_until(lambda: in_sync_members(db) == [["i1", "i3"]], "the spare to be in sync", 60)
+    wait_until(lambda: in_sync_members(db) == [["i1", "i3"]], "the spare to be in sync")
     member.start()
-    wait_until(lambda: db.state_of(member) == "Online" and local_rows(member, "t") == [], "i2 to be the spare", 60)
+    wait_until(lambda: db.state_of(member) == "Online" and local_rows(member, "t") == [], "i2 to be the spare")
     wait_settled(db)
 
 
 def test_an_expelled_member_leaves_only_after_the_spare_is_in_sync(pair_and_spare):
     db, member, _ = pair_and_spare
     db.call("expel", member.name)
-    member.exit_code(60)
+    member.exit_code()
     assert in_sync_members(db) == [["i1", "i3"]]
 
 

@@ -51,7 +51,7 @@ def test_the_secret_is_rotated_under_load_without_restarts(factory):
     assert "lacks the present secret" in expect_error("CONFIG", db.call, "rotate_secret")
     assert_accepts_only(cluster, OLD)
 
-    connection = cluster[1].connect(timeout_s=60)
+    connection = cluster[1].connect()
     writer = Worker(lambda n: connection.call("picodata.sql", ("INSERT INTO t VALUES (?)", [n])))
     writer.start()
     wait_until(lambda: writer.rounds > 10 or writer.failure, "writes")

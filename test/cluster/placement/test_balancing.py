@@ -99,7 +99,7 @@ def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(f
     wait_until(lambda: "i2 is blocked: its memtx_memory" in run("status", address(db))[1], "the command to print it")
     wait_for_reason(db, "copies of default_1", "i2 has no memory for the rows of its master")
     db.sql("DELETE FROM t WHERE id > 100")
-    cluster.wait_in_sync(60)
+    cluster.wait_in_sync()
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None
 
 

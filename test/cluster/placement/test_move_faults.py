@@ -22,8 +22,8 @@ class Load:
 
     def __init__(self, reading, writing):
         self.values = [{0} for _ in range(KEYS)]
-        self.reader, self.counter = reading.connect(timeout_s=60), reading.connect(timeout_s=60)
-        self.writer = writing.connect(timeout_s=60)
+        self.reader, self.counter = reading.connect(), reading.connect()
+        self.writer = writing.connect()
         self.workers = [Worker(action) for action in (self.read, self.count, self.write)]
 
     def __enter__(self):
@@ -103,7 +103,7 @@ def test_slices_whose_responses_are_lost_are_resent(factory, engine):
         for relay in relays:
             relay.losing = True
         cluster.add().start()
-        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares")
         for relay in relays:
             relay.losing = False
     load.check(cluster)
@@ -138,7 +138,7 @@ def test_a_move_restarts_after_its_destination_fails(factory, fault):
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()
             cluster.wait_ready()
-        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares")
     load.check(cluster)
 
 
@@ -161,7 +161,7 @@ def test_an_expel_completes_although_one_destination_is_down(factory):
     dead = wait_until(destination, "rows to arrive at another instance")
     dead.kill()
     wait_until(lambda: db.call("balance", "on"), "a leader")
-    assert leaver.exit_code(60) == 0
+    assert leaver.exit_code() == 0
     # Depending on timing, more than one move was on its way to the dead instance.
     status = db.status()
     (down,) = (one["replicaset"] for one in status["instances"] if one["name"] == dead.name)
@@ -172,6 +172,6 @@ def test_an_expel_completes_although_one_destination_is_down(factory):
     expect_error("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
 
     dead.start()
-    wait_until(lambda: is_balanced(db, 3), "the partial copy to be deleted, and rest", 60)
+    wait_until(lambda: is_balanced(db, 3), "the partial copy to be deleted, and rest")
     assert db.sql("SELECT count(*), count(DISTINCT id) FROM t") == [[6000, 6000]]
     assert sum(i.eval("return box.space.t:len()")[0] for i in cluster.running()) == 6000

@@ -19,7 +19,7 @@ def test_a_new_replicaset_receives_its_share_under_load(factory):
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     first.call("crud.insert_many", "t", [[i, 0] for i in range(KEYS)])
     written = [0] * KEYS
-    reader, counter, writer = first.connect(timeout_s=30), second.connect(timeout_s=30), second.connect(timeout_s=30)
+    reader, counter, writer = first.connect(), second.connect(), second.connect()
 
     def read(round_number):
         key = round_number * 7919 % KEYS
@@ -51,7 +51,7 @@ def test_a_new_replicaset_receives_its_share_under_load(factory):
     def shares():
         return sorted(r["buckets"] for r in first.status()["replicasets"])
 
-    wait_until(lambda: failed() or shares() == [1000, 1000, 1000], "equal shares", timeout_s=90)
+    wait_until(lambda: failed() or shares() == [1000, 1000, 1000], "equal shares")
     after = [w.rounds for w in workers]
     wait_until(lambda: failed() or all(w.rounds > r + 20 for w, r in zip(workers, after, strict=True)), "work after")
     for worker in workers:
@@ -79,7 +79,7 @@ def test_large_statements_succeed_while_buckets_move(factory, statement):
     # Use many small moves, so that one statement overlaps several.
     first.call("set_setting", "move_buckets_max", 20)
     slowest = [0.0]
-    connection = cluster[1].connect(timeout_s=60)
+    connection = cluster[1].connect()
 
     def change(_):
         began = time.monotonic()
@@ -91,7 +91,7 @@ def test_large_statements_succeed_while_buckets_move(factory, statement):
     worker.start()
     wait_until(lambda: worker.failure or worker.rounds > 2, "changes before the move")
     cluster.add().start()
-    wait_until(lambda: worker.failure or is_balanced(first), "equal shares", timeout_s=90)
+    wait_until(lambda: worker.failure or is_balanced(first), "equal shares")
     worker.finish()
     print(f"{worker.rounds} changes, the slowest took {slowest[0]:.2f} s")
     for instance in cluster:
@@ -104,7 +104,7 @@ def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(factory):
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     text = "x" * 2000
     first.call("crud.insert_many", "t", [[i, text] for i in range(KEYS)])
-    writer, emptier = first.connect(timeout_s=30), second.connect(timeout_s=60)
+    writer, emptier = first.connect(), second.connect()
     acknowledged, kept_from = [KEYS - 1], [0]
 
     def write(_):
@@ -134,7 +134,7 @@ def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(factory):
 
     wait_until(lambda: failed() or all(w.rounds > 2 for w in workers), "work before the move")
     cluster.add().start()
-    wait_until(lambda: failed() or is_balanced(first), "equal shares", timeout_s=90)
+    wait_until(lambda: failed() or is_balanced(first), "equal shares")
     # Stop in reverse order: the truncating worker waits for rows from the writer.
     for worker in reversed(workers):
         worker.finish()
@@ -153,5 +153,5 @@ def test_buckets_are_distributed_in_proportion_to_weights(factory):
     def buckets():
         return {r["name"]: r["buckets"] for r in cluster[0].status()["replicasets"]}
 
-    wait_until(lambda: buckets() == {names[0]: 2000, names[1]: 1000}, "shares of two and one", timeout_s=90)
+    wait_until(lambda: buckets() == {names[0]: 2000, names[1]: 1000}, "shares of two and one")
     assert cluster[1].sql("SELECT count(*), sum(v) FROM t") == [[KEYS, KEYS * (KEYS - 1) // 2]]

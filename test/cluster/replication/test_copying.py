@@ -18,7 +18,7 @@ class Writer(threading.Thread):
 
     def __init__(self, instance):
         super().__init__(daemon=True)
-        self.connection, self.ids, self.done = instance.connect(timeout_s=30), [], threading.Event()
+        self.connection, self.ids, self.done = instance.connect(), [], threading.Event()
 
     def run(self):
         key = 1_000

@@ -42,7 +42,7 @@ def stop_following(replica):
 class Write(threading.Thread):
     def __init__(self, instance, table, row):
         super().__init__(daemon=True)
-        self.connection, self.words, self.error = instance.connect(timeout_s=60), (table, row), None
+        self.connection, self.words, self.error = instance.connect(), (table, row), None
         self.start()
 
     def run(self):

@@ -213,7 +213,7 @@ def test_an_instance_whose_copy_fails_tries_again(factory):
     assert "discards its data" in old.log()
     donor.kill()
     wait_until(lambda: rest.replicaset(name)["master"] == rest.name, "a third master")
-    wait_until(lambda: rest.in_sync(name) == {rest.name, old.name}, "the old master in sync", 60)
+    wait_until(lambda: rest.in_sync(name) == {rest.name, old.name}, "the old master in sync")
     assert old.eval("return box.space.t:count()")[0] == ROWS - 1
     assert "failed and will be retried" in old.log()
 
@@ -324,7 +324,7 @@ def test_a_write_waits_until_min_in_sync_members_have_it(cluster):
     a.kill()
     wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        writing = pool.submit(gateway.connect(timeout_s=90).call, "picodata.crud.replace", ("t", [key, 2]))
+        writing = pool.submit(gateway.connect().call, "picodata.crud.replace", ("t", [key, 2]))
         row = f"local row = box.space.t:get{{require('picodata').bucket_id('t', {key}), {key}}} return row[#row]"
         wait_until(lambda: b.eval(row) == [2], "the write to be in the log of its master")
         a.start()

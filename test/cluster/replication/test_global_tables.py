@@ -92,7 +92,7 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     is_over, written, lock = threading.Event(), [0], threading.Lock()
 
     def write(number):
-        connection, key = cluster[number].connect(timeout_s=60), number * 1_000_000
+        connection, key = cluster[number].connect(), number * 1_000_000
         while not is_over.is_set():
             key += 1
             try:

@@ -48,7 +48,7 @@ class Writer(threading.Thread):
 
     def __init__(self, instance, number, step):
         super().__init__(daemon=True)
-        self.connection, self.number, self.step = instance.connect(timeout_s=60), number, step
+        self.connection, self.number, self.step = instance.connect(), number, step
         self.acknowledged, self.done = [], threading.Event()
 
     def run(self):

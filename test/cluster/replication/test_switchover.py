@@ -21,9 +21,7 @@ class Writers:
     def __init__(self, instance, count=8):
         self.errors, self.written, self.is_over = [], itertools.count(), threading.Event()
         self.total = 0
-        self.threads = [
-            threading.Thread(target=self.write, args=(instance.connect(timeout_s=60), n)) for n in range(count)
-        ]
+        self.threads = [threading.Thread(target=self.write, args=(instance.connect(), n)) for n in range(count)]
         for thread in self.threads:
             thread.daemon = True
             thread.start()
@@ -63,7 +61,7 @@ def lost_acknowledgement(factory):
     master.call("set_setting", "offline_after_ms", 600_000)
     relay.acknowledging.clear()
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        writing = pool.submit(master.connect(timeout_s=60).call, "picodata.crud.replace", ("t", [1, 1]))
+        writing = pool.submit(master.connect().call, "picodata.crud.replace", ("t", [1, 1]))
         try:
             wait_until(lambda: replica.eval("return box.space.t:count()") == [1], "the replica to have the row")
             time.sleep(0.3)  # Lets the master report to the leader that its replica lacks the row.

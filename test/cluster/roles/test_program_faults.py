@@ -252,7 +252,7 @@ def test_running_tasks_idempotency_keys_and_schedules_survive_a_failover_or_buck
         master.kill()
     else:
         db.call("set_weight", name, 0)
-        wait_until(lambda: db.replicaset(name)["buckets"] == 0, "the move", 60)
+        wait_until(lambda: db.replicaset(name)["buckets"] == 0, "the move")
     assert run(db, "w.add", key, idempotency_key="k") == done
     assert db.call("task.finish", token)["state"] == "done"
     db.eval("rawset(_G, 'go', true)")
@@ -312,7 +312,7 @@ def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(facto
     wait_finished(db, causes[12])
     db.call("task.set_queue", "narrow", {"waiting_max": 100})
     db.call("task.resume", "narrow")
-    wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)
+    wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups")
 
 
 def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(factory, tmp_path):

@@ -8,6 +8,7 @@ import pytest
 from harness import ports, wait_until
 from harness.errors import expect_error
 from harness.programs import deploy
+from harness.waiting import WAIT_S
 from harness.workers import Worker
 
 # Replies to each line with the version, until the client disconnects.
@@ -26,7 +27,7 @@ def serving(port, library="require('socket')"):
 
 
 def connect(port):
-    return socket.create_connection(("127.0.0.1", port), timeout=30)
+    return socket.create_connection(("127.0.0.1", port), timeout=WAIT_S)
 
 
 def version_at(connection):

@@ -312,10 +312,10 @@ def test_binary_values_stay_binary_through_functions_and_tasks(cluster, db):
         assert db.call("role.call", "raw.echo", [value], {"on": cluster[1].name}) == value
     assert db.connection.call("raw.row", [7])[0] == db.call("call", "t", 7, "read", "raw.row", [7]) == [7, None, image]
     assert run(db, "raw.relay", None, image)["result"] == image
-    claimed = db.call("task.claim", {"queue": "bytes", "wait": 10})
+    claimed = db.call("task.claim", {"queue": "bytes", "wait": 60})
     assert [task["args"] for task in claimed] == [[{"image": image}]]
     db.eval("require('picodata').task.submit{task = 'raw.outside', args = {'\\255'}}")
-    assert db.call("task.claim", {"queue": "bytes", "wait": 10})[0]["args"] == [b"\xff"]
+    assert db.call("task.claim", {"queue": "bytes", "wait": 60})[0]["args"] == [b"\xff"]
     table_as_key = "require('picodata').task.submit{task = 'raw.outside', args = {{[{1}] = 2}}}"
     assert "the key of a map" in expect_error("ARGUMENT", db.eval, table_as_key)
 

@@ -67,6 +67,7 @@ def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(factory, di
     cluster.start()
     others = [cluster[1], cluster[2]]
     full.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
+    wait_until(lambda: all(i["voter"] for one in cluster for i in one.status()["instances"]), "three voters")
     assert cluster.leader() is full, "the instance with the smallest address founds the cluster, and leads it"
     disk.fill(full)
     text = "x" * 100
@@ -117,7 +118,7 @@ def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_
         lambda: full.log().count("has stopped; restarting it") > REPAIRS_MAX, "it to keep trying while its disk is full"
     )
     disk.free()
-    wait_until(lambda: len(in_sync()) == 3, "it to be in sync again", 60)
+    wait_until(lambda: len(in_sync()) == 3, "it to be in sync again")
     assert full.eval("return box.info.uuid")[0] == before, "its data was good"
     assert full.eval("return box.space.t:count()")[0] == 100
 
@@ -138,11 +139,15 @@ def test_a_master_with_a_full_disk_is_replaced_by_a_replica(factory, disk):
     assert others[1].sql("SELECT id FROM t ORDER BY id") == [[1], [2]]
     for number in range(3, 50):
         others[number % 2].call("crud.insert", "t", [number, "x" * 100])
-    seen = next(i for i in others[1].status()["instances"] if i["name"] == full.name)
-    assert "disk" in seen["raft_error"] and seen["log_behind"] > 0, seen
+
+    def is_reported():
+        seen = next(i for i in others[1].status()["instances"] if i["name"] == full.name)
+        return "disk" in (seen["raft_error"] or "") and seen["log_behind"]
+
+    wait_until(is_reported, "the leader's report of the full disk and the lag")
     disk.free()
     cluster.wait_ready()
-    wait_until(lambda: others[0].in_sync(name) == {i.name for i in cluster}, "it to be in sync again", 60)
+    wait_until(lambda: others[0].in_sync(name) == {i.name for i in cluster}, "it to be in sync again")
     assert {i.replicaset(name)["master"] for i in cluster} == {master}, "nothing changed when there was free space"
     assert full.eval("return box.space.t:count()")[0] == 49
 

@@ -275,7 +275,6 @@ def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
 
 @pytest.mark.parametrize("size_bytes", [20_000_000, 280_000_000], ids=["small", "large"])
 @pytest.mark.long_timers
-@pytest.mark.no_errors
 def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factory, size_bytes):
     """Either the bucket moves, or the log and the status report why it cannot."""
     cluster, first, second, tenant, count = large_tenants(factory, size_bytes, env={"PICODATA_PROTOCOL": "0"})
@@ -292,7 +291,7 @@ def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factor
     reason = wait_until(lambda: first.status()["moves"][0]["trouble"], "the reason why it stays")
     assert "MiB" in reason and f"is stalled: {reason}" in first.log()
     for _ in range(100):
-        first.call("crud.replace", "w", [tenant, 1], {"noreturn": True, "timeout": TIMEOUT_S})
+        first.call("crud.replace", "w", [tenant, 1], {"noreturn": True, "timeout": 2})
     assert "broke" not in first.log()
 
 

@@ -181,7 +181,7 @@ def test_a_long_first_statement_does_not_slow_down_those_after_it(pg_instance, c
     before_s = pg_instance.cpu_s()
     assert [message.type for message in client.until_ready()] == ["C"] * (1 + count) + ["Z"]
     # Reading the first statement for each of the others would take minutes. Processor time leaves out stalls.
-    assert pg_instance.cpu_s() - before_s < 60
+    assert pg_instance.cpu_s() - before_s < 30
 
 
 def test_a_message_may_arrive_byte_by_byte(client):

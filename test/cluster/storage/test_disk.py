@@ -37,9 +37,9 @@ def test_a_full_disk_refuses_writes_until_space_is_freed(factory, disk):
         with pytest.raises(tarantool.error.DatabaseError):
             instance.call("crud.replace", "g", [1, text])
     # A call that waited for this timeout would outlast its socket.
-    patient = {"timeout": 5 * WAIT_S}
-    expect_disk_full(instance, "crud.replace", "g", [1, text], patient)
-    expect_disk_full(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)", [], patient)
+    long_timeout = {"timeout": 5 * WAIT_S}
+    expect_disk_full(instance, "crud.replace", "g", [1, text], long_timeout)
+    expect_disk_full(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)", [], long_timeout)
     expect_disk_full(instance, "set_setting", "sql_rows_max", 1000)
     for table in "tvg":
         assert instance.sql(f"SELECT * FROM {table} ORDER BY id") == [[1, "a"], [2, "b"]]

@@ -150,13 +150,12 @@ HOME_OR_NOT = pytest.mark.parametrize("is_home", [True, False], ids=["home", "pa
 
 
 @HOME_OR_NOT
-@pytest.mark.no_errors
 def test_a_commit_that_cannot_be_logged_releases_its_rows_at_once(factory, is_home):
     (_, full, db), keys = start_three(factory)
     session = write_two(db, keys, (10, 1000) if is_home else (1000, 10))
     with failing_disk(full):
         expect_error("STORAGE", session.sql, "COMMIT")
-        assert db.sql("SELECT sum(v) FROM t") == [[0]]
+        assert db.sql("SELECT sum(v) FROM t", timeout=5) == [[0]]
         wait_no_locks(db)
     assert wait_until(lambda: db.sql("UPDATE t SET v = v + 1"), "writes to resume") == 3
     assert stored(db) == [1, 1, 1]

@@ -19,12 +19,18 @@ FILL = """
 
 
 class SmallDisk:
-    """A small tmpfs that a test can fill."""
+    """A small tmpfs that a test can fill. It is unmounted at the end of a `with` block."""
 
     def __init__(self, path):
         self.path = path
         path.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MB}m", "tmpfs", path], check=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        subprocess.run(["umount", "--lazy", self.path], check=True)
 
     def fill(self, instance):
         with open(self.path / "filler", "wb", buffering=0) as filler, contextlib.suppress(OSError):

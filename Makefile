@@ -183,7 +183,14 @@ test-cluster: ## run the tests on real processes; needs `make deps-tests build-t
 	@test -x $(PYTHON) -a -e $(BUILD)/checksum.so || \
 		{ echo "The cluster tests are not built: run 'make deps-tests build-tests' first." >&2; exit 1; }
 	cd $(ROOT)/test/cluster && PICODATA_TEST_SEED=$(TEST_SEED) PYTHONHASHSEED=$(TEST_SEED) \
-		$(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
+		$(PYTHON) -m gate -n $(TEST_JOBS) $(TEST)
+
+.PHONY: stress
+# The commit that `make stress` compares the working tree with, and its number of runs.
+SINCE ?= main
+RUNS ?= 5
+stress: deps-tests build-tests ## run the cluster tests changed SINCE=main, RUNS=5 times beside two busy loops
+	cd $(ROOT)/test/cluster && $(PYTHON) -m gate.stress --since '$(SINCE)' --runs $(RUNS) --jobs $(TEST_JOBS) -- $(TEST)
 
 .PHONY: soak soak-unit soak-cluster soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
@@ -259,6 +266,7 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.imports | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.pg | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.metrics | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.response_times | tee -a $(BUILD)/bench.md
 
 # The scale factor of `make tpch`: 1 is six million line items.
 SF ?= 1

@@ -4,7 +4,6 @@ import functools
 import os
 import random
 import shutil
-import subprocess
 
 import pytest
 
@@ -20,7 +19,7 @@ LOG_TAIL_CHARS = 6000
 _open_factories = []
 
 
-def _factory(folder, settings=None):
+def _factory(folder, settings):
     factory = ClusterFactory(folder, settings)
     _open_factories.append(factory)
     yield factory
@@ -37,8 +36,9 @@ def _seeded(request):
 
 
 @pytest.fixture
-def factory(tmp_path):
-    yield from _factory(tmp_path)
+def factory(request, tmp_path):
+    """Its clusters keep the default timers, unless the test has the marker `long_timers`."""
+    yield from _factory(tmp_path, LONG_TIMERS if request.node.get_closest_marker("long_timers") else None)
 
 
 @pytest.fixture(scope="module")
@@ -60,9 +60,8 @@ def cluster(shared_factory):
 def disk(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("only root can make a small file system to fill")
-    disk = SmallDisk(tmp_path / "disk")
-    yield disk
-    subprocess.run(["umount", "--lazy", disk.path], check=True)
+    with SmallDisk(tmp_path / "disk") as disk:
+        yield disk
 
 
 @pytest.fixture

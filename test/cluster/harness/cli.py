@@ -10,6 +10,7 @@ import subprocess
 import termios
 
 from harness import PASSWORD, ROOT, environment
+from harness.waiting import WAIT_S
 
 PROGRAM = ROOT / "lua" / "bin" / "picodata"
 
@@ -23,7 +24,7 @@ def run(*words, program=PROGRAM, text="", env=None, cwd=None):
         cwd=cwd,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=WAIT_S,
     )
     return done.returncode, done.stdout, done.stderr
 
@@ -67,7 +68,7 @@ class Terminal:
         """Waits until the terminal shows the text, and returns the output from the previous wait up to there."""
         while text not in self.unread:
             try:
-                more = select.select([self.fd], [], [], 30)[0] and os.read(self.fd, 4096)
+                more = select.select([self.fd], [], [], WAIT_S)[0] and os.read(self.fd, 4096)
             except OSError:  # The program has ended.
                 more = None
             assert more, f"waited for {text!r}, and it shows {self.unread!r}"

@@ -5,7 +5,7 @@ import signal
 
 from harness import ports
 from harness.instance import Instance
-from harness.waiting import WAIT_S, wait_until
+from harness.waiting import WAIT_S, ClusterNotReady, wait_until
 
 # Settings under which a stalled process causes neither a failover nor a lost lease.
 LONG_TIMERS = {"offline_after_ms": 20_000, "lease_ms": 10_000}
@@ -81,7 +81,7 @@ class Cluster:
     def wait_ready(self, timeout_s=WAIT_S):
         """Waits until every running instance sees all of them online, a leader, and all buckets with masters."""
         for instance in self.running():
-            self.wait_on(instance, lambda i: self._is_ready(i.status()), "a ready cluster", timeout_s)
+            self.wait_on(instance, lambda i: self._is_ready(i.status()), "a ready cluster", timeout_s, ClusterNotReady)
         return self
 
     def is_ready(self):
@@ -101,7 +101,7 @@ class Cluster:
             return max(shares) - min(shares) <= 1
 
         for instance in self.running():
-            self.wait_on(instance, balanced, "equal shares of the buckets", timeout_s)
+            self.wait_on(instance, balanced, "equal shares of the buckets", timeout_s, ClusterNotReady)
         return self
 
     def wait_in_sync(self, timeout_s=WAIT_S):
@@ -112,7 +112,7 @@ class Cluster:
             replicasets = [i["replicaset"] for i in status["instances"] if i["state"] != "Expelled"]
             return all(len(r["in_sync"]) == replicasets.count(r["name"]) for r in status["replicasets"])
 
-        wait_until(all_in_sync, "all members to be in sync", timeout_s)
+        wait_until(all_in_sync, "all members to be in sync", timeout_s, ClusterNotReady)
 
     def wait_one_schema(self, timeout_s=WAIT_S):
         """Waits until all running instances report the same Tarantool schema, and it matches the catalog."""
@@ -129,11 +129,15 @@ class Cluster:
     def wait_global_writes(self, writer):
         """Waits until all running instances have the writes to global tables that were made through `writer`."""
         applied = writer.status()["raft_applied"]
+
+        def has_applied(instance):
+            return instance.status()["raft_applied"] >= applied
+
         for instance in self.running():
             if instance is not writer:
-                self.wait_on(instance, lambda i: i.status()["raft_applied"] >= applied, "the Raft log to arrive")
+                self.wait_on(instance, has_applied, "the Raft log to arrive", expired=ClusterNotReady)
 
-    def wait_on(self, instance, condition, what, timeout_s=WAIT_S):
+    def wait_on(self, instance, condition, what, timeout_s=WAIT_S, expired=AssertionError):
         """Waits for a condition on one instance; fails at once if its process exits."""
 
         def checked():
@@ -141,7 +145,7 @@ class Cluster:
                 raise AssertionError(f"{instance.name} ended with {instance.process.poll()} during the wait for {what}")
             return condition(instance)
 
-        return wait_until(checked, f"{what} on {instance.name}", timeout_s)
+        return wait_until(checked, f"{what} on {instance.name}", timeout_s, expired)
 
     def leader(self):
         """Waits until all running instances agree on the Raft leader, and returns it."""
@@ -150,7 +154,7 @@ class Cluster:
             leaders = {i.status()["leader"] for i in self.running()}
             return leaders.pop() if len(leaders) == 1 else None
 
-        return self.by_name(wait_until(agreed, "one leader"))
+        return self.by_name(wait_until(agreed, "one leader", expired=ClusterNotReady))
 
     def master_of(self, replicaset):
         return self.by_name(self.running()[0].replicaset(replicaset)["master"])

@@ -12,7 +12,8 @@ import subprocess
 import tarantool
 
 from harness import ports
-from harness.waiting import WAIT_S, wait_until
+from harness.crashes import CrashMonitor
+from harness.waiting import WAIT_S, ClusterNotReady, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PASSWORD = "secret"
@@ -119,6 +120,7 @@ class Instance:
         self.address = self.config["listen"]
         self.log_path = self.folder / f"{self.name}.log"
         self.process = None
+        self._monitor = None
         self._connection = None
 
     def startup_script(self):
@@ -130,6 +132,7 @@ class Instance:
         script = self.folder / f"{self.name}.lua"
         script.write_text(self.startup_script())
         with open(self.log_path, "ab") as log:
+            offset = log.tell()
             self.process = subprocess.Popen(
                 [*self.prefix, "tarantool", str(script)],
                 cwd=self.folder,
@@ -139,6 +142,7 @@ class Instance:
                 stderr=subprocess.STDOUT,
                 preexec_fn=die_with_parent,
             )
+        self._monitor = CrashMonitor(self.name, self.process, self.log_path, offset)
         return self
 
     def is_running(self):
@@ -160,8 +164,11 @@ class Instance:
     def _end(self, number, timeout_s):
         self.disconnect()
         if self.is_running():
+            self._monitor.planned_statuses.add(-number)
             self.process.send_signal(number)
             self.process.wait(timeout_s)
+        if self._monitor:
+            self._monitor.scan_log()
 
     def pause(self):
         """Sends SIGSTOP and waits until all threads have stopped."""
@@ -173,8 +180,10 @@ class Instance:
         self.process.send_signal(signal.SIGCONT)
 
     def exit_code(self, timeout_s=WAIT_S):
-        """Waits for the process to exit by itself, and returns its exit code."""
-        return self.process.wait(timeout_s)
+        """Waits for the process to exit by itself, and returns its exit code. This makes the exit a planned one."""
+        status = self.process.wait(timeout_s)
+        self._monitor.planned_statuses.add(status)
+        return status
 
     def log(self):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
@@ -242,7 +251,7 @@ class Instance:
             replicaset = self.replicaset(name)
             return replicaset["master"] not in (None, old.name) and old.name not in replicaset["in_sync"]
 
-        wait_until(has_failed_over, f"a failover from {old.name}")
+        wait_until(has_failed_over, f"a failover from {old.name}", expired=ClusterNotReady)
 
     def resident_bytes(self):
         """The size of the process in physical memory."""

@@ -4,6 +4,7 @@ import itertools
 import threading
 
 from harness import wait_until
+from harness.waiting import WAIT_S
 
 MIB = 1 << 20
 FILL = """local name, first, last, bytes, tenant = ...
@@ -34,7 +35,7 @@ def wait_for_reason(db, name, words):
     return wait_until(lambda: words in pending_work(db)[name]["why"], f"'{name}' to say '{words}'", 60)
 
 
-def wait_settled(db, timeout_s=90):
+def wait_settled(db, timeout_s=WAIT_S):
     """Waits until the cluster has no pending work."""
 
     def is_at_rest():

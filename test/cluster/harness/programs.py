@@ -3,6 +3,7 @@
 import json
 
 from harness import wait_until
+from harness.waiting import WAIT_S
 
 # `note` appends an event to a list outside the role's sandbox, which `notes` reads.
 PRELUDE = """local fiber, role = require('fiber'), {functions = {}, tasks = {}}
@@ -33,7 +34,7 @@ class Client:
     """A separate connection, with the same `call` and `sql` methods as an instance."""
 
     def __init__(self, instance, user="admin", password=None):
-        self.connection = instance.connect(user, password, timeout_s=90)
+        self.connection = instance.connect(user, password)
 
     def call(self, function, *args):
         return self.connection.call(f"picodata.{function}", args)[0]
@@ -65,14 +66,14 @@ def task_spec(task, key=None, *args, table="t", **options):
 
 def wait_finished(instance, task_id):
     """Waits until a task has finished and returns it, retrying through cluster faults."""
-    return wait_until(lambda: instance.call("task.wait", task_id, {"timeout": 5}), "the end of a task", 60)
+    return wait_until(lambda: instance.call("task.wait", task_id, {"timeout": 5}), "the end of a task")
 
 
 def wait_for_state(instance, task_id, state):
     return wait_until(lambda: (task := instance.call("task.get", task_id))["state"] == state and task, state)
 
 
-def wait_idle(instance, timeout_s=60):
+def wait_idle(instance, timeout_s=WAIT_S):
     text = "SELECT count(*) FROM _pico_task WHERE state IN ('waiting', 'running')"
     wait_until(lambda: instance.sql(text) == [[0]], "all tasks to end", timeout_s)
 

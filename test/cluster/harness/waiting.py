@@ -9,7 +9,11 @@ WAIT_S = 120
 POLL_S = 0.02
 
 
-def wait_until(condition, what, timeout_s=WAIT_S):
+class ClusterNotReady(Exception):
+    """A wait for a state of the cluster has expired. The gate takes this for a stall, so no wait for data raises it."""
+
+
+def wait_until(condition, what, timeout_s=WAIT_S, expired=AssertionError):
     """Polls `condition` and returns its first true result. Connector, OS and lookup errors count as 'not yet'."""
     deadline = time.monotonic() + timeout_s
     last = None
@@ -22,5 +26,5 @@ def wait_until(condition, what, timeout_s=WAIT_S):
         except (tarantool.error.Error, OSError, KeyError, IndexError) as error:
             last = f"it raised {error!r}"
         if time.monotonic() > deadline:
-            raise AssertionError(f"waited {timeout_s} s for {what}; last {last}")
+            raise expired(f"waited {timeout_s} s for {what}; last {last}")
         time.sleep(POLL_S)

@@ -5,6 +5,8 @@ import time
 
 import tarantool
 
+from harness.waiting import WAIT_S
+
 RETRYABLE = {20201, 20300, 20301, 20302, 20303, 20304, 20305, 20306}
 
 
@@ -21,8 +23,11 @@ class Worker(threading.Thread):
                 self.action(self.rounds)
                 self.rounds += 1
             except Exception as error:  # Kept for the test to raise.
-                self.failure = error
+                self.fail(error)
                 return
+
+    def fail(self, error):
+        self.failure = error
 
     def finish(self):
         self.done.set()
@@ -32,8 +37,8 @@ class Worker(threading.Thread):
 
 
 def retrying(action):
-    """Runs an action, retrying for up to 10 seconds on transient errors such as no master or a locked bucket."""
-    deadline = time.monotonic() + 10
+    """Runs an action, retrying for up to WAIT_S on transient errors such as no master or a locked bucket."""
+    deadline = time.monotonic() + WAIT_S
     while True:
         try:
             return action()

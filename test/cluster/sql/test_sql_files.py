@@ -13,6 +13,7 @@ import pytest
 import tarantool
 
 from harness import ROOT, pg, pg_text, postgres, slt
+from harness.stalls import is_stall
 
 # Error names by code, from the documentation.
 CODES = {
@@ -34,6 +35,8 @@ def run_over_iproto(executor, record, instance):
     try:
         result = instance.call("sql", record.sql, [], {"executor": executor})
     except tarantool.error.DatabaseError as error:
+        if is_stall(error):
+            raise
         if record.kind != "error":
             return f"refused with {error.args[0]}: {error.args[1]}"
         pattern = record.expected[0]
@@ -70,6 +73,8 @@ def run_with_psycopg(record, connection, run=postgres.execute, **options):
     try:
         result = run(connection, record.sql, **options)
     except psycopg.Error as error:
+        if is_stall(error):
+            raise
         is_expected = record.kind == "error" and error.sqlstate not in (None, "XX000")
         return None if is_expected else f"refused: {error}"
     if record.kind == "error":
@@ -108,7 +113,15 @@ def run(cluster, way):
         connection.close()
 
 
+@pytest.fixture
+def dropped_tables(cluster, path):
+    yield
+    for table in slt.created_tables(slt.parse(path)):
+        cluster[0].sql(f"DROP TABLE IF EXISTS {table} CASCADE")
+
+
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
+@pytest.mark.usefixtures("dropped_tables")
 def test_file(cluster, way, run, path):
     records = slt.parse(path)
     if way == "port":
@@ -122,15 +135,13 @@ def test_file(cluster, way, run, path):
     try:
         for number, record in enumerate(records):
             instance = cluster[number % len(cluster)]
-            reason = run(record, instance)
+            if reason := run(record, instance):
+                wrong.append(f"{record} on {instance.name}\n{record.sql}\n{reason}")
             if has_global_tables and not record.sql.lstrip().upper().startswith("SELECT"):
                 cluster.wait_global_writes(instance)
-            if reason:
-                wrong.append(f"{record} on {instance.name}\n{record.sql}\n{reason}")
     finally:
-        for table in slt.created_tables(records):
-            cluster[0].sql(f"DROP TABLE IF EXISTS {table} CASCADE")
-    assert not wrong, f"{len(wrong)} of {len(records)} records:\n\n" + "\n\n".join(wrong[:20])
+        # A later timeout must not hide a wrong result.
+        assert not wrong, f"{len(wrong)} of {len(records)} records:\n\n" + "\n\n".join(wrong[:20])
 
 
 @pytest.mark.parametrize("path", [p for p in FILES if slt.parse(p, "postgresql")], ids=lambda p: p.stem)

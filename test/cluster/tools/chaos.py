@@ -403,8 +403,8 @@ class Chaos(Faults):
             if len(history) == REGISTER_OPERATIONS_MAX:
                 self.generation[slot] += 1
 
-    def run(self, faults, clients=6):
-        """Injects the given kinds of faults one after another; None means a random kind."""
+    def run(self, faults, is_enough, clients=6):
+        """Runs the clients during `inject_faults`, and checks their results even if the cluster does not recover."""
         kinds = list(
             itertools.islice(itertools.cycle([RegisterClient, RegisterClient, SetClient, BankClient]), clients)
         )
@@ -416,16 +416,31 @@ class Chaos(Faults):
         threads = self.clients = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
-        for kind in faults:
-            time.sleep(self.rng.uniform(0.5, 2.0))
-            self.inject_fault(kind)
-        self.is_over.set()
-        for thread in threads:
-            thread.join(2 * CALL_TIMEOUT_S)
+        try:
+            self.inject_faults(faults, is_enough)
+        finally:
+            self.is_over.set()
+            for thread in threads:
+                thread.join(2 * CALL_TIMEOUT_S)
+            self.check_results(threads)
         self.cluster.wait_ready(SETTLE_S)
         self.cluster.wait_in_sync(SETTLE_S)
-        self.check_results(threads)
         return self.report
+
+    def inject_faults(self, kinds, is_enough):
+        """Injects the kinds of faults one after another; None means a random kind. On a slow machine it repeats the
+        last kind until `is_enough(report)`."""
+        kind = None
+        for kind in kinds:
+            self.pause_and_inject(kind)
+        for _ in random_faults(SETTLE_S):
+            if is_enough(self.report):
+                break
+            self.pause_and_inject(kind)
+
+    def pause_and_inject(self, kind):
+        time.sleep(self.rng.uniform(0.5, 2.0))
+        self.inject_fault(kind)
 
     def settle(self):
         super().settle()
@@ -450,14 +465,14 @@ class Chaos(Faults):
             sent = set().union(*(thread.sent for thread in sets))
             self.report.lost += [(table, key) for key in sorted(acknowledged - found)]
             self.report.invented += [(table, key) for key in sorted(found - sent)]
-        if self.is_heavy:
-            self.check_global_rows()
-        if self.has_tiers:
-            self.check_no_stale_rows()
         for branch in range(4):
             rows = gateway.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
             if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
                 self.report.wrong_sums.append((branch, [row[2] for row in rows]))
+        if self.is_heavy:
+            self.check_global_rows()
+        if self.has_tiers:
+            self.check_no_stale_rows()
 
     def check_no_stale_rows(self):
         """Checks that all moves finish and that no stale copy of a row remains."""
@@ -508,14 +523,19 @@ def main():
         sys.exit(2)
 
 
-def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False):
+def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False, is_enough=lambda report: True):
     """Runs a complete chaos test in a folder and returns its report."""
     # Tarantool keeps a 16 MiB slab for each size class that large rows have ever used.
     memory = {"memtx_memory": 3 << 30} if is_heavy else {}
     with running_cluster(folder, with_network, has_tiers, **memory) as (cluster, net):
         chaos = Chaos(cluster, net, seed, is_heavy)
         chaos.prepare()
-        return chaos.run(faults)
+        try:
+            return chaos.run(faults, is_enough)
+        except Exception:
+            # A timeout must not hide a violation.
+            assert not chaos.report.violations(), str(chaos.report)
+            raise
 
 
 if __name__ == "__main__":

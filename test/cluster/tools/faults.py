@@ -13,8 +13,9 @@ import time
 from harness import Cluster, network, wait_until
 from harness.placement import start_with_tier
 from harness.power import Power
+from harness.waiting import WAIT_S
 
-SETTLE_S = 60
+SETTLE_S = WAIT_S
 CLOCK_OFFSETS_S = [-3600, -61, -2, 0, 2, 61, 3600]
 FAKETIME = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 # Every commit on two replicasets reaches these.
@@ -183,7 +184,7 @@ class Faults:
         wait_until(lambda: not victim.is_running() or "is online" in victim.log()[logged:], "its start", SETTLE_S)
         if not victim.is_running():
             # It had discarded its data and rejoined after the copy was made.
-            assert "the cluster has replaced" in victim.log()[logged:]
+            assert victim.exit_code() == 1 and "the cluster has replaced" in victim.log()[logged:]
             self.replace_itself(victim)
 
     def hand_over(self):

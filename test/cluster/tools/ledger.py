@@ -93,6 +93,7 @@ class Ledger(Chaos):
     def crash(self, handler="crash"):
         Payer(self, -1).submit(handler)
         for victim in wait_until(lambda: [i for i in self.cluster if not i.is_running()], "a process to end", 120):
+            victim.exit_code()
             victim.start()
 
     def hang(self):
@@ -112,16 +113,17 @@ class Ledger(Chaos):
                     self.cluster.wait_ready(SETTLE_S)
                     self.cluster.wait_in_sync(SETTLE_S)
         finally:
+            # Also after a timeout, which must not hide a lost task.
             self.is_over.set()
-        for payer in payers:
-            payer.join(SETTLE_S)
-        # Masters are counted one by one, so a follow-up that moves between two of them can be missed once.
-        for _ in range(2):
-            wait_idle(self.cluster[0], 180)
-        states, report = dict(self.audit(self.cluster[0])), self.report
+            for payer in payers:
+                payer.join(SETTLE_S)
+            states, report = dict(self.audit(self.cluster[0])), self.report
         return f"{states}; calls repeated: {report.unknown + report.refused}; faults: {dict(report.faults)}"
 
     def audit(self, db):
+        # Masters are counted one by one, so a follow-up that moves between two of them can be missed once.
+        for _ in range(2):
+            wait_idle(db, 180)
         db.call("set_setting", "sql_rows_max", 10_000_000)
         text = "SELECT CAST(idempotency_key AS INT), state, error FROM _pico_task WHERE idempotency_key IS NOT NULL"
         tasks, entries, balances = db.sql(text), set(), collections.Counter()

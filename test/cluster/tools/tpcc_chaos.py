@@ -74,11 +74,12 @@ class TpccChaos(Faults):
                 self.wait_for_commits()
                 time.sleep(self.rng.uniform(0, 2))
         finally:
+            # Also after a timeout, which must not hide a lost transaction.
             self.is_over.set()
-        for client in clients:
-            client.join(2 * CALL_TIMEOUT_S)
-            assert not client.is_alive(), f"{client.number} does not end"
-        self.check_at_rest(loaded, [client for client in clients if isinstance(client, tpcc_load.Terminal)])
+            for client in clients:
+                client.join(2 * CALL_TIMEOUT_S)
+                assert not client.is_alive(), f"{client.number} does not end"
+            self.check_at_rest(loaded, [client for client in clients if isinstance(client, tpcc_load.Terminal)])
 
     def check_at_rest(self, loaded, terminals):
         db = self.cluster[0]
@@ -105,6 +106,9 @@ def run(folder, seed, kinds=None, seconds=0, pause_ms=PAUSE_MS):
         chaos = TpccChaos(*running, seed, pause_ms / 1000)
         try:
             chaos.run(kinds, seconds)
+        except Exception:
+            assert not chaos.violations, chaos.violations[:10]
+            raise
         finally:
             print(chaos, flush=True)
         return chaos.violations

@@ -315,10 +315,12 @@ def test_no_acknowledged_write_is_lost_after_a_crash_at_a_failpoint(scenario, wr
     scenario.file.unlink(missing_ok=True)
     assert is_reached, f"{point} is not reached by {trigger.__name__}"
     scenario.wait_for_crash()
-    scenario.revive()
-    before = len(writer.acknowledged)
-    wait_until(lambda: len(writer.acknowledged) > before + 5, "writes after", SETTLE_S)
-    writer.end()
-    found = {row[0] for row in scenario.any_instance().sql("SELECT id FROM t WHERE id >= ?", scenario.first)}
-    assert [key for key in writer.acknowledged if key not in found] == []
+    try:
+        scenario.revive()
+        before = len(writer.acknowledged)
+        wait_until(lambda: len(writer.acknowledged) > before + 5, "writes after", SETTLE_S)
+    finally:
+        writer.end()
+        found = {row[0] for row in scenario.any_instance().sql("SELECT id FROM t WHERE id >= ?", scenario.first)}
+        assert [key for key in writer.acknowledged if key not in found] == []
     scenario.change_schema()

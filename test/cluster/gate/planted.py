@@ -14,6 +14,7 @@ import concurrent.futures, os, pathlib, signal, socket, threading
 import psycopg, pytest, tarantool
 from harness import connect, wait_until
 from harness.errors import CODES, expect_error
+from harness.transactions import run_together
 from harness.workers import Worker
 
 def is_first_run():

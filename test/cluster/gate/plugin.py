@@ -1,28 +1,27 @@
 """A pytest plugin that gives each test an `Outcome`.
 
-In every run it fails a test for faults that the test itself may not see: a panic, an unplanned exit, and a failed
-assertion in another thread. With `--results` it also writes the outcomes, and defers the rest of a file after a stall,
-because the shared cluster is then in an unknown state.
+In every run it fails a test for faults that the test itself may not see: a panic, an unplanned exit, and an error
+in another thread. With `--results` it also writes the outcomes, and defers the rest of a file after a stall, because
+the shared cluster is then in an unknown state.
 """
 
-import concurrent.futures
 import pathlib
 import threading
 import traceback
 
 import pytest
 
+from gate import threads
 from gate.results import Outcome, Results, file_of
 from harness import crashes
 from harness.stalls import is_stall
-from harness.workers import Worker
 
 ERROR_CHARS_MAX = 300
 ASSERTIONS = (AssertionError, pytest.fail.Exception)
+# The threads that ran before a test's setup.
+EARLIER_THREADS = pytest.StashKey[set]()
 
 _stalled_files = set()
-# The exceptions of other threads since the last report.
-_thread_errors = []
 
 
 def pytest_addoption(parser):
@@ -34,22 +33,9 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     patch = pytest.MonkeyPatch()
     config.add_cleanup(patch.undo)
-    _record_errors(patch, threading, "excepthook", lambda raised: raised.exc_value)
-    _record_errors(patch, concurrent.futures.Future, "set_exception", lambda _, error: error)
-    _record_errors(patch, Worker, "fail", lambda _, error: error)
+    threads.record_errors(patch)
     if config.option.results and not hasattr(config, "workerinput"):
         config.pluginmanager.register(ResultWriter())
-
-
-def _record_errors(patch, owner, name, error_in):
-    """Wraps a function that receives a thread's exception. A test that stalls never gets to ask for it."""
-    original = getattr(owner, name)
-
-    def recording(*arguments):
-        _thread_errors.append(error_in(*arguments))
-        return original(*arguments)
-
-    patch.setattr(owner, name, recording)
 
 
 def pytest_collection_modifyitems(config, items):
@@ -63,6 +49,7 @@ class Deferred(pytest.skip.Exception):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    item.stash[EARLIER_THREADS] = set(threading.enumerate())
     if item.config.option.results and item.path in _stalled_files:
         raise Deferred("an earlier test of this file has stalled")
 
@@ -71,20 +58,39 @@ def pytest_runtest_setup(item):
 def pytest_runtest_makereport(item, call):
     report = yield
     error = call.excinfo.value if call.excinfo else None
-    thread_errors = [_thread_errors.pop(0) for _ in range(len(_thread_errors))]
-    faults = crashes.take()
-    faults += [_describe(other) for other in thread_errors if isinstance(other, ASSERTIONS) and other is not error]
-    if report.failed and error and is_stall(error):
-        faults += [_describe(other) for other in thread_errors if not is_stall(other)]
-    if faults:
-        _fail(report, "\n".join(dict.fromkeys(faults)))
-    outcome = Outcome.FAILED if faults else _outcome_of(item, report, error)
+    earlier_threads = item.stash.get(EARLIER_THREADS, {threading.main_thread()})
+    crashed = crashes.take()
+    others = [
+        it.error for it in threads.take_errors() if it.error is not error and _counts(it, report, earlier_threads)
+    ]
+    # A strict `xfail` that passes fails without an exception.
+    errors = [error or AssertionError(report.longreprtext), *others] if report.failed else others
+    if crashed or others:
+        _fail(report, "\n".join([*crashed, *map(_describe, others)]))
+    if report.failed:
+        threads.abandon(set(threading.enumerate()) - earlier_threads)
+        faults = crashed + [_summarize(it) for it in errors if not is_stall(it)]
+        outcome = Outcome.FAILED if faults or item.get_closest_marker("no_errors") else Outcome.STALLED
+        report.gate_error = faults[0] if faults else _summarize(errors[0])
+    elif report.skipped:
+        outcome = Outcome.DEFERRED if isinstance(error, Deferred) else Outcome.SKIPPED
+    else:
+        outcome = Outcome.PASSED
     if outcome == Outcome.STALLED:
         _stalled_files.add(item.path)
     # A worker sends the report's attributes to the controller, if they have plain types.
     report.gate_outcome = int(outcome)
-    report.gate_error = faults[0] if faults else error and _summarize(error)
     return report
+
+
+def _counts(raised, report, earlier_threads):
+    """Whether a thread's error counts against the test."""
+    if isinstance(raised.error, ASSERTIONS):
+        return True
+    # Threads that outlive their test lose their connections when its cluster is killed.
+    if raised.thread in earlier_threads or report.when == "teardown":
+        return False
+    return report.failed or not raised.is_kept
 
 
 def _summarize(error):
@@ -107,15 +113,6 @@ def _fail(report, reason):
         vars(report).pop("wasxfail", None)
 
 
-def _outcome_of(item, report, error):
-    if report.passed:
-        return Outcome.PASSED
-    if report.skipped:
-        return Outcome.DEFERRED if isinstance(error, Deferred) else Outcome.SKIPPED
-    may_rerun = error and is_stall(error) and not item.get_closest_marker("no_errors")
-    return Outcome.STALLED if may_rerun else Outcome.FAILED
-
-
 class ResultWriter:
     """Gathers the reports of all workers."""
 
@@ -124,6 +121,8 @@ class ResultWriter:
         self.failed_reports = 0
 
     def pytest_runtest_logreport(self, report):
+        if report.passed and report.when != "call":
+            return
         # The report of a worker that has died lacks both attributes.
         outcome = getattr(report, "gate_outcome", Outcome.FAILED)
         error = getattr(report, "gate_error", None) or report.longreprtext

@@ -39,7 +39,15 @@ FAULTS = {
     "assertion_in_teardown": (f'request.addfinalizer(lambda: pytest.fail("late"))\n{TIMEOUT}', "late"),
     "assertion_in_a_thread": (
         'thread = threading.Thread(target=exec, args=["assert False"]); thread.start(); thread.join()',
-        "another thread",
+        "AssertionError",
+    ),
+    "uncaught_error_of_a_thread": (
+        'thread = threading.Thread(target=fail_with, args=["INTERNAL"]); thread.start(); thread.join()',
+        "20000",
+    ),
+    "assertion_in_a_loop_beside_a_timeout": (
+        f'run_together([lambda _: {TIMEOUT}, lambda _: pytest.fail("no")], 1)',
+        "no",
     ),
     "error_of_a_worker_before_a_timeout": (
         f'worker = Worker(lambda _: fail_with("DUPLICATE_KEY")); worker.start(); worker.join(); {TIMEOUT}',
@@ -51,6 +59,7 @@ FAULTS = {
     ),
     "panic": (START + """db.eval("require('log').error('panic: panicked at a.rs:1:1:')")""", "i1 panicked at a.rs"),
     "unplanned_exit": (START + "db.process.kill(); db.process.wait(); db.start()", "i1 exited with status -9"),
+    "awaited_crash": (START + "db.process.send_signal(signal.SIGABRT); db.exit_code()", "i1 exited with status -6"),
 }
 
 STALLS = {
@@ -59,6 +68,7 @@ STALLS = {
         for code in ["TIMEOUT", "UNKNOWN", "NOT_READY", "NO_LEADER", "NO_MASTER", "UNREACHABLE"]
     },
     "unknown_over_postgresql": "raise psycopg.errors.StatementCompletionUnknown()",
+    "in_a_thread": 'thread = threading.Thread(target=fail_with, args=["TIMEOUT"]); thread.start(); thread.join()',
     "silent_server": 'server = socket.create_server(("127.0.0.1", 0)); connect(*server.getsockname(), timeout_s=0.01)',
     "cluster_not_ready": "cluster = factory.cluster(2); cluster[0].start(); cluster.wait_ready(timeout_s=0)",
 }
@@ -155,5 +165,32 @@ def test_a_stall_does_not_hide_the_fault_of_another_file(suite, code, arguments)
     assert (status, verdicts(lines, "FLAKY")) == (1, {})
 
 
-def test_a_run_without_tests_fails(suite):
+def test_a_thread_that_a_stalled_test_leaves_behind_does_not_fail_another_test(suite):
+    code = f"""
+        go = threading.Event()
+        pytest.left = go, threading.Thread(target=lambda: go.wait() and pytest.fail("late"))
+        pytest.left[1].start()
+        {TIMEOUT}
+    """
+    suite.add_once("a", code)
+    suite.add_once("b", "go, thread = pytest.left; go.set(); thread.join()")
+    status, lines = suite.run("gate")
+    assert (status, set(verdicts(lines, "FLAKY"))) == (0, {"a"})
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "with concurrent.futures.ThreadPoolExecutor() as pool: pool.submit(threading.Event().wait).result()",
+        "threading.Thread(target=threading.Event().wait).start()",
+    ],
+    ids=["after the timeout", "at the exit"],
+)
+def test_a_thread_that_never_ends_fails_the_run(suite, code):
+    suite.add_once("a", code)
+    assert suite.run("gate", "--timeout=0.5", "-o", "hang_grace_s=0.5")[0] == 1
+
+
+def test_a_run_that_ends_early_fails(suite):
+    suite.add_once("a", 'pytest.exit("early", 0)')
     assert suite.run("gate")[0] == 1

@@ -64,7 +64,7 @@ class Cluster:
     def stop(self):
         for instance in self.instances:
             if instance.is_running():
-                instance.process.send_signal(signal.SIGTERM)
+                instance.send_signal(signal.SIGTERM)
         for instance in self.instances:
             instance.stop()
 

@@ -1,8 +1,11 @@
 """Finds panics and unplanned exits of instances, which a failover or a retry could hide from a test."""
 
 import re
+import signal
 
 FAILPOINT_STATUS = 137
+# No test plans these, even if it accepts any exit status.
+CRASH_STATUSES = {-signal.SIGSEGV, -signal.SIGABRT, -signal.SIGBUS, -signal.SIGILL, -signal.SIGFPE}
 # Rust writes the place of a panic, and on the next line its message.
 PANIC = re.compile(rb"panicked at .*\n?.*")
 
@@ -37,8 +40,8 @@ def take():
         monitor.scan_log()
         if status is not None:
             _monitors.remove(monitor)
-            if status not in monitor.planned_statuses:
-                _found.append(f"{monitor.name} exited with status {status}, which the test did not wait for")
+            if status not in monitor.planned_statuses - CRASH_STATUSES:
+                _found.append(f"{monitor.name} exited with status {status}, which the test did not plan")
     # The processes of a restarted instance share one log.
     found = list(dict.fromkeys(_found))
     _found.clear()

@@ -161,11 +161,15 @@ class Instance:
         """Sends SIGKILL and waits for the process to exit."""
         self._end(signal.SIGKILL, WAIT_S)
 
+    def send_signal(self, number):
+        """Sends a signal that may end the process, and does not wait."""
+        self._monitor.planned_statuses.add(-number)
+        self.process.send_signal(number)
+
     def _end(self, number, timeout_s):
         self.disconnect()
         if self.is_running():
-            self._monitor.planned_statuses.add(-number)
-            self.process.send_signal(number)
+            self.send_signal(number)
             self.process.wait(timeout_s)
         if self._monitor:
             self._monitor.scan_log()
@@ -183,6 +187,7 @@ class Instance:
         """Waits for the process to exit by itself, and returns its exit code. This makes the exit a planned one."""
         status = self.process.wait(timeout_s)
         self._monitor.planned_statuses.add(status)
+        self._monitor.scan_log()
         return status
 
     def log(self):

@@ -108,7 +108,10 @@ class Loop(threading.Thread):
                 self.step(number)
                 self.count += 1
         except BaseException as error:
-            self.error = error
+            self.fail(error)
+
+    def fail(self, error):
+        self.error = error
 
     def __enter__(self):
         self.start()

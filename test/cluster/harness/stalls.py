@@ -24,7 +24,7 @@ def _has_type_of_stall(error):
         case BaseExceptionGroup():
             return all(map(is_stall, error.exceptions))
         case TimeoutError():
-            # A socket gives a reason. A future does not, and may have waited for a lock that is never released.
+            # A socket gives a reason. `Future.result` does not, and may have waited for a lock that is never released.
             return bool(error.args)
         case tarantool.error.NetworkError():
             # The connector reports a timeout as a reset connection, so its cause decides.

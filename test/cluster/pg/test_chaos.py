@@ -126,7 +126,9 @@ def test_money_is_conserved_and_each_acknowledged_transfer_happens_once(factory,
         for client in clients:
             client.done.set()
         for client in clients:
-            client.finish()
+            client.join()
         # Also after a timeout, which must not hide a lost transfer.
         check_transfers(db, clients)
+    for client in clients:
+        client.finish()
     assert any(client.errors["lost"] for client in clients)

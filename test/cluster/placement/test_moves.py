@@ -13,6 +13,7 @@ pytestmark = pytest.mark.long_timers
 KEYS = 2000
 
 
+@pytest.mark.no_errors
 def test_a_new_replicaset_receives_its_share_under_load(factory):
     cluster = factory.cluster(2).start()
     first, second = cluster

@@ -86,11 +86,13 @@ def check_without_faults(connect, level, rounds):
     session.sql("DROP TABLE IF EXISTS lists")
     session.sql(TABLE)
     provoke_skew(history, session, connect())
-    run_together([history.client(connect, seed) for seed in range(CLIENTS)], rounds)
-    found = history.anomalies(session)
     required = {READ_COMMITTED: {"G-single", "G2-item"}, REPEATABLE_READ: {"G2-item"}, SERIALIZABLE: set()}
-    assert required[level] <= set(found) <= ALLOWED[level], found
-    assert set(history.errors) <= CONTENTION[level]
+    try:
+        run_together([history.client(connect, seed) for seed in range(CLIENTS)], rounds)
+    finally:
+        found = history.anomalies(session)
+        assert required[level] <= set(found) <= ALLOWED[level], found
+        assert set(history.errors) <= CONTENTION[level]
     assert history.committed_count() > rounds / 2
 
 

@@ -1,0 +1,40 @@
+-- Reads the names of tables and columns on a command line as SQL does, and writes names for SQL.
+
+local utf8 = require('utf8')
+
+local sql_names = {}
+
+--- Returns a name in double quotes.
+function sql_names.quote(name)
+    return '"' .. name:gsub('"', '""') .. '"'
+end
+
+-- Returns the name that one identifier means; nil for any other text.
+local function read_identifier(word)
+    if word:find('^[%a_\128-\255][%w_$\128-\255]*$') then return utf8.lower(word) end
+    local content = word:match('^"(.+)"$')
+    if content and not content:gsub('""', ''):find('"') then return (content:gsub('""', '"')) end
+end
+
+--- Returns the name that a word means in SQL: `Sales` and `public.sales` mean sales, and `"Sales"` means Sales. A word
+--- that is no name in SQL, such as `Sales 2026`, means itself.
+function sql_names.parse(word)
+    local schema, rest = word:match('^([^.]+)%.(.+)$')
+    return read_identifier(schema and read_identifier(schema) == 'public' and rest or word) or word
+end
+
+--- Like `parse`, but an object whose name is exactly the word comes first, because a shell removes quotes.
+--- `exists(name)` tells whether there is one.
+function sql_names.resolve(word, exists)
+    local name = sql_names.parse(word)
+    return name ~= word and exists(word) and word or name
+end
+
+--- Splits `NAME,...` into words, without the spaces around them.
+function sql_names.split(list)
+    local words = list:split(',')
+    for i, word in ipairs(words) do words[i] = word:strip() end
+    return words
+end
+
+return sql_names

@@ -115,6 +115,19 @@ LOCKS = {
         for mode in MODES[:2]
         for name, write in WRITES.items()
     },
+    **{
+        f"{name} locks in order": f"""a: UPDATE jobs SET v = 1 WHERE id = #{held}; b: {statement}
+            a: UPDATE jobs SET v = 1 WHERE id = #{later}; a: COMMIT; b: COMMIT"""
+        for name, held, later, statement in (
+            ("ORDER BY", 2, 3, "SELECT * FROM jobs ORDER BY id FOR UPDATE"),
+            ("ORDER BY DESC", 2, 1, "SELECT * FROM jobs ORDER BY id DESC FOR UPDATE"),
+            ("an update", 2, 3, "UPDATE jobs SET v = v + 2 WHERE id IN (#1, #2, #3)"),
+            ("an upsert", 2, 3, "INSERT INTO jobs VALUES (#2, 0), (#3, 0) ON CONFLICT (id) DO UPDATE SET v = 7"),
+        )
+    },
+    "many rows are locked in order": """x: INSERT INTO t SELECT -n, 0 FROM generate_series(1, 600) AS g (n)
+        a: UPDATE t SET v = 1 WHERE id = -550; b: SELECT * FROM t ORDER BY id DESC FOR UPDATE
+        a: UPDATE t SET v = 1 WHERE id < -550; a: COMMIT; b: COMMIT""",
     "waiters keep their order": """a: SELECT * FROM t FOR UPDATE; b: SELECT v FROM t WHERE id = #1 FOR UPDATE
         c: UPDATE t SET v = v * 10 + 3 WHERE id = #1; a: COMMIT; b: UPDATE t SET v = v * 10 + 2 WHERE id = #1
         b: COMMIT; c: COMMIT""",

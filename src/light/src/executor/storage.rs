@@ -5,13 +5,14 @@
 use super::{Execution, Flow};
 use crate::plan::Fragment;
 use crate::protocol::{Part, Request, digest};
-use crate::value::{decode, encode, take_length, take_sized};
+use crate::value::{compare, decode, encode, take_length, take_sized};
 use crate::{Abort, Budget, Outcome};
 use crud::Layout;
-use crud::change::RowChange;
+use crud::change::{ChangeColumns, RowChange};
 use crud::scan::Direction;
-use model::{Code, Error, Result, TableId, Value};
+use model::{Code, Error, Result, Table, TableId, Value};
 use sharding::BucketRange;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// The rows of one instance. Keys are whole MessagePack arrays. No method may yield.
@@ -107,12 +108,24 @@ pub fn changes_of(fragment: &Fragment, mut rows: &[u8], storage: &dyn Storage) -
     let (_, version) = fragment.tables.iter().find(|(table, _)| table == id).ok_or_else(no_changes)?;
     let (layout, bucket_count) = storage.table(*id, *version)?;
     let (count, mut values) = (take_length(&mut rows)?, take_sized(&mut rows)?);
-    let change = |_| {
-        let mut row = vec![Value::Null; fragment.outputs.len()];
-        row.iter_mut().try_for_each(|value| decode(&mut values, value))?;
-        columns.change(&layout.table, row).map_err(Abort::of_assignment)
-    };
-    Ok(FoundChanges { changes: (0..count).map(change).collect::<Outcome<_>>()?, layout, bucket_count })
+    let mut rows = vec![vec![Value::Null; fragment.outputs.len()]; count];
+    rows.iter_mut().flatten().try_for_each(|value| decode(&mut values, value))?;
+    // Every statement locks its rows by ascending primary key, with which each row begins.
+    if count > 1 && !depends_on_order(&layout.table, columns) {
+        rows.sort_by(|a, b| {
+            let mut parts = a.iter().zip(b).take(layout.table.primary_key.len()).map(|(a, b)| compare(a, b));
+            parts.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+        });
+    }
+    let changes = rows.into_iter().map(|row| columns.change(&layout.table, row).map_err(Abort::of_assignment));
+    Ok(FoundChanges { changes: changes.collect::<Outcome<_>>()?, layout, bucket_count })
+}
+
+/// Whether a row may get a unique value that another has just given up, as in `SET position = position - 1`.
+fn depends_on_order(table: &Table, columns: &ChangeColumns) -> bool {
+    let Some(set) = &columns.set else { return false };
+    let mut unique = table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+    unique.any(|at| set.contains(at) || table.columns[*at].expression.is_some())
 }
 
 impl Abort {

@@ -177,7 +177,8 @@ fn lock_row(statement: &Statement, route: &TableRoute, key: &[u8], deadline: Dea
     }
     let key = table.primary_key.iter().map(|at| Value::read_stored(&mut reader, table.columns[*at].ty));
     let keys = vec![key.collect::<Result<_>>()?];
-    let request = LockRequest { table, keys, mode: LockMode::NoKeyUpdate, wait: LockWait::Wait, count_max: 1 };
+    let request =
+        LockRequest { table, keys, mode: LockMode::NoKeyUpdate, wait: LockWait::Wait, count_max: 1, is_ordered: false };
     statement.lock_rows(&request, deadline).map(drop)
 }
 

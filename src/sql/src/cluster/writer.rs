@@ -29,7 +29,7 @@ pub trait DataWriter: Send + Sync {
     /// Errors: `DuplicateKey`, after which the call may go on; others as `write`.
     async fn stage(&self, table: &Arc<Table>, insertions: Vec<(BucketId, Vec<u8>)>, deadline: Instant) -> Result<u64>;
 
-    /// Locks the rows with these primary keys, in their order, until the transaction ends. Stops after `count_max` rows
+    /// Locks the rows with these primary keys until the transaction ends. Stops after `count_max` rows
     /// are `RowLock::Locked`, so the result may be shorter than `keys`. Keys must be coerced to the column types.
     ///
     /// Errors: `LockNotAvailable`, `Deadlock`; `Conflict` when a row has changed since the transaction's snapshot.
@@ -77,6 +77,9 @@ pub struct LockRequest {
     pub mode: LockMode,
     pub wait: LockWait,
     pub count_max: usize,
+    /// Whether the rows must be locked in the order of `keys`, as they are if `count_max` is below their number.
+    /// Otherwise they are locked by ascending key, like those of a write.
+    pub is_ordered: bool,
 }
 
 /// The outcome of locking one row.

@@ -1,4 +1,7 @@
-//! Takes row locks for an open transaction, one replicaset after the other.
+//! Takes row locks for an open transaction.
+//!
+//! A statement waits for rows in the order of its ORDER BY, or else in that of their primary keys, wherever they are
+//! stored. So it cannot deadlock with another statement, or with a program, that locks them in the same order.
 
 use super::staging::{Part, chunks, group_by_owner};
 use super::{Statement, WorkOptions};
@@ -9,114 +12,211 @@ use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
 use crud::wire::OpKind;
 use model::msgpack::Reader;
-use model::{BucketId, Code, Error, LockMode, Result, TableId};
+use model::{BucketId, Code, Error, LockMode, LockWait, Result, TableId};
 use serde_bytes::ByteBuf;
 use sql::cluster::{LockRequest, RowLock};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use transactions::protocol::{ChangedRow, RowLocks, Work};
 
-/// Returns the key of the row that a change addresses, and the lock that the change needs.
-fn key_of_change(route: &TableRoute, change: &[u8]) -> Result<(Vec<u8>, LockMode)> {
-    let ((verb, row), mut key) = (super::staging::read_change(change)?, Vec::new());
-    match verb {
-        OpKind::Update | OpKind::Delete => key.extend_from_slice(row),
-        _ => route.writer().key_of_stored(row, &mut key)?,
+/// If locking rows in their order takes more requests than this, they are first tried with one for each replicaset.
+const ORDERED_REQUESTS_MAX: usize = 8;
+
+/// A row to lock.
+struct WantedRow {
+    bucket: BucketId,
+    /// Its key in the primary index.
+    key: Vec<u8>,
+    mode: LockMode,
+}
+
+impl WantedRow {
+    fn of_change(route: &TableRoute, (bucket, change): &EncodedChange) -> Result<Self> {
+        let ((verb, row), mut key) = (super::staging::read_change(change)?, Vec::new());
+        match verb {
+            OpKind::Update | OpKind::Delete => key.extend_from_slice(row),
+            _ => route.writer().key_of_stored(row, &mut key)?,
+        }
+        let mode = if verb == OpKind::Delete { LockMode::Update } else { LockMode::NoKeyUpdate };
+        Ok(Self { bucket: *bucket, key, mode })
     }
-    Ok((key, if verb == OpKind::Delete { LockMode::Update } else { LockMode::NoKeyUpdate }))
+}
+
+/// Rows of one table to lock. The other fields are those of `LockRequest` and `RowLocks`.
+#[derive(Clone, Copy)]
+struct WantedRows<'a> {
+    route: &'a TableRoute,
+    row_at: &'a dyn Fn(usize) -> Result<WantedRow>,
+    wait: LockWait,
+    count_max: usize,
+    is_blind: bool,
+}
+
+/// The outcomes of locks, each with the position of its row.
+type Outcomes = Vec<(usize, RowLock)>;
+
+impl WantedRows<'_> {
+    /// Returns the positions of `count` rows in the order of their primary keys. Yields.
+    fn key_order(&self, count: usize) -> Result<Vec<usize>> {
+        let (layout, positions) = (&self.route.layout, Vec::from_iter(0..count));
+        if count == 1 {
+            return Ok(positions);
+        }
+        let (format, mut sorted) = (KeyFormat::of_columns(layout, &layout.table.primary_key), BTreeSet::new());
+        for chunk in chunks(&positions, |_| 0) {
+            for at in chunk {
+                let key = (self.row_at)(*at)?.key;
+                let mut values = Reader::new(&key);
+                values.array_len()?;
+                if layout.is_sharded() {
+                    values.skip()?;
+                }
+                sorted.insert((format.of_values(layout.table.primary_key.len(), values.rest())?, *at));
+            }
+            yield_between(chunk, &positions);
+        }
+        let (mut sorted, mut order) = (sorted.into_iter(), Vec::with_capacity(count));
+        for chunk in chunks(&positions, |_| 0) {
+            order.extend(sorted.by_ref().take(chunk.len()).map(|(_, at)| at));
+            yield_between(chunk, &positions);
+        }
+        Ok(order)
+    }
+}
+
+/// Splits parts into their runs of consecutive positions, and sorts those.
+fn runs_of(parts: &[Part]) -> Vec<Part> {
+    let mut runs = Vec::new();
+    for part in parts {
+        let positions = part.positions.chunk_by(|a, b| a + 1 == *b);
+        runs.extend(positions.map(|run| Part { target: part.target.clone(), positions: run.to_vec() }));
+    }
+    runs.sort_by_key(|run| run.positions[0]);
+    runs
 }
 
 impl Statement {
-    /// Locks the rows of a statement's changes, in the order of their replicasets and keys.
+    /// Locks the rows of a statement's changes, in the order of their primary keys.
     pub(super) fn lock_changed_rows(
         &self,
         route: &TableRoute,
         changes: &[EncodedChange],
-        parts: &[Rc<Part>],
         deadline: Deadline,
     ) -> Result<(), AttemptFailure> {
-        let (table, format) = (&route.layout.table, KeyFormat::of_primary_key(&route.layout));
-        for part in parts.iter().filter(|part| part.target.is_some()) {
-            let mut sorted = std::collections::BTreeMap::new();
-            for chunk in chunks(&part.positions, |_| 0) {
-                for at in chunk {
-                    let (key, mode) = key_of_change(route, &changes[*at].1).map_err(AttemptFailure::NotSent)?;
-                    sorted.insert(format.of_array(&key).map_err(AttemptFailure::NotSent)?, (ByteBuf::from(key), mode));
-                }
-                yield_between(chunk, &part.positions);
-            }
-            let mut keys = sorted.into_values();
-            for chunk in chunks(&part.positions, |_| 0) {
-                let keys = keys.by_ref().take(chunk.len()).collect();
-                let locks =
-                    RowLocks { table: table.id, version: table.version, keys, count_max: usize::MAX, is_blind: true };
-                self.work(part.target.as_deref(), Work::Lock(locks), WorkOptions::default(), deadline)?;
-                yield_between(chunk, &part.positions);
-            }
+        if route.tier.is_none() {
+            return Ok(());
         }
-        Ok(())
+        let row_at = &|at: usize| WantedRow::of_change(route, &changes[at]);
+        let wanted = WantedRows { route, row_at, wait: LockWait::Wait, count_max: usize::MAX, is_blind: true };
+        let order = wanted.key_order(changes.len()).map_err(AttemptFailure::NotSent)?;
+        self.lock_in_order(wanted, &order, deadline).map(drop)
     }
 
     /// Implements `DataWriter::lock_rows`.
     pub fn lock_rows(&self, request: &LockRequest, deadline: Deadline) -> Result<Vec<RowLock>> {
         self.check_writable()?;
         self.open(deadline)?;
-        let router = router::get()?;
-        router.with_retries(deadline, false, || {
+        let (router, &LockRequest { ref keys, mode, wait, count_max, .. }) = (router::get()?, request);
+        let outcomes = router.with_retries(deadline, false, || {
             let route = router.route_of(&request.table).map_err(AttemptFailure::NotSent)?;
-            let encode = |values: &Vec<_>| {
+            let row_at = &|at: usize| {
                 let mut key = Vec::new();
-                route.writer().key_of_values(values, &mut key).map(|bucket| (bucket, key))
+                route.writer().key_of_values(&keys[at], &mut key).map(|bucket| WantedRow { bucket, key, mode })
             };
-            let keys: Vec<(BucketId, Vec<u8>)> =
-                request.keys.iter().map(encode).collect::<Result<_>>().map_err(AttemptFailure::NotSent)?;
-            let mut parts =
-                group_by_owner(&route, keys.iter().map(|(bucket, _)| *bucket)).map_err(AttemptFailure::NotSent)?;
+            let wanted = WantedRows { route: &route, row_at, wait, count_max, is_blind: false };
             // With a limit, the order of the keys decides which rows are locked.
-            if request.count_max < keys.len() {
-                let runs = |part: &Part| -> Vec<Part> {
-                    let runs = part.positions.chunk_by(|a, b| a + 1 == *b);
-                    runs.map(|run| Part { target: part.target.clone(), positions: run.to_vec() }).collect()
-                };
-                parts = parts.iter().flat_map(runs).collect();
-                parts.sort_by_key(|part| part.positions[0]);
-            }
-            self.lock_parts(request, (&route, &keys), &parts, deadline)
-        })
+            let order = match request.is_ordered || count_max < keys.len() {
+                true => Vec::from_iter(0..keys.len()),
+                false => wanted.key_order(keys.len()).map_err(AttemptFailure::NotSent)?,
+            };
+            self.lock_in_order(wanted, &order, deadline)
+        });
+        let is_final = |error: &Error| error.code == Code::LockNotAvailable && wait != LockWait::Wait;
+        let mut results = vec![None; keys.len()];
+        for (at, lock) in outcomes.map_err(|error| if is_final(&error) { self.fail(error) } else { error })? {
+            results[at] = Some(lock);
+        }
+        Ok(results.into_iter().map_while(|result| result).collect())
     }
 
-    fn lock_parts(
+    /// Locks the rows at these positions. It never waits for one while it holds a later one.
+    fn lock_in_order(
         &self,
-        request: &LockRequest,
-        (route, keys): (&TableRoute, &[(BucketId, Vec<u8>)]),
-        parts: &[Part],
+        mut wanted: WantedRows<'_>,
+        order: &[usize],
         deadline: Deadline,
-    ) -> Result<Vec<RowLock>, AttemptFailure> {
-        let (table, options) = (&route.layout.table, WorkOptions { wait: request.wait, ..WorkOptions::default() });
-        let (mut results, mut left) = (vec![None; keys.len()], request.count_max);
-        for (part, chunk) in parts.iter().flat_map(|part| chunks(&part.positions, |_| 0).map(move |it| (part, it))) {
-            if left == 0 {
+    ) -> Result<Outcomes, AttemptFailure> {
+        let mut outcomes = Vec::new();
+        for chunk in chunks(order, |_| 0) {
+            let rows: Result<Vec<_>> = chunk.iter().map(|at| (wanted.row_at)(*at)).collect();
+            for (at, lock) in self.lock_chunk(wanted, &rows.map_err(AttemptFailure::NotSent)?, deadline)? {
+                wanted.count_max -= usize::from(matches!(lock, RowLock::Locked(_)));
+                outcomes.push((chunk[at], lock));
+            }
+            if wanted.count_max == 0 {
                 break;
             }
-            let keys = chunk.iter().map(|at| (ByteBuf::from(&keys[*at].1[..]), request.mode)).collect();
-            let locks = RowLocks { table: table.id, version: table.version, keys, count_max: left, is_blind: false };
-            let answers =
-                self.work(part.target.as_deref(), Work::Lock(locks), options, deadline).map_err(|failure| {
-                    let is_final = failure.error().code == Code::LockNotAvailable;
-                    if is_final { AttemptFailure::NotSent(self.fail(failure.error().clone())) } else { failure }
-                })?;
+            yield_between(chunk, order);
+        }
+        Ok(outcomes)
+    }
+
+    fn lock_chunk(
+        &self,
+        wanted: WantedRows<'_>,
+        rows: &[WantedRow],
+        deadline: Deadline,
+    ) -> Result<Outcomes, AttemptFailure> {
+        let parts = group_by_owner(wanted.route, rows.iter().map(|row| row.bucket)).map_err(AttemptFailure::NotSent)?;
+        let takes_all = wanted.count_max >= rows.len();
+        if parts.len() == 1 || takes_all && wanted.wait != LockWait::Wait {
+            return self.lock_parts(wanted, rows, &parts, deadline);
+        }
+        let runs = runs_of(&parts);
+        if takes_all && runs.len() > ORDERED_REQUESTS_MAX {
+            let command = self.transaction.next_command();
+            let failure = match self.lock_parts(WantedRows { wait: LockWait::NoWait, ..wanted }, rows, &parts, deadline)
+            {
+                Ok(outcomes) => return Ok(outcomes),
+                Err(failure) => failure,
+            };
+            if failure.error().code != Code::LockNotAvailable {
+                return Err(failure);
+            }
+            self.rollback_to(command, false, deadline).map_err(AttemptFailure::NotSent)?;
+        }
+        self.lock_parts(wanted, rows, &runs, deadline)
+    }
+
+    /// Sends one request for each part, in turn.
+    fn lock_parts(
+        &self,
+        WantedRows { route, wait, mut count_max, is_blind, .. }: WantedRows<'_>,
+        rows: &[WantedRow],
+        parts: &[Part],
+        deadline: Deadline,
+    ) -> Result<Outcomes, AttemptFailure> {
+        let (table, options) = (&route.layout.table, WorkOptions { wait, ..WorkOptions::default() });
+        let mut outcomes = Vec::new();
+        for part in parts {
+            if count_max == 0 {
+                break;
+            }
+            let keys = part.positions.iter().map(|at| (ByteBuf::from(&rows[*at].key[..]), rows[*at].mode)).collect();
+            let locks = RowLocks { table: table.id, version: table.version, keys, count_max, is_blind };
+            let answers = self.work(part.target.as_deref(), Work::Lock(locks), options, deadline)?;
             let mut answers = Reader::new(&answers);
-            for at in chunk {
+            for at in &part.positions {
                 if answers.is_empty() {
                     break;
                 }
-                let result = self.read_lock(route, answers.raw()).map_err(AttemptFailure::NotSent)?;
-                left -= usize::from(matches!(result, RowLock::Locked(_)));
-                results[*at] = Some(result);
+                let lock = self.read_lock(route, answers.raw()).map_err(AttemptFailure::NotSent)?;
+                count_max -= usize::from(matches!(lock, RowLock::Locked(_)));
+                outcomes.push((*at, lock));
             }
-            yield_between(chunk, &part.positions);
         }
-        Ok(results.into_iter().map_while(|result| result).collect())
+        Ok(outcomes)
     }
 
     fn read_lock(&self, route: &TableRoute, answer: Result<&[u8]>) -> Result<RowLock> {

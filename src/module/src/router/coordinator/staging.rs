@@ -1,7 +1,7 @@
 //! Writes rows as intents of an open transaction.
 //!
 //! A statement's changes are first sent to all their replicasets at once, without waiting for locks. If one is taken,
-//! the statement gives its locks back and takes them in the order of replicasets and keys, so that two such statements
+//! the statement gives its locks back and takes them in the order of their primary keys, so that two such statements
 //! cannot deadlock.
 
 use super::{Site, Statement, WorkOptions};
@@ -168,7 +168,7 @@ impl Statement {
             let code = |staged: &Result<u64, AttemptFailure>| staged.as_ref().err().map(|failure| failure.error().code);
             if matches!(code(&staged), Some(Code::LockNotAvailable | Code::Conflict)) && changes.len() > 1 {
                 undo(false)?;
-                self.lock_changed_rows(&route, &changes, &parts, deadline)?;
+                self.lock_changed_rows(&route, &changes, deadline)?;
                 staged = self.stage_parts((table, &changes), &parts, LockWait::Wait, deadline);
             }
             // A single request has undone itself.

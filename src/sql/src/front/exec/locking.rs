@@ -80,7 +80,8 @@ impl Execution<'_> {
         let query = self.locking_query(query)?;
         let (limit, offset) =
             (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
-        let (mut locking, mut step) = Locking::start(query.targets.clone(), limit, offset.unwrap_or(0));
+        let (mut locking, mut step) =
+            Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
         loop {
             step = match step {
                 Step::Query(limit) => {
@@ -127,7 +128,8 @@ impl Execution<'_> {
             return Ok(());
         }
         let (mode, wait, count_max) = (LockMode::NoKeyUpdate, LockWait::Wait, keys.len());
-        self.cluster.lock_rows(LockRequest { table, keys, mode, wait, count_max }, self.deadline).await.map(drop)
+        let request = LockRequest { table, keys, mode, wait, count_max, is_ordered: false };
+        self.cluster.lock_rows(request, self.deadline).await.map(drop)
     }
 
     /// Returns the statement without its locking clauses, and a line of EXPLAIN for each locked table. Returns None if

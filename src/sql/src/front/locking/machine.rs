@@ -43,6 +43,8 @@ struct Candidate {
 /// One execution of a locking query.
 pub struct Locking {
     targets: Arc<[Target]>,
+    /// Whether the query has ORDER BY.
+    is_ordered: bool,
     offset: usize,
     /// LIMIT plus OFFSET: skipped rows are locked too.
     needed: usize,
@@ -64,12 +66,13 @@ pub struct Locking {
 }
 
 impl Locking {
-    pub fn start(targets: Arc<[Target]>, limit: Option<usize>, offset: usize) -> (Self, Step) {
+    pub fn start(targets: Arc<[Target]>, is_ordered: bool, limit: Option<usize>, offset: usize) -> (Self, Step) {
         let needed = limit.map(|limit| if limit == 0 { 0 } else { limit.saturating_add(offset) });
         let skips = targets.iter().any(|target| target.wait == LockWait::SkipLocked);
         let window = needed.map(|needed| needed.saturating_add(if skips { SPARE_CANDIDATES } else { 0 }));
         let locking = Self {
             targets,
+            is_ordered,
             offset,
             needed: needed.unwrap_or(usize::MAX),
             window,
@@ -182,7 +185,14 @@ impl Locking {
         let key = |at: &usize| self.candidates[*at].rows[target].1[..table.primary_key.len()].to_vec();
         let keys = requested.iter().map(key).collect();
         self.requested = (target, requested);
-        Some(LockRequest { table: Arc::clone(table), keys, mode: *mode, wait: *wait, count_max })
+        Some(LockRequest {
+            table: Arc::clone(table),
+            keys,
+            mode: *mode,
+            wait: *wait,
+            count_max,
+            is_ordered: self.is_ordered,
+        })
     }
 
     fn holds(&self, candidate: usize) -> bool {

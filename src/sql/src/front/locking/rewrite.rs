@@ -56,6 +56,10 @@ impl LockingQuery {
         Ok(Self { query, targets: targets.into(), limit, offset })
     }
 
+    pub fn is_ordered(&self) -> bool {
+        self.query.order_by.is_some()
+    }
+
     /// The query for the first candidates.
     pub fn with_limit(&self, limit: Option<Expr>) -> Box<Query> {
         let clause = |limit| LimitClause::LimitOffset { limit: Some(limit), offset: None, limit_by: Vec::new() };

@@ -22,6 +22,7 @@ pub struct LockingText {
     /// The rewritten query. If the statement has a LIMIT, this has one too, as its last parameter.
     pub text: String,
     pub targets: Arc<[Target]>,
+    is_ordered: bool,
     params_count: usize,
     /// For each other parameter of `text`, its position among those of the statement.
     positions: Vec<usize>,
@@ -67,7 +68,15 @@ impl LockingText {
         let mut renumber = Renumber(Vec::new());
         walk::change(&mut plain, &mut renumber).ok()?;
         let text = if limit.is_some() { format!("{plain} LIMIT ${}", renumber.0.len() + 1) } else { plain.to_string() };
-        Some(Self { text, targets: Arc::clone(&query.targets), params_count, positions: renumber.0, limit, offset })
+        Some(Self {
+            text,
+            targets: Arc::clone(&query.targets),
+            is_ordered: query.is_ordered(),
+            params_count,
+            positions: renumber.0,
+            limit,
+            offset,
+        })
     }
 
     /// Splits a MessagePack array of parameters; None unless it has the right number of them.
@@ -89,7 +98,8 @@ impl LockingText {
             Some(Count::Constant(value)) => row_count(value.clone()).ok()?.map(Some),
             Some(Count::Parameter(at)) => row_count(Reader::new(params.get(*at)?).value().ok()?).ok()?.map(Some),
         };
-        Some(Locking::start(Arc::clone(&self.targets), value(&self.limit)?, value(&self.offset)?.unwrap_or(0)))
+        let (limit, offset) = (value(&self.limit)?, value(&self.offset)?.unwrap_or(0));
+        Some(Locking::start(Arc::clone(&self.targets), self.is_ordered, limit, offset))
     }
 
     /// Encodes the parameters of `text` for a `Step::Query`.

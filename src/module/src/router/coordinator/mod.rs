@@ -101,6 +101,7 @@ struct Member {
 pub struct Statement {
     pub transaction: Rc<Transaction>,
     call: u32,
+    waits_for_locks: bool,
 }
 
 /// Identifies a `Statement` on other threads.
@@ -144,7 +145,7 @@ impl Transaction {
         self.call.update(|call| call + 1);
         self.call_start.set(self.next_command());
         self.failure.take();
-        Statement { transaction: Rc::clone(self), call: self.call.get() }
+        Statement { transaction: Rc::clone(self), call: self.call.get(), waits_for_locks: true }
     }
 
     /// Returns a number above that of everything done so far, for `Statement::rollback_to`.
@@ -265,6 +266,12 @@ impl Statement {
         send(statement)
     }
 
+    /// Returns the same call. Without lock waits, its work fails with `LockNotAvailable` where it would wait, and the
+    /// call may go on after that.
+    pub fn with_lock_waits(&self, waits_for_locks: bool) -> Self {
+        Self { waits_for_locks, ..self.clone() }
+    }
+
     pub fn key(&self) -> StatementKey {
         registry::register(&self.transaction);
         StatementKey(self.transaction.id, self.call)
@@ -364,7 +371,8 @@ impl StatementKey {
     /// Errors: `TransactionAborted` when the call has ended.
     pub fn statement(self) -> Result<Statement> {
         let ended = || Error::new(Code::TransactionAborted, "the statement has ended");
-        let statement = Statement { transaction: registry::find(self.0).ok_or_else(ended)?, call: self.1 };
+        let statement =
+            Statement { transaction: registry::find(self.0).ok_or_else(ended)?, call: self.1, waits_for_locks: true };
         statement.check().map(|()| statement)
     }
 }

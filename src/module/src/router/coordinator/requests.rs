@@ -209,8 +209,9 @@ impl Statement {
         let transaction = &self.transaction;
         let context = Context { locks_reads: options.locks_reads, ..transaction.context(member, options.snapshot) };
         let timeout_ms = transaction.lock_timeout.get().map(|timeout| timeout.as_millis().max(1) as u64);
-        let (policy, commits) =
-            (LockPolicy { wait: options.wait, timeout_ms }, !self.is_open() && options.snapshot.is_none());
+        let wait =
+            if options.wait == LockWait::Wait && !self.waits_for_locks { LockWait::NoWait } else { options.wait };
+        let (policy, commits) = (LockPolicy { wait, timeout_ms }, !self.is_open() && options.snapshot.is_none());
         self.change_member(name, |member| member.needs_release = true);
         let moved = moves::last_move();
         let reply = match messages::send(name, Request::Work { context, policy, work, commits }, deadline) {
@@ -241,7 +242,7 @@ impl Statement {
             }
             Ok(_) => Err(AttemptFailure::NoAnswer(unexpected_response())),
             // The caller that asked not to wait decides what follows.
-            Err(error) if error.code == Code::LockNotAvailable && options.wait != LockWait::Wait => {
+            Err(error) if error.code == Code::LockNotAvailable && wait != LockWait::Wait => {
                 Err(AttemptFailure::Refused(error, 0))
             }
             Err(error) => Err(self.classify(error)),

@@ -11,11 +11,13 @@
 //! grants, foreign keys and the rows of tasks refer to. So the cluster must not have used any id before. A single table
 //! gets a new id, and needs only `BeginTable`, `Loaded` and `Finish`.
 
+mod overrides;
 mod table;
 #[cfg(test)]
 mod tests;
 mod tiers;
 
+pub use overrides::Overrides;
 pub use table::RestoredTable;
 
 use crate::apply::{Change, Changes, conflict};
@@ -29,6 +31,7 @@ use model::access::ADMIN;
 use model::{Code, Error, Result, TableId, TierName};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tiers::TierMapping;
@@ -170,6 +173,8 @@ impl State {
                 vec![RestoreOp::BeginTable(request.clone(), Box::new(table))]
             }
             None => {
+                self.check_new()?;
+                let catalog = self.with_overrides(catalog)?;
                 let upload = |(at, piece): (usize, &[u8])| RestoreOp::Upload {
                     backup: request.backup.clone(),
                     at,
@@ -180,6 +185,14 @@ impl State {
         };
         let mut trial = self.clone();
         steps.iter().try_for_each(|step| trial.apply_restore_op(step).map(drop)).map(|()| (steps, trial))
+    }
+
+    fn with_overrides<'a>(&self, catalog: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+        let overrides = Overrides::of(self);
+        if overrides == Overrides::default() {
+            return Ok(Cow::Borrowed(catalog));
+        }
+        overrides.apply_to(self.decode_backup(catalog)?)?.to_bytes().map(Cow::Owned)
     }
 
     pub(crate) fn apply_restore_op(&mut self, op: &RestoreOp) -> Changes {

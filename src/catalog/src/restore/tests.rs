@@ -1,12 +1,17 @@
 //! Restores of one catalog into another.
 
 use super::{RestoreOp, RestoreRequest};
+use crate::programs::ProgramChange;
 use crate::programs::tests::state_with_programs;
 use crate::tests::{bootstrap, table, tier};
 use crate::{Entry, Op, Setting, State};
 use model::access::ADMIN;
-use model::{Code, Format, Generated, Result, SchemaChange, Sequence, Table, TierRule, Tiering, Value, ValueSet};
+use model::{
+    AccessChange, AuditScope, Code, Format, Generated, PrivilegeTarget, Result, Rights, SchemaChange, Sequence, Table,
+    TierRule, Tiering, Value, ValueSet,
+};
 use std::collections::BTreeMap;
+use tasks::{Queue, QueueChange};
 
 fn apply(state: &mut State, op: Op) -> Result<u64> {
     let entry = Entry::from_bytes(&Entry::new(op).to_bytes().unwrap(), Format::NEWEST).unwrap();
@@ -77,6 +82,35 @@ fn tables_come_first_and_programs_only_when_all_files_are_loaded() {
     assert_eq!(state.settings.integer(Setting::SqlRowsMax), 7);
     change_schema(&mut state, create).unwrap();
     assert!(state.schema.tables["u"].id > state.schema.tables["t"].id);
+}
+
+#[test]
+fn the_entry_that_starts_tasks_keeps_the_options_of_the_new_clusters_queues() {
+    let set_queue = |change| Op::Programs(ProgramChange::SetQueue { name: "mail".into(), change });
+    let (mut backup, mut state, none) = (source(), new_cluster(), QueueChange::default());
+    apply(&mut backup, set_queue(QueueChange { ordered: Some(true), weight: Some(5), ..none })).unwrap();
+    apply(&mut state, set_queue(QueueChange { paused: Some(true), weight: Some(2), ..none })).unwrap();
+    let id = begin(&mut state, &backup, &request(None)).unwrap();
+    finish(&mut state, id);
+    assert_eq!(state.programs.queues["mail"], Queue { ordered: true, paused: true, weight: 2, ..Queue::default() });
+}
+
+#[test]
+fn auditing_and_revocations_of_the_new_cluster_stay() {
+    let (mut backup, mut state, audited) = (source(), new_cluster(), AuditScope { reads: false, writes: true });
+    let change =
+        AccessChange::CreateRole { name: "app".into(), can_log_in: true, verifier: None, if_not_exists: false };
+    apply(&mut backup, Op::ChangeAccess { change, by: ADMIN }).unwrap();
+    let (on, from) = (vec![PrivilegeTarget::Database], vec!["public".into()]);
+    let revoke = AccessChange::Revoke { rights: Rights::CONNECT, on, from, option_only: false, cascade: false };
+    for change in [AccessChange::SetAudit { name: "admin".into(), audited }, revoke] {
+        apply(&mut state, Op::ChangeAccess { change, by: ADMIN }).unwrap();
+    }
+    let id = begin(&mut state, &backup, &request(None)).unwrap();
+    finish(&mut state, id);
+    let app = state.access.role("app").unwrap().id;
+    assert!(backup.access.may_connect(app) && !state.access.may_connect(app));
+    assert_eq!(state.access.roles[&ADMIN].audited, audited);
 }
 
 #[test]

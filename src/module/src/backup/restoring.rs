@@ -8,8 +8,8 @@ use crate::node::{self, Node, propose, schema_change};
 use crate::roles;
 use crate::storage::spaces;
 use catalog::op::FORMAT_WITH_OPERATIONS;
-use catalog::restore::{RestoreOp, RestoreRequest};
-use catalog::{Op, State};
+use catalog::restore::{Overrides, RestoreOp, RestoreRequest};
+use catalog::{CasGuard, Op, State};
 use model::options::{Options, string_map};
 use model::{Code, Error, Result, SchemaChange, Table};
 use wire::message::encode;
@@ -63,11 +63,37 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
         let mut restored = after.schema.tables.values().filter(|table| !state.schema.is_allocated_table_id(table.id));
         restored.try_for_each(|table| check_space_is_free(table, &state))?;
         for step in steps {
-            node.propose(Op::Restore(step), deadline)?;
+            match step {
+                RestoreOp::Begin(_) => propose_begin(node, &step, &Overrides::of(&state), deadline)?,
+                _ => drop(node.propose(Op::Restore(step), deadline)?),
+            }
         }
     }
     schema_change::await_spaces(node, deadline)?;
     encode(&find())
+}
+
+/// Proposes `Begin`, provided that the cluster still has the uploaded overrides. They cannot change afterwards.
+///
+/// Errors: `Conflict` if they have changed; the command then begins again.
+fn propose_begin(node: &Node, begin: &RestoreOp, uploaded: &Overrides, deadline: Deadline) -> Result<()> {
+    loop {
+        let state = node.state();
+        if Overrides::of(&state) != *uploaded {
+            return Err(Error::new(Code::Conflict, "queues or privileges were changed while the restore began"));
+        }
+        let guard = Some(CasGuard::Catalog(state.version));
+        match propose::with_cas_guard(guard, || node.propose(Op::Restore(begin.clone()), deadline)) {
+            // Any other entry fails the guard too, such as a move of buckets.
+            Err(error) if error.code == Code::Conflict && !deadline.has_passed() => {
+                node.catch_up(deadline)?;
+                if node.state().version == state.version {
+                    return Err(error);
+                }
+            }
+            outcome => return outcome.map(drop),
+        }
+    }
 }
 
 /// Returns the record of a restore, when the masters have its spaces; nil if its table was dropped, which cancels it.

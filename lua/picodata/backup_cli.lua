@@ -7,6 +7,7 @@ local backup_folder = require('picodata.backup_folder')
 local backup_session = require('picodata.backup_session')
 local cluster = require('picodata.cluster_cli')
 local output = require('picodata.output')
+local printable = require('picodata.text').printable
 local progress = require('picodata.progress')
 local terminal = require('picodata.terminal')
 local units = require('picodata.units')
@@ -17,6 +18,7 @@ local commands = {}
 local RECORDS_MAX = 8
 local TASK_TABLE = '_pico_task_row'
 local DIFFERENCES_SHOWN_MAX = 10
+local UNPLACED_CAUSE = 'no online instance matches its placement; the labels of instances are not in a backup'
 
 local function total_bytes(entries)
     local bytes = 0
@@ -137,7 +139,7 @@ local function find_table(manifest, name)
 end
 
 --- One run of `picodata restore`: {session, folder, only = the entry of --table, tables, files, bar}. `record` is the
---- restore as the catalog has it.
+--- restore as the catalog has it; `remarks` and `unhealthy_roles` are the lines to print at the end.
 local Restore = {}
 Restore.__index = Restore
 
@@ -201,6 +203,18 @@ function Restore:find_differences()
     return differences
 end
 
+-- Returns a line for each role that is not healthy.
+function Restore:find_unhealthy_roles()
+    local lines = {}
+    for _, role in ipairs(self.session:call('role.status')) do
+        if role.state ~= 'healthy' then
+            local advice = role.state == 'unplaced' and UNPLACED_CAUSE or 'see `picodata role status`'
+            table.insert(lines, ('role "%s" is %s: %s'):format(role.name, role.state, advice))
+        end
+    end
+    return lines
+end
+
 function Restore:attempt(request)
     local has_begun = self.record ~= nil
     -- A second `begin` would create the table again if it was dropped.
@@ -209,8 +223,11 @@ function Restore:attempt(request)
     if self.record == nil then
         error('the restore is cancelled, because its table was dropped', 0)
     elseif self.record.is_finished and not has_begun then
-        error('this backup was restored here already, with the same options; nothing was changed', 0)
+        local advice = self.only and 'drop the table, or give another name with --as' or 'start a new cluster'
+        error('this backup was restored here already, with the same options; nothing was changed. To restore it again, '
+            .. advice, 0)
     elseif not self.record.is_finished then
+        self.remarks = self.record.remarks or self.remarks
         self:load_files()
         local differences = self:find_differences()
         if #differences > 0 then
@@ -221,6 +238,7 @@ function Restore:attempt(request)
         end
     end
     self:step('finish', {})()
+    self.unhealthy_roles = self.only and {} or self:find_unhealthy_roles()
 end
 
 function commands.restore(args)
@@ -231,7 +249,7 @@ function commands.restore(args)
     check_files(args.folder, entries)
     local restore = setmetatable({
         session = session, folder = args.folder, only = only, tables = only and {only} or manifest.tables,
-        files = table.copy(entries), bar = progress.new({label = 'loading', unit = 'bytes'}),
+        files = table.copy(entries), bar = progress.new({label = 'loading', unit = 'bytes'}), remarks = {},
     }, Restore)
     local catalog = backup_folder.read_file(args.folder, table.remove(restore.files, 1).name)
     local request = {
@@ -245,6 +263,9 @@ function commands.restore(args)
         restore.bar:note('The restore is not finished. Remove the cause below, and run the same command to continue.')
     end
     if not ok then error(failure, 0) end
+    -- Any user may have written the text of a view.
+    for _, line in ipairs(restore.remarks) do restore.bar:note((line:gsub('[^\n\t]+', printable))) end
+    for _, line in ipairs(restore.unhealthy_roles) do restore.bar:note(line) end
     restore.bar:finish()
     return show(args, '%s is restored, and the counts and digests match: %s', manifest, restore.tables, entries)
 end

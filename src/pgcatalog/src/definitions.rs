@@ -58,7 +58,7 @@ pub fn columns_set_on_delete(key: &ForeignKey) -> Option<Vec<usize>> {
     (!key.delete_set_parts.is_empty()).then(|| key.delete_set_parts.iter().map(|part| key.columns[*part]).collect())
 }
 
-fn foreign_key(table: &Table, key: &ForeignKey, parent: &Table, parent_name: &str) -> String {
+pub fn foreign_key(table: &Table, key: &ForeignKey, parent: &Table, parent_name: &str) -> String {
     let (own, referenced) = (column_list(table, &key.columns), column_list(parent, &key.parent_columns));
     let on =
         |event: &str, what| (what != ReferentialAction::NoAction).then(|| format!("ON {event} {}", action(what).0));

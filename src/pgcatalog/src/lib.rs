@@ -11,6 +11,7 @@
 //! | `functions` | the catalog functions |
 //! | `casts` | conversions between names and OIDs |
 //! | `definitions` | the SQL text of indexes, constraints, defaults and routines |
+//! | `dependents` | the statements that recreate a table's grants, foreign keys and views |
 //! | `comments` | the comments on objects, by their OIDs |
 //! | `privileges` | rights in PostgreSQL's terms |
 //! | `sequences` | the position of a sequence, which a query reads like a table |
@@ -22,6 +23,7 @@ mod builtins;
 mod casts;
 mod comments;
 mod definitions;
+pub mod dependents;
 pub mod functions;
 pub mod indexes;
 pub mod names;

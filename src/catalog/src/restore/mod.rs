@@ -12,6 +12,7 @@
 //! gets a new id, and needs only `BeginTable`, `Loaded` and `Finish`.
 
 mod overrides;
+mod remarks;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -273,8 +274,11 @@ impl State {
         Ok(())
     }
 
-    /// The cluster's format is the limit, and not the build's, so that all instances decide alike.
-    fn decode_backup(&self, catalog: &[u8]) -> Result<State> {
+    /// Decodes a backup's catalog. The cluster's format is the limit, and not the build's, so that all instances decide
+    /// alike.
+    ///
+    /// Errors: `Corrupted`; `Unsupported` for a newer format.
+    pub fn decode_backup(&self, catalog: &[u8]) -> Result<State> {
         match catalog.first() {
             Some(format) if *format > self.format.0 => {
                 let message = format!("the backup has format {format}, and this cluster has format {}", self.format);

@@ -8,13 +8,22 @@ use crate::node::{self, Node, propose, schema_change};
 use crate::roles;
 use crate::storage::spaces;
 use catalog::op::FORMAT_WITH_OPERATIONS;
-use catalog::restore::{Overrides, RestoreOp, RestoreRequest};
+use catalog::restore::{Overrides, Restore, RestoreOp, RestoreRequest};
 use catalog::{CasGuard, Op, State};
 use model::options::{Options, string_map};
 use model::{Code, Error, Result, SchemaChange, Table};
+use serde::Serialize;
 use wire::message::encode;
 
 const STEP_MS: u64 = 30_000;
+
+#[derive(Serialize)]
+struct Begun {
+    #[serde(flatten)]
+    record: Restore,
+    /// The lines that the command prints when the restore is finished.
+    remarks: Vec<String>,
+}
 
 pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
     let (node, args, deadline) = (node::get()?, call.copy_args(), Deadline::after_ms(STEP_MS));
@@ -45,21 +54,24 @@ pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
                 failpoint::trigger("restore.finishing");
                 propose(RestoreOp::Finish { id })?;
             }
-            roles::await_everywhere(node, true, deadline)
+            roles::await_everywhere(node, true, deadline)?;
+            // The command reads the status of the roles next, which must have the failures on other instances.
+            node.catch_up(deadline)
         }
         _ => Err(unknown_step_error(step, &["begin", "resume", "rows", "loaded", "reload", "finish"])),
     }
 }
 
-/// Begins a restore, unless the last one has the same options. Returns as `resume` does.
+/// Begins a restore, unless the last one has the same options. Returns as `resume` does, with remarks.
 fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Result<Vec<u8>> {
     let request = read_request(options)?;
     propose::await_format(node, FORMAT_WITH_OPERATIONS, deadline)?;
     node.catch_up(deadline)?;
     let find = || node.state().restores.last.clone().filter(|last| last.request == request);
+    let (state, catalog) = (node.state(), required_bytes(options, "catalog")?);
+    let backup = state.decode_backup(catalog)?;
     if find().is_none() {
-        let state = node.state();
-        let (steps, after) = state.plan_restore(&request, required_bytes(options, "catalog")?)?;
+        let (steps, after) = state.plan_restore(&request, catalog)?;
         let mut restored = after.schema.tables.values().filter(|table| !state.schema.is_allocated_table_id(table.id));
         restored.try_for_each(|table| check_space_is_free(table, &state))?;
         for step in steps {
@@ -70,7 +82,17 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
         }
     }
     schema_change::await_spaces(node, deadline)?;
-    encode(&find())
+    let remarks = match &request.table {
+        Some((name, _)) => table_remarks(&backup, name)?,
+        None => state.restore_remarks(&backup, &request),
+    };
+    encode(&find().map(|record| Begun { record, remarks }))
+}
+
+fn table_remarks(backup: &State, name: &str) -> Result<Vec<String>> {
+    let statements = pgcatalog::dependents::statements(backup, backup.schema.table(name)?);
+    let title = (!statements.is_empty()).then(|| format!("not restored with table \"{name}\":"));
+    Ok(title.into_iter().chain(statements.iter().map(|statement| format!("    {statement};"))).collect())
 }
 
 /// Proposes `Begin`, provided that the cluster still has the uploaded overrides. They cannot change afterwards.

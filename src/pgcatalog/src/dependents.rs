@@ -1,0 +1,58 @@
+//! The statements that tie a table to other objects: its owner, its grants, foreign keys from and to it, and the views
+//! that read it. The restore of a single table leaves these out, and prints them.
+
+use crate::definitions::foreign_key;
+use crate::names::identifier;
+use catalog::State;
+use catalog::access::Object;
+use model::Table;
+use model::access::ADMIN;
+
+pub fn statements(state: &State, table: &Table) -> Vec<String> {
+    [privileges(state, table), foreign_keys(state, table), views(state, table)].concat()
+}
+
+fn privileges(state: &State, table: &Table) -> Vec<String> {
+    let (object, name, mut statements) = (Object::Table(table.id), identifier(&table.name), Vec::new());
+    let owner = state.access.owner(&object);
+    if owner != ADMIN {
+        statements.push(format!("ALTER TABLE {name} OWNER TO {}", identifier(state.access.name_of(owner))));
+    }
+    for role in state.access.roles.values() {
+        for held in role.grants.get(&object).into_iter().flat_map(|by_grantor| by_grantor.values()) {
+            for (rights, option) in [(held.rights.without(held.grantable), ""), (held.grantable, " WITH GRANT OPTION")]
+            {
+                if !rights.is_empty() {
+                    statements.push(format!("GRANT {rights} ON {name} TO {}{option}", identifier(&role.name)));
+                }
+            }
+        }
+    }
+    statements
+}
+
+fn foreign_keys(state: &State, table: &Table) -> Vec<String> {
+    let tables = state.schema.public_tables();
+    let keys = tables.flat_map(|child| child.constraints.foreign_keys.iter().map(move |key| (child, key)));
+    keys.filter(|(child, key)| child.id == table.id || key.parent == table.id)
+        .filter_map(|(child, key)| {
+            let parent = state.schema.table_by_id(key.parent)?;
+            let definition = foreign_key(child, key, parent, &identifier(&parent.name));
+            Some(format!(
+                "ALTER TABLE {} ADD CONSTRAINT {} {definition}",
+                identifier(&child.name),
+                identifier(&key.name)
+            ))
+        })
+        .collect()
+}
+
+fn views(state: &State, table: &Table) -> Vec<String> {
+    let views = state.schema.views.values().filter(|view| view.uses.contains(&table.name));
+    views
+        .map(|view| {
+            let columns: Vec<_> = view.columns.iter().map(|(_, name)| identifier(name)).collect();
+            format!("CREATE VIEW {} ({}) AS {}", identifier(&view.name), columns.join(", "), view.text)
+        })
+        .collect()
+}

@@ -2,6 +2,7 @@
 
 pub(crate) mod operations;
 pub mod relocation;
+mod vshard_ids;
 
 use crate::apply::{Change, Changes, conflict};
 use crate::op::{FORMAT_7, is_default};

@@ -188,6 +188,18 @@ impl State {
         steps.iter().try_for_each(|step| trial.apply_restore_op(step).map(drop)).map(|()| (steps, trial))
     }
 
+    /// Errors: `Config` if the option `compat` would compute other bucket ids here than the restored rows have.
+    pub fn check_restored_vshard_ids(&self, backup: &State, request: &RestoreRequest) -> Result<()> {
+        let mapping = TierMapping::for_options(backup, self, &request.tiers);
+        let is_restored = |table: &&model::Table| request.table.as_ref().is_none_or(|(name, _)| table.name == *name);
+        for table in backup.schema.public_tables().filter(is_restored) {
+            let Some(tier) = self.tier_of_vshard_ids(table) else { continue };
+            let is_global = table.distribution == model::Distribution::Global;
+            backup.check_vshard_ids(table, self, &if is_global { tier.clone() } else { mapping.name_of(tier) })?;
+        }
+        Ok(())
+    }
+
     fn with_overrides<'a>(&self, catalog: &'a [u8]) -> Result<Cow<'a, [u8]>> {
         let overrides = Overrides::of(self);
         if overrides == Overrides::default() {

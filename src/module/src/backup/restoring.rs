@@ -70,8 +70,12 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
     let find = || node.state().restores.last.clone().filter(|last| last.request == request);
     let (state, catalog) = (node.state(), required_bytes(options, "catalog")?);
     let backup = state.decode_backup(catalog)?;
+    let vshard_ids = state.check_restored_vshard_ids(&backup, &request);
     if find().is_none() {
         let (steps, after) = state.plan_restore(&request, catalog)?;
+        if !node.config.compat.is_empty() {
+            vshard_ids.clone()?;
+        }
         let mut restored = after.schema.tables.values().filter(|table| !state.schema.is_allocated_table_id(table.id));
         restored.try_for_each(|table| check_space_is_free(table, &state))?;
         for step in steps {
@@ -82,10 +86,11 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
         }
     }
     schema_change::await_spaces(node, deadline)?;
-    let remarks = match &request.table {
+    let mut remarks = match &request.table {
         Some((name, _)) => table_remarks(&backup, name)?,
         None => state.restore_remarks(&backup, &request),
     };
+    remarks.extend(vshard_ids.err().map(|error| error.message));
     encode(&find().map(|record| Begun { record, remarks }))
 }
 

@@ -24,7 +24,11 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
     }
     let before = node.state();
     let after = placement::state_after(&before, op.clone())?;
-    let warnings = warnings(&before, &after, change);
+    let mut warnings = warnings(&before, &after, change);
+    match before.check_vshard_ids_after(change) {
+        Err(error) if node.config.compat.is_empty() => warnings.push(error.message),
+        checked => checked?,
+    }
     if statement.is_dry_run {
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
         return Ok(Plan::preview(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());

@@ -9,6 +9,7 @@ local cluster = require('picodata.cluster_cli')
 local output = require('picodata.output')
 local printable = require('picodata.text').printable
 local progress = require('picodata.progress')
+local sql_names = require('picodata.sql_names')
 local terminal = require('picodata.terminal')
 local units = require('picodata.units')
 
@@ -126,16 +127,21 @@ local function read_tiers(words)
     return tiers
 end
 
-local function find_table(manifest, name)
-    local names = {}
+local function find_table(manifest, word)
+    local by_name, similar = {}, {}
     for _, entry in ipairs(manifest.tables) do
-        if entry.name ~= TASK_TABLE then
-            if entry.name == name then return entry end
-            if entry.name:lower() == name:lower() then table.insert(names, entry.name) end
-        end
+        if entry.name ~= TASK_TABLE then by_name[entry.name], similar[entry.name:lower()] = entry, entry.name end
     end
-    local hint = #names > 0 and ('did you mean "%s"?'):format(names[1]) or 'its manifest.json lists the tables'
+    local name = sql_names.resolve(word, function(exact) return by_name[exact] end)
+    if by_name[name] then return by_name[name] end
+    local near = similar[name:lower()]
+    local hint = near and ('did you mean "%s"?'):format(near) or 'its manifest.json lists the tables'
     error(('the backup has no table "%s"; %s'):format(name, hint), 0)
+end
+
+-- Reads the value of --as. The table of an unfinished restore is also found by its exact name.
+local function read_new_name(word, status)
+    return sql_names.resolve(word, function(exact) return status.restore ~= nil and status.restore.table == exact end)
 end
 
 --- One run of `picodata restore`: {session, folder, only = the entry of --table, tables, files, bar}. `record` is the
@@ -254,7 +260,7 @@ function commands.restore(args)
     local catalog = backup_folder.read_file(args.folder, table.remove(restore.files, 1).name)
     local request = {
         backup = manifest.id, catalog = catalog, files = #restore.files,
-        table = args.table, as = args.as, tiers = tiers,
+        table = only and only.name, as = args.as and read_new_name(args.as, session.status), tiers = tiers,
     }
     local ok, failure = pcall(session.retry, session,
         function() restore:attempt(request) end,

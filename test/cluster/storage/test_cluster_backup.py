@@ -194,7 +194,7 @@ def test_one_table_is_restored_beside_its_original(source, folder):
     address = cli.address(source)
     assert "has or had tables" in fail("restore", folder, address)
     assert "--as" in fail("restore", folder, address, "--table", "orders")
-    assert 'did you mean "orders"' in fail("restore", folder, address, "--table", "Orders")
+    assert 'did you mean "orders"' in fail("restore", folder, address, "--table", '"Orders"')
     assert "reserved" in fail("restore", folder, address, "--table", "orders", "--as", "_pico_instance")
     fail("restore", folder, address, "--as", "other", status=2)
     for table in ("orders", "customers", "countries"):

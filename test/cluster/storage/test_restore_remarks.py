@@ -82,3 +82,10 @@ def test_the_restore_of_a_table_prints_statements_for_what_it_leaves_out(source,
         source.sql(statement)
     assert source.sql("SELECT who FROM buyers") == [[7]]
     assert "drop the table" in fail(*command)
+
+
+@pytest.mark.parametrize("table, name", [("Orders", "Old"), ("public.orders", "public.old"), ("People", '"Old"')])
+def test_names_mean_what_they_do_in_sql(source, folder, table, name):
+    succeed("restore", folder, cli.address(source), "--table", table, "--as", name)
+    assert source.sql(f"SELECT count(*) FROM {name}") == [[1]]
+    source.sql(f"DROP TABLE {name}")

@@ -111,7 +111,10 @@ end
 
 function commands.backup(args)
     if args.check then return check_backup(args) end
-    return args.cluster and back_up_cluster(args) or cluster.backup(args)
+    if args.cluster then return back_up_cluster(args) end
+    local status = cluster.backup(args)
+    io.stderr:write('Copies of single instances are not consistent with each other; `backup --cluster` is.\n')
+    return status
 end
 
 -- Restore -------------------------------------------------------------------------------------------------------------

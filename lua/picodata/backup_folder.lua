@@ -15,6 +15,8 @@ local backup_folder = {}
 --- The version of the folder's layout and of its manifest.
 local FORMAT = 1
 local MANIFEST, MANIFEST_DIGEST, CATALOG = 'manifest.json', 'manifest.sha256', 'catalog.bin'
+--- A file that every data folder has, and so every copy of one instance.
+local IDENTITY = 'picodata.identity'
 --- A file of rows takes no more records beyond this size. An interrupted restore repeats at most one file.
 local FILE_BYTES = 32 * 2 ^ 20
 local READ_BYTES = 2 ^ 20
@@ -199,6 +201,10 @@ end
 --- Returns the manifest of a complete backup.
 function backup_folder.read_manifest(path)
     checked(path, fio.listdir(path))
+    if fio.path.is_file(fio.pathjoin(path, IDENTITY)) then
+        fail('%s has the data of one instance, as `picodata backup` copies it without --cluster. To restore it, start '
+            .. 'that instance with this folder as its data_dir', path)
+    end
     for _, name in ipairs({MANIFEST, MANIFEST_DIGEST}) do
         if not fio.path.is_file(fio.pathjoin(path, name)) then
             fail('%s is not a complete backup of a cluster: it has no %s', path, name)

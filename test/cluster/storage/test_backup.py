@@ -58,6 +58,7 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(factory,
     for instance in copy:
         for table in ("t", "g", "cold"):
             assert instance.sql(f"SELECT count(*), sum(v) FROM {table} WHERE id < 1000") == [[200, 19900]]
+        assert "has started from a copy of its data" in instance.log()
     copy[2].call("set_setting", "balance", True)
     copy[1].sql("INSERT INTO t VALUES (-1, 0)")
     copy[2].sql("DROP TABLE cold")

@@ -89,3 +89,9 @@ def test_names_mean_what_they_do_in_sql(source, folder, table, name):
     succeed("restore", folder, cli.address(source), "--table", table, "--as", name)
     assert source.sql(f"SELECT count(*) FROM {name}") == [[1]]
     source.sql(f"DROP TABLE {name}")
+
+
+def test_the_copy_of_one_instance_is_not_taken_for_a_backup_of_the_cluster(source, tmp_path):
+    assert "not consistent" in succeed("backup", tmp_path / "copy", cli.address(source))[1]
+    assert "without --cluster" in fail("backup", "--check", tmp_path / "copy")
+    assert "without --cluster" in fail("restore", tmp_path / "copy", cli.address(source))

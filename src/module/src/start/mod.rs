@@ -455,6 +455,13 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     }
     notes::write_number(notes::BOOT_ID_KEY, restart::boot_id()?)?;
     if is_backup {
+        if node.state().topology.instances.len() > 1 {
+            log::warn!(
+                "this instance has started from a copy of its data. Copies of single instances are not consistent \
+                 with each other: rows may be missing, tasks may run twice or never, and sequences may repeat values. \
+                 `picodata backup --cluster` makes a consistent backup"
+            );
+        }
         restart::clear_backup_flag()?;
     }
     if is_synced && !was_synced {

@@ -413,7 +413,8 @@ impl Programs {
             role.check_no_rollout()?;
             if role.versions.iter().any(|(known, digest)| known == version && *digest != release.archive.digest) {
                 let message = format!("version {version} of role \"{name}\" already exists with other files");
-                return Err(Error::new(Code::AlreadyExists, message).with_hint("raise the version in role.yaml"));
+                let hint = "raise the version in role.yaml, or deploy drafts with --watch";
+                return Err(Error::new(Code::AlreadyExists, message).with_hint(hint));
             }
         } else if self.roles.len() >= ROLES_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {ROLES_MAX} roles at most")));

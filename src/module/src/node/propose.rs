@@ -87,7 +87,7 @@ pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadli
 
 /// Waits until the cluster has reached a format. Older builds could not read such an entry, and would stop.
 ///
-/// Errors: `NotReady` with the names of the instances to upgrade.
+/// Errors: `NotReady` with the names of the instances to upgrade, if there are any.
 pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<()> {
     let until = deadline.min(Deadline::after(FORMAT_WAIT));
     if node.wait_for(until, "the format", |state| (state.format >= needed).then_some(())).is_ok() {
@@ -97,6 +97,10 @@ pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<(
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let lacks = |name| progress::lag(node, name).build.is_none_or(|build| build.reads < needed);
     let names: Vec<&str> = instances.filter(|one| lacks(&one.name)).map(|one| one.name.as_str()).collect();
+    if names.is_empty() {
+        let message = format!("this feature needs cluster format {needed}, and the leader has not raised it yet");
+        return Err(Error::new(Code::NotReady, message).with_hint("try again when `picodata status --wait` returns"));
+    }
     let message = format!("this feature needs all instances upgraded; not upgraded yet: {}", names.join(", "));
     Err(Error::new(Code::NotReady, message).with_hint("picodata.status() shows the version of each instance"))
 }

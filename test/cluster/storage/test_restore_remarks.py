@@ -64,6 +64,7 @@ def test_a_whole_restore_keeps_a_pause_and_names_what_needs_attention(folder, to
     db.call("task.resume", "video")
     assert len(db.call("task.claim", {"queue": "video", "wait": 20})) == 1
     expect_error("FOREIGN_CLUSTER", db.call, "task.finish", token)
+    assert "IN TIER main" in expect_error("CONFIG", db.sql, "CREATE TABLE later (id INT PRIMARY KEY)")
 
 
 def test_the_restore_of_a_table_prints_statements_for_what_it_leaves_out(source, folder):

@@ -430,7 +430,7 @@ impl State {
         }
         let mut location = model::TableLocation::default();
         if let Distribution::Sharded { tier, .. } = &table.distribution {
-            let tier = self.ready_tier(tier)?;
+            let tier = self.tier_of_new_table(tier)?;
             location.present = (!tier.is_initial()).then(|| model::Tiering::new(tier.buckets()).into());
         }
         if table.indexes.len() > INDEX_ID_MAX as usize {

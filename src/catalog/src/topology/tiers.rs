@@ -283,6 +283,16 @@ impl State {
         ))
     }
 
+    /// Like `ready_tier`, with a hint for a missing tier: a table is in `default` even if the cluster has no such tier.
+    pub(crate) fn tier_of_new_table(&self, name: &TierName) -> Result<&Tier> {
+        self.ready_tier(name).map_err(|error| match self.topology.tiers.values().find(|tier| tier.is_initial()) {
+            Some(initial) if error.hint.is_none() && !self.topology.tiers.contains_key(name) => {
+                error.with_hint(format!("name a tier, as in DISTRIBUTED BY (...) IN TIER {}", initial.name))
+            }
+            _ => error,
+        })
+    }
+
     /// Returns the tier if it is ready to store rows.
     ///
     /// Errors: `Config`, with the reason.

@@ -41,6 +41,7 @@ local function prepare()
 end
 
 local function begin(_, body)
+    core.check_decodable(msgpack.encode(body))
     return streams.begin(body, check_may_run_sql) and EMPTY_BODY
 end
 
@@ -51,6 +52,8 @@ end
 -- `handler` returns the body of the reply, or nothing to leave the request to Tarantool.
 local function override(request_type, handler)
     box.iproto.override(request_type, function(header, body)
+        -- Reading one field decodes all of them, including those that Tarantool has skipped as unknown.
+        core.check_decodable(msgpack.encode(header))
         local is_done, answer = pcall(handler, header, body)
         if is_done and not answer then return false end
         local status = box.iproto.type.OK

@@ -88,7 +88,7 @@ end
 
 local function decode_packed(base64)
     local bytes = digest.base64_decode(base64)
-    core.check_depth(bytes)
+    core.check_decodable(bytes)
     return (msgpack.decode(bytes))
 end
 

@@ -224,7 +224,7 @@ impl Fragment {
     ///
     /// Errors: `Argument` for malformed bytes, and those of `load`.
     pub fn decode(bytes: &[u8], load: KernelLoader<'_>) -> Result<Self> {
-        let mut fragment: Fragment = wire::message::decode(bytes)?;
+        let mut fragment: Fragment = wire::message::decode_tree(bytes)?;
         if fragment.slot_count > SLOTS_MAX {
             return Err(crate::value::malformed());
         }

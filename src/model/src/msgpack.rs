@@ -364,15 +364,19 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    fn ext_value(&mut self) -> Result<Value> {
+    /// Reads the type and the payload of the extension that comes next.
+    pub(crate) fn ext(&mut self) -> Result<(i8, &'a [u8])> {
         let len = match self.u8()? {
             marker @ 0xd4..=0xd8 => 1 << (marker - 0xd4),
             0xc7 => self.len8()?,
             0xc8 => self.len16()?,
             _ => self.len32()?,
         };
-        let ext_type = self.u8()? as i8;
-        let payload = self.bytes(len)?;
+        Ok((self.u8()? as i8, self.bytes(len)?))
+    }
+
+    fn ext_value(&mut self) -> Result<Value> {
+        let (ext_type, payload) = self.ext()?;
         match ext_type {
             decimal::EXT_TYPE => Ok(Value::Decimal(Decimal::read_payload(payload)?)),
             UUID_EXT_TYPE => Ok(Value::Uuid(payload.try_into().map_err(|_| malformed())?)),

@@ -1,5 +1,6 @@
 //! Checks and conversions of arbitrary MessagePack on its way into and out of Lua. None of them recurses.
 
+use crate::decimal;
 use crate::error::{Code, Error, Result};
 use crate::msgpack::{Reader, write_bin};
 use std::borrow::Cow;
@@ -7,6 +8,10 @@ use std::borrow::Cow;
 /// The maximum nesting depth of a value passed to Lua. Tarantool encodes nothing deeper, but its decoder recurses
 /// without a limit.
 pub const LUA_DEPTH_MAX: usize = 128;
+/// The extension of Tarantool's error objects, whose payload is MessagePack.
+const ERROR_EXT_TYPE: i8 = 3;
+/// The size of 38 packed digits and a sign.
+const DECIMAL_BYTES_MAX: usize = 20;
 
 /// A scalar, or the header of an array or a map.
 enum Token<'a> {
@@ -17,6 +22,7 @@ enum Token<'a> {
     Text(&'a [u8]),
     Binary,
     NotANumber,
+    Extension(i8, &'a [u8]),
     Other,
 }
 
@@ -27,6 +33,7 @@ fn token<'a>(reader: &mut Reader<'a>) -> Result<Token<'a>> {
         0xa0..=0xbf | 0xd9..=0xdb => Token::Text(reader.str_bytes()?),
         0xc4..=0xc6 => reader.bin().map(|_| Token::Binary)?,
         0xca | 0xcb => reader.number().map(|number| if number.is_nan() { Token::NotANumber } else { Token::Other })?,
+        0xc7..=0xc9 | 0xd4..=0xd8 => reader.ext().map(|(ext_type, payload)| Token::Extension(ext_type, payload))?,
         _ => reader.skip().map(|()| Token::Other)?,
     })
 }
@@ -66,6 +73,24 @@ pub fn check_depth(bytes: &[u8]) -> Result<()> {
         Token::Array(_) | Token::Map(_) if depth >= LUA_DEPTH_MAX => {
             let message = format!("maps and arrays in the arguments nest deeper than {LUA_DEPTH_MAX}");
             Err(Error::new(Code::LimitExceeded, message))
+        }
+        _ => Ok(()),
+    })
+}
+
+/// Checks the lengths inside decimals and error objects, for a decoder that trusts them.
+///
+/// Errors: `Argument`.
+pub fn check_extensions(bytes: &[u8]) -> Result<()> {
+    walk(bytes, |token, _, _| match *token {
+        Token::Extension(ERROR_EXT_TYPE, payload) => Reader::new(payload).skip(),
+        Token::Extension(decimal::EXT_TYPE, payload) => {
+            let mut reader = Reader::new(payload);
+            let _scale = reader.int()?;
+            match reader.rest().iter().skip_while(|digits| **digits == 0).count() {
+                1..=DECIMAL_BYTES_MAX => Ok(()),
+                _ => Err(Error::new(Code::Argument, "a decimal in the arguments must have 1 to 38 digits")),
+            }
         }
         _ => Ok(()),
     })
@@ -136,6 +161,21 @@ mod tests {
     }
 
     #[test]
+    fn lengths_inside_extensions_are_checked() {
+        let check = |ext_type, payload: &[u8]| {
+            let mut bytes = vec![0x91];
+            crate::msgpack::write_ext(&mut bytes, ext_type, payload);
+            check_extensions(&bytes).map_err(|error| error.code)
+        };
+        let digits = |pairs| [vec![0], vec![0x11; pairs], vec![0x1c]].concat();
+        assert_eq!(check(decimal::EXT_TYPE, &digits(19)), Ok(()));
+        assert_eq!(check(decimal::EXT_TYPE, &digits(20)), Err(Code::Argument));
+        assert_eq!(check(decimal::EXT_TYPE, &[0]), Err(Code::Argument));
+        assert_eq!(check(ERROR_EXT_TYPE, &[0x81, 0, 0xa1, b'a']), Ok(()));
+        assert_eq!(check(ERROR_EXT_TYPE, &[0x81, 0, 0xa2, b'a']), Err(Code::Argument));
+    }
+
+    #[test]
     fn only_keys_must_be_scalars() {
         assert_eq!(check_keys(&[0x82, 0x01, 0x91, 0x80, 0xa1, b'a', 0x90]), Ok(()));
         assert!(check_keys(&[0x91, 0x82, 0x01, 0x90, 0x90, 0x01]).is_err());
@@ -153,7 +193,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_do_not_panic_and_conversion_to_binary_is_idempotent(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let _ = (check_depth(&bytes), check_keys(&bytes), has_binary(&bytes));
+            let _ = (check_depth(&bytes), check_extensions(&bytes), check_keys(&bytes), has_binary(&bytes));
             if let Ok(value) = Reader::new(&bytes).raw() {
                 let converted = invalid_text_as_binary(value);
                 prop_assert_eq!(Reader::new(&converted).raw().unwrap(), &*converted);

@@ -96,7 +96,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"catalog_version", crud::compat::catalog_version),
                 (c"describe_table", crud::compat::describe_table),
                 (c"replicaset_of", crud::compat::replicaset_of),
-                (c"check_depth", crud::compat::check_depth),
+                (c"check_decodable", crud::compat::check_decodable),
                 (c"is_in_transaction", sessions::binding::is_in_transaction),
                 (c"await_blocker", crud::atomic::await_blocker),
                 (c"bind_transaction", sessions::binding::bind_transaction),

@@ -292,6 +292,10 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>> {
 
 /// Errors: `Argument` when the bytes are something else.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    rmp_serde::from_slice(bytes)
+    /// The decoder recurses on a fiber's small stack, even to skip an unknown field.
+    const DEPTH_MAX: usize = 64;
+    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
+    deserializer.set_max_depth(DEPTH_MAX);
+    T::deserialize(&mut deserializer)
         .map_err(|error| Error::new(Code::Argument, format!("a message about a transaction cannot be read: {error}")))
 }

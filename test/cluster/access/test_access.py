@@ -10,10 +10,12 @@ import pytest
 import tarantool
 
 from harness import PASSWORD, TARANTOOL, wait_until
+from harness.errors import CODES
 from harness.waiting import WAIT_S
 
 REQUEST_TYPE, SYNC, FUNCTION, TUPLE = 0x00, 0x01, 0x22, 0x21
-CALL = 0x0A
+EXPRESSION = 0x27
+CALL, CALL_16, EVAL = 0x0A, 0x06, 0x08
 # Tarantool's own code.
 INVALID_MSGPACK = 20
 FUNCTIONS = [
@@ -139,10 +141,11 @@ class RawConnection:
         self.connection = instance.connect()
         self.socket = self.connection._socket
 
-    def call(self, function, args):
+    def call(self, function, args, request=CALL):
         """`args` are raw MessagePack bytes. Returns the error code, or None when the call worked."""
-        header = msgpack.packb({REQUEST_TYPE: CALL, SYNC: 77})
-        body = b"\x82" + msgpack.packb(FUNCTION) + msgpack.packb(function) + msgpack.packb(TUPLE) + args
+        header = msgpack.packb({REQUEST_TYPE: request, SYNC: 77})
+        key = EXPRESSION if request == EVAL else FUNCTION
+        body = b"\x82" + msgpack.packb(key) + msgpack.packb(function) + msgpack.packb(TUPLE) + args
         frame = header + body
         self.socket.sendall(b"\xce" + struct.pack(">I", len(frame)) + frame)
         size = msgpack.unpackb(self._read(5))
@@ -193,6 +196,44 @@ def test_malformed_arguments_are_refused_by_every_function(cluster, what):
         raw.call(f"picodata.peer.{function}", BODIES[what])
     raw.close()
     assert cluster[1].sql("SELECT 1") == [[1]]
+
+
+# Values that crash the Lua decoder of Tarantool 2.6, each with its error.
+UNDECODABLE = {
+    "arrays": (b"\x91" * 50_000 + b"\x01", "LIMIT_EXCEEDED"),
+    "maps": (b"\x81\xa1a" * 50_000 + b"\x01", "LIMIT_EXCEEDED"),
+    "a long decimal": (msgpack.packb(msgpack.ExtType(1, b"\x00" + b"\x11" * 60_000 + b"\x1c")), "ARGUMENT"),
+    "a cut error object": (msgpack.packb(msgpack.ExtType(3, b"\x81\x00\x91\x81\x00\xdb\x10\xff\xff\xff")), "ARGUMENT"),
+}
+REGISTERED_FUNCTIONS = (
+    """return box.space._func:pairs():map(function(it) return {it.name, it.language} end):totable()"""
+)
+
+
+def test_no_function_passes_undecodable_arguments_to_lua(factory):
+    db = factory.cluster(1, 1, compat=["crud", "vshard"]).start().wait_balanced()[0]
+    db.call("role.deploy", {"role.yaml": "name: shop\nversion: 1", "init.lua": "return {functions = {f = type}}"})
+    db.eval("rawset(_G, 'own', function() end) box.schema.func.create('own')")
+    wait_until(lambda: db.eval("return box.func['box.info'] ~= nil")[0], "box.info to be registered")
+    languages = dict(db.eval(REGISTERED_FUNCTIONS)[0])
+    assert {"box.info", "own", "shop.f", "crud.get", "picodata.sql", "picodata.peer.batch"} <= set(languages)
+    in_lua = [name for name, language in languages.items() if language == "LUA"] + ["tostring"]
+    requests = [(name, request) for name in in_lua for request in (CALL, CALL_16)] + [("return", EVAL)]
+    raw = RawConnection(db)
+    for what, (value, error) in UNDECODABLE.items():
+        # Later Tarantool versions reject malformed extensions themselves.
+        expected = [CODES[error]] + [INVALID_MSGPACK] * (TARANTOOL >= (2, 11))
+        for name, request in requests:
+            assert raw.call(name, b"\x91" + value, request) in expected, (what, name)
+        named = b"\x92" + msgpack.packb("shop.f") + b"\x91" + value
+        assert raw.call("picodata.role.call", named) in expected, what
+        # The others may ignore their arguments, but must answer.
+        for name in sorted(languages.keys() - in_lua):
+            for args in (b"\x91" + value, named):
+                assert raw.call(name, args) != CODES["INTERNAL"], (what, name)
+    assert raw.call("own", b"\x91" * 128 + b"\x01") is None
+    assert raw.call("box.info", b"\x90") is None
+    raw.close()
 
 
 INVALID = {

@@ -156,6 +156,7 @@ fn arguments<'a>(bytes: &'a [u8], counts: std::ops::RangeInclusive<usize>, usage
 }
 
 fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8], function: &str) -> Result<T> {
+    model::nested::check_depth(bytes)?;
     rmp_serde::from_slice(bytes).map_err(|e| Error::new(Code::Argument, format!("{function}: {e}")))
 }
 

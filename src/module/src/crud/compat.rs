@@ -1,10 +1,10 @@
 //! The facts about tables that the Lua modules of the option `compat` need on every call, for which a query of the
 //! system tables would be too slow. Like those tables, they need no privilege.
 
-use crate::host::lua::{bytes_arg, return_bytes};
+use crate::host::lua::{bytes_arg, decoder, return_bytes};
 use crate::router::{self, TableRoute};
 use model::msgpack::Reader;
-use model::{Code, Error, Result, nested};
+use model::{Code, Error, Result};
 use serde::Serialize;
 use std::ffi::c_int;
 use std::rc::Rc;
@@ -105,12 +105,11 @@ pub unsafe extern "C-unwind" fn replicaset_of(l: *mut lua_State) -> c_int {
     unsafe { return_bytes(l, || find(bytes_arg(l, 1), bytes_arg(l, 2))) }
 }
 
-/// `core.check_depth(bytes)`: raises for MessagePack that nests too deep for Tarantool's decoder, which would overflow
-/// the stack.
+/// `core.check_decodable(bytes)`: raises for MessagePack that would crash Tarantool's decoder.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
-pub unsafe extern "C-unwind" fn check_depth(l: *mut lua_State) -> c_int {
+pub unsafe extern "C-unwind" fn check_decodable(l: *mut lua_State) -> c_int {
     // SAFETY: the string is argument 1 and stays on the stack until this function returns.
-    unsafe { return_bytes(l, || nested::check_depth(bytes_arg(l, 1).unwrap_or_default()).map(|()| Vec::new())) }
+    unsafe { return_bytes(l, || decoder::check(bytes_arg(l, 1).unwrap_or_default()).map(|()| Vec::new())) }
 }

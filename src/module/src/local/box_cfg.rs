@@ -103,6 +103,7 @@ pub fn listen(config: &Config) -> Result<()> {
         let hint = "set TMPDIR to a folder that has free space and is not mounted noexec";
         error.with_subject("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
     })?;
+    crate::host::lua::decoder::guard_requests();
     crate::host::stored_functions::install();
     let mut listen = Options::default();
     listen.text("listen", &config.listen.to_string());

@@ -5,6 +5,7 @@ use crate::access;
 use crate::crud;
 use crate::host::audit::Client;
 use crate::host::concurrently::{self, Task};
+use crate::host::lua::decoder;
 use crate::host::{Call, Deadline, random, stored_functions};
 use crate::host::{Session, audit};
 use crate::node::{self, Node};
@@ -20,7 +21,7 @@ use model::access::ADMIN;
 use model::error::unknown_name_error;
 use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{EMPTY_ARRAY, Options, items};
-use model::{BucketId, Code, Error, InstanceName, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, nested};
+use model::{BucketId, Code, Error, InstanceName, PrivilegeTarget, RequiredRights, Result, Rights, RoleId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use std::rc::Rc;
@@ -117,7 +118,7 @@ pub fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
 /// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
 pub fn authorize_call(session: &Session, node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
     items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} must be an array")))?;
-    nested::check_depth(args)?;
+    decoder::check(args)?;
     let check = || {
         let (user, state) = (access::caller(session)?, node.state());
         let has = |role: &Role| role.active_releases().any(|release| release.manifest.functions.contains(name));

@@ -2,9 +2,9 @@
 
 use super::package::Package;
 use crate::host::context::CallContext;
-use crate::host::lua::sandbox;
 use crate::host::lua::script::{Arg, LuaError, PROGRAM_HELPERS, Script};
 use crate::host::lua::watchdog::{self, ProgramGroup};
+use crate::host::lua::{decoder, sandbox};
 use crate::host::{Deadline, audit, drain, fiber};
 use crate::storage::programs::{sanitize_result, with_program_name};
 use catalog::programs::config::Config;
@@ -12,7 +12,7 @@ use catalog::programs::{Manifest, Release, RoleError};
 use metrics::application::RoleMetrics;
 use model::msgpack::Reader;
 use model::options::entries;
-use model::{Code, Error, Result, RoleId, nested};
+use model::{Code, Error, Result, RoleId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::CStr;
@@ -317,7 +317,7 @@ impl LoadedRole {
 
     /// Calls a function with a MessagePack array of arguments.
     pub fn call(&self, name: &str, args: &[u8], caller: Option<RoleId>, deadline: Deadline) -> Result<Vec<u8>> {
-        nested::check_depth(args)?;
+        decoder::check(args)?;
         let result =
             self.run_counted((self.group, CallContext::of_caller(caller)), c"call", name, args.to_vec(), deadline);
         result.map(sanitize_result).map_err(|raised| with_program_name(raised, name).error)
@@ -326,6 +326,7 @@ impl LoadedRole {
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version
     /// ended.
     pub fn run_task_compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, LuaError> {
+        task.args.iter().try_for_each(|args| decoder::check(args))?;
         // For a role with `place: one`, computing must stop when the lease ends.
         let group = self.start_group.get().filter(|_| self.release.is_singleton()).unwrap_or(self.group);
         self.run_counted(
@@ -344,6 +345,7 @@ impl LoadedRole {
 
     /// Runs a task's transaction on this fiber: its `run`, or its `apply` if `computed` is given.
     pub fn run_task_transaction(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, LuaError> {
+        task.args.iter().try_for_each(|args| decoder::check(args))?;
         let id = task.id().to_string();
         let args = [
             Arg::Number(self.group.0),

@@ -5,7 +5,7 @@
 
 use crate::host::lua::script::{Arg, INTERNAL, LuaError, PROGRAM_HELPERS, Script};
 use crate::host::lua::watchdog::{self, ProgramGroup};
-use crate::host::lua::{memory_limit, sandbox};
+use crate::host::lua::{decoder, memory_limit, sandbox};
 use crate::host::{Deadline, audit, session};
 use catalog::State;
 use model::msgpack::{write_array_len, write_str};
@@ -65,7 +65,7 @@ pub fn call_global_for_all_results(name: &str, args: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn run_global(how: &'static CStr, name: &str, args: &[u8]) -> Result<Vec<u8>> {
-    nested::check_depth(args)?;
+    decoder::check(args)?;
     match LUA.call(how, &[name.into(), Arg::Bytes(args)]) {
         Ok(result) if result.is_empty() => {
             Err(Error::new(Code::NoSuchFunction, format!("there is no Lua function {name} on this instance"))

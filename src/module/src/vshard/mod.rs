@@ -10,7 +10,7 @@ mod map;
 pub mod rpc;
 
 use crate::access;
-use crate::host::lua::{call_with_handler, return_bytes, uint_arg};
+use crate::host::lua::{call_with_handler, decoder, return_bytes, uint_arg};
 use crate::host::{Call, Deadline, Session};
 use crate::node::{self, Node, propose};
 use crate::roles;
@@ -23,7 +23,7 @@ use crud::request::Args;
 use crud::retry::AttemptFailure;
 use model::msgpack::Reader;
 use model::options::{EMPTY_ARRAY, Options};
-use model::{BucketId, Code, Error, ReplicasetName, Result, RoleId, TierBuckets, Value, nested};
+use model::{BucketId, Code, Error, ReplicasetName, Result, RoleId, TierBuckets, Value};
 use rpc::{Function, Request, VSHARD_RPC};
 use serde_bytes::Bytes;
 use sharding::{BucketMap, BucketRange};
@@ -118,7 +118,7 @@ impl RoutedCall {
         let is_write = Reader::new(given.required("the mode")?).bool()?;
         let deadline = Deadline::after_ms(Reader::new(given.required("the timeout")?).uint()?);
         let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));
-        nested::check_depth(args)?;
+        decoder::check(args)?;
         let caller = authorize(call.session(), node, name, args, deadline)?;
         propose::await_format(node, FORMAT_WITH_OPERATIONS, deadline)?;
         Ok((Self { node, name: name.to_owned(), args: args.to_vec(), caller, is_write, deadline }, target))

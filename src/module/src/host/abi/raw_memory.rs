@@ -35,6 +35,35 @@ impl CheckedMemory {
         let copied = unsafe { libc::process_vm_writev(libc::getpid(), &local, 1, &remote, 1, 0) };
         (copied == len as isize).then_some(())
     }
+
+    /// Like `write`, for an aligned word among Tarantool's constants. Its page is writable only during the call.
+    ///
+    /// # Safety
+    /// As `write`.
+    pub unsafe fn write_constant(address: usize, value: usize) -> Option<()> {
+        let protection = protection_at(address)?;
+        // SAFETY: the page never loses a permission that it had.
+        unsafe {
+            let page_bytes = usize::try_from(libc::sysconf(libc::_SC_PAGESIZE)).ok()?;
+            let page = (address - address % page_bytes) as *mut libc::c_void;
+            libc::mprotect(page, page_bytes, protection | libc::PROT_WRITE);
+            let written = Self::write(address, value);
+            libc::mprotect(page, page_bytes, protection);
+            written
+        }
+    }
+}
+
+/// The permissions of the mapping with an address. Some linkers put constants on the same pages as code.
+fn protection_at(address: usize) -> Option<libc::c_int> {
+    const FLAGS: [libc::c_int; 3] = [libc::PROT_READ, libc::PROT_WRITE, libc::PROT_EXEC];
+    String::from_utf8_lossy(&std::fs::read("/proc/self/maps").ok()?).lines().find_map(|line| {
+        let (range, letters) = line.split_once(' ')?;
+        let (start, end) = range.split_once('-')?;
+        let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
+        let flags = letters.bytes().zip(FLAGS).filter(|(letter, _)| *letter != b'-').map(|(_, flag)| flag);
+        range.contains(&address).then(|| flags.sum())
+    })
 }
 
 impl MemoryReader for CheckedMemory {

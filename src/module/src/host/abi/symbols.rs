@@ -21,7 +21,8 @@ pub struct Symbols {
     ev_prepare_start: unsafe extern "C" fn(*mut c_void, *mut c_void),
     box_is_ro: unsafe extern "C" fn() -> bool,
     space_by_id: Option<unsafe extern "C" fn(u32) -> usize>,
-    of_stored_functions: Option<[usize; 3]>,
+    of_stored_functions: Option<[usize; 2]>,
+    of_msgpack_ports: Option<[usize; 2]>,
     of_streams: Option<[usize; 3]>,
 }
 
@@ -48,9 +49,8 @@ pub fn resolve_all() -> Result<()> {
                 .with_hint("use tarantool from the official packages, whose symbols are not stripped"))
         }
     };
-    let of_stored_functions = || {
-        Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?, address(c"port_msgpack_dump_lua").ok()?])
-    };
+    let of_stored_functions = || Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?]);
+    let of_msgpack_ports = || Some([msgpack_port_methods(&table)?, address(c"port_msgpack_dump_lua").ok()?]);
     let of_streams = || {
         // Only versions with streams export this, and the others need not read the symbol table.
         let set_isolation = exported_address(c"box_txn_set_isolation")?;
@@ -69,11 +69,26 @@ pub fn resolve_all() -> Result<()> {
             box_is_ro: as_function_pointer(address(c"box_is_ro")?),
             space_by_id: exported_address(c"space_by_id").map(|address| as_function_pointer(address)),
             of_stored_functions: of_stored_functions(),
+            of_msgpack_ports: of_msgpack_ports(),
             of_streams: of_streams(),
         }
     };
     let _ = SYMBOLS.set(symbols);
     Ok(())
+}
+
+/// Finds the method table of MessagePack ports. It is never exported, but a new port begins with its address.
+fn msgpack_port_methods(table: &Table) -> Option<usize> {
+    let Some(create) = exported_address(c"port_msgpack_create") else {
+        return table.address(c"port_msgpack_vtab").or_else(|| table.address(c"port_msgpack_vtab.lto_priv.0"));
+    };
+    let mut port = [0_usize; 32];
+    // SAFETY: the function has this type, and only fills in a port, which is smaller than the array.
+    unsafe {
+        let create: unsafe extern "C" fn(*mut usize, *const u8, u32) = as_function_pointer(create);
+        create(port.as_mut_ptr(), std::ptr::null(), 0);
+    }
+    Some(port[0])
 }
 
 /// # Safety
@@ -176,8 +191,13 @@ pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
     unsafe { (symbols().ev_prepare_start)(*symbols().ev_default_loop_ptr, watcher) }
 }
 
-/// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
-pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
+/// The addresses of `port_msgpack_vtab` and `port_msgpack_dump_lua`. The module works without them.
+pub fn msgpack_port_addresses() -> Option<[usize; 2]> {
+    symbols().of_msgpack_ports
+}
+
+/// The addresses of `func_by_name` and `port_c_create`. The module works without them.
+pub fn stored_function_api_addresses() -> Option<[usize; 2]> {
     symbols().of_stored_functions
 }
 

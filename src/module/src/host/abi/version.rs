@@ -19,6 +19,11 @@ pub fn is_index_build_rollback_safe() -> bool {
     running_version().is_some_and(|release| release >= (2, 10))
 }
 
+/// Whether Tarantool validates the contents of MessagePack extensions.
+pub fn validates_extensions() -> bool {
+    running_version().is_some_and(|release| release >= (3, 0))
+}
+
 /// Whether Lua has a type for binary data.
 pub fn has_varbinary_in_lua() -> bool {
     running_version().is_none_or(|(major, _)| major >= 3)

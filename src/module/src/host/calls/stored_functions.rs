@@ -1,15 +1,13 @@
 //! Calls over IPROTO of stored Lua functions, such as `conn:call('shop.total', ...)`. A role's function is such a
-//! function in `_func`, whose body calls `picodata.role.call`. Tarantool decodes the arguments and encodes the result
-//! itself, which has two faults that no Lua code can avoid:
+//! function in `_func`, whose body calls `picodata.role.call`. Tarantool encodes the result itself, and before
+//! Tarantool 3 it encodes binary data as a string, which no Lua code can avoid.
 //!
-//! - Its decoder recurses without a limit, so deeply nested arguments overflow the stack.
-//! - Before Tarantool 3 it encodes binary data as a string.
-//!
-//! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
-//! first, and replies with the original MessagePack when a role's result has binary data.
+//! All stored Lua functions with a body share one method table. `install` replaces its `call` method with one that
+//! replies with the original MessagePack when a role's result has binary data.
 
+use crate::host::lua::decoder::Port;
 use crate::host::raw_memory::{CheckedMemory, MemoryReader};
-use crate::host::{error, guard, reply, symbols, version};
+use crate::host::{error, reply, symbols, version};
 use model::nested;
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -26,16 +24,7 @@ struct Function {
     methods: usize,
 }
 
-/// The beginning of `struct port_msgpack`. Ports of other kinds share only the first field with it.
-#[repr(C)]
-struct Port {
-    methods: *const usize,
-    data: *const u8,
-    len: u32,
-}
-
-/// Positions in the method table of a port; the second is valid only before Tarantool 3.
-const DUMP_LUA: usize = 2;
+/// The position of `destroy` in the method table of a port, before Tarantool 3.
 const DESTROY: usize = 6;
 
 /// The functions of Tarantool that are used here.
@@ -43,10 +32,8 @@ struct Host {
     call: CallMethod,
     function_by_name: unsafe extern "C" fn(*const u8, u32) -> *mut Function,
     create_c_port: unsafe extern "C" fn(*mut Port),
-    /// The method by which a port of MessagePack is recognized.
-    dump_msgpack_to_lua: usize,
-    /// Whether results with binary data need to bypass Lua.
-    loses_binary: bool,
+    /// The method table by which a port of MessagePack is recognized.
+    msgpack_port_methods: usize,
 }
 
 static HOST: OnceLock<Host> = OnceLock::new();
@@ -60,13 +47,14 @@ thread_local! {
 
 /// Replaces the `call` method of stored Lua functions. Call after `box.cfg`.
 pub fn install() {
-    if HOST.get().is_none() && replace_call_method().is_none() {
-        log::warn!("unknown Tarantool build: deeply nested arguments to a role's function can crash it");
+    if !version::has_varbinary_in_lua() && HOST.get().is_none() && replace_call_method().is_none() {
+        log::warn!("unknown Tarantool build: the functions of roles return binary data as strings");
     }
 }
 
 fn replace_call_method() -> Option<()> {
-    let [function_by_name, create_c_port, dump_msgpack_to_lua] = symbols::stored_function_api_addresses()?;
+    let [function_by_name, create_c_port] = symbols::stored_function_api_addresses()?;
+    let [msgpack_port_methods, _] = symbols::msgpack_port_addresses()?;
     // SAFETY: the symbols are functions of these types in all versions. The reads and the write that depend on the
     // layout go through the kernel, which rejects invalid addresses.
     unsafe {
@@ -80,8 +68,7 @@ fn replace_call_method() -> Option<()> {
             call: symbols::as_function_pointer(original),
             function_by_name,
             create_c_port: symbols::as_function_pointer(create_c_port),
-            dump_msgpack_to_lua,
-            loses_binary: !version::has_varbinary_in_lua(),
+            msgpack_port_methods,
         };
         HOST.set(host).ok()?;
         CheckedMemory::write(methods, call as CallMethod as usize)
@@ -91,7 +78,7 @@ fn replace_call_method() -> Option<()> {
 /// Saves the result that `picodata.role.call` is about to return. No fiber switch happens before the stored function
 /// that made the call has returned too.
 pub fn save_result(function: &str, result: &[u8]) {
-    let Some(host) = HOST.get().filter(|host| host.loses_binary && CALLS.get() > 0) else { return };
+    let Some(host) = HOST.get().filter(|_| CALLS.get() > 0) else { return };
     // SAFETY: looks up a name of this length.
     let stored = || unsafe { (host.function_by_name)(function.as_ptr(), function.len() as u32) };
     BINARY_RESULT.set(nested::has_binary(result).then(|| (stored(), result.to_vec())));
@@ -99,16 +86,10 @@ pub fn save_result(function: &str, result: &[u8]) {
 
 unsafe extern "C-unwind" fn call(function: *mut Function, args: *mut Port, result: *mut Port) -> c_int {
     let Some(host) = HOST.get() else { return -1 };
-    // SAFETY: Tarantool passes a function and two ports; the fields of `args` are read only if it holds MessagePack.
+    // SAFETY: Tarantool passes a function and two ports.
     unsafe {
-        if *(*args).methods.add(DUMP_LUA) != host.dump_msgpack_to_lua {
+        if (*args).methods as usize != host.msgpack_port_methods {
             return (host.call)(function, args, result);
-        }
-        if guard::run_at_ffi_boundary(|| {
-            nested::check_depth(std::slice::from_raw_parts((*args).data, (*args).len as usize))
-        }) != 0
-        {
-            return -1;
         }
         CALLS.set(CALLS.get() + 1);
         let status = (host.call)(function, args, result);

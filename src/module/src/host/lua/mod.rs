@@ -3,6 +3,7 @@
 //!
 //! Errors are raised with `luaT_error`, which unwinds through C frames: no value with a destructor may be alive then.
 
+pub mod decoder;
 pub mod internal;
 pub mod memory_limit;
 pub mod sandbox;

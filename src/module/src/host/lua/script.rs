@@ -2,9 +2,10 @@
 //! runs on a pooled Lua thread; anything that it raises is returned as an error.
 
 use super::bytes_arg;
+use super::decoder;
 use super::traceback;
 use model::msgpack::Reader;
-use model::{Code, Error, Result, nested};
+use model::{Code, Error, Result};
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
 use tlua::AsLua;
@@ -124,7 +125,7 @@ impl Script {
     ///
     /// Errors: `Storage` with Tarantool's message; `LimitExceeded` for arguments that nest too deeply.
     pub fn call_msgpack(&self, function: &str, args: &[u8]) -> Result<Vec<u8>> {
-        nested::check_depth(args)?;
+        decoder::check(args)?;
         let result = INTERNAL.call(c"call", &[Arg::Script(self), function.into(), Arg::Bytes(args)]);
         result.map_err(|raised| Error::new(Code::Storage, raised.error.message))
     }

@@ -148,10 +148,9 @@ for _, entry in ipairs(FUNCTIONS) do
 end
 
 --- Calls a function without parameters in one transaction on this replicaset: its single-row `picodata.crud` writes
---- either all commit or all roll back. Returns the function's result. With `retry`, a function that meets a locked row
---- runs again when the lock is released.
+--- either all commit or all roll back. Returns the function's result. A function that meets a locked row runs again
+--- when the lock is released, unless `retry` is false.
 function picodata.atomic(body, options)
-    if options == nil then return core.atomic(body) end
     return transaction.atomic(body, options)
 end
 

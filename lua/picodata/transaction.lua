@@ -40,6 +40,7 @@ local SECONDS = {
 local LEVEL = {takes = "'read committed', 'repeatable read' or 'serializable'", accepts = level_of}
 local TRANSACTION_OPTIONS = {isolation = LEVEL, read_only = BOOLEAN, timeout = SECONDS}
 local ATOMIC_OPTIONS = {retry = BOOLEAN, timeout = SECONDS}
+local NO_OPTIONS = {}
 
 -- Validates the arguments of the function `name`. Returns its options without those that are box.NULL.
 local function read_options(name, body, given, known)
@@ -125,24 +126,28 @@ function transaction.run(sql, body, given)
     end
 end
 
---- Implements `picodata.atomic` with options.
+-- Whether the function of `picodata.atomic` runs again after an error.
+local function is_repeated(options, failure)
+    -- A transaction that is still open is that of a task's handler, which is retried as a whole.
+    if options.retry == false or box.is_in_txn() or core.is_in_callers_transaction() then return false end
+    local code = code_of(failure)
+    return options.retry and code == CONFLICT or code ~= UNKNOWN and core.is_atomic_repeatable()
+end
+
+--- Implements `picodata.atomic`.
 function transaction.atomic(body, given)
-    local options = read_options('picodata.atomic', body, given, ATOMIC_OPTIONS)
-    if not options.retry then
-        if options.timeout then raise(ARGUMENT, 'the option "timeout" of picodata.atomic needs retry = true') end
-        return core.atomic(body)
+    local options = given == nil and NO_OPTIONS or read_options('picodata.atomic', body, given, ATOMIC_OPTIONS)
+    if options.timeout and not options.retry then
+        raise(ARGUMENT, 'the option "timeout" of picodata.atomic needs retry = true')
     end
-    if core.is_in_callers_transaction() then return core.atomic(body) end
     local deadline = clock.monotonic() + (options.timeout or DEFAULT_TIMEOUT_S)
     for attempts = 1, math.huge do
         local is_committed, result = pcall(core.atomic, body)
         if is_committed then return result end
         local seconds_left = deadline - clock.monotonic()
-        -- A transaction that is still open is that of a task's handler, which is retried as a whole.
-        if code_of(result) ~= CONFLICT or seconds_left <= 0 or box.is_in_txn() then error(result, 0) end
-        core.await_blocker(seconds_left)
-        -- A conflict that no lock caused has nothing to wait for, and the loop must still yield.
-        if attempts > 1 then back_off(attempts - 1, deadline) end
+        if seconds_left <= 0 or not is_repeated(options, result) then error(result, 0) end
+        -- A pause would give the row to the next writer. Without a lock to wait for, the loop must still yield.
+        if core.await_blocker(seconds_left) ~= 'free' then back_off(attempts, deadline) end
     end
 end
 

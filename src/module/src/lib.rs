@@ -99,6 +99,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"check_decodable", crud::compat::check_decodable),
                 (c"is_in_transaction", sessions::binding::is_in_transaction),
                 (c"await_blocker", crud::atomic::await_blocker),
+                (c"is_atomic_repeatable", crud::atomic::is_repeatable),
                 (c"bind_transaction", sessions::binding::bind_transaction),
                 (c"subtransaction", sessions::binding::subtransaction),
                 (c"is_in_callers_transaction", sessions::binding::is_in_callers_transaction),

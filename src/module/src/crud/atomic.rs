@@ -1,7 +1,10 @@
 //! `picodata.atomic(function)`: runs the function's single-row operations as one transaction on this replicaset. The
 //! handler of a task runs in the same way, restricted to one bucket.
+//!
+//! Such a transaction cannot yield, so it is rolled back at a locked row. `lua/picodata/transaction.lua` then waits for
+//! the lock and runs the function again.
 
-use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
+use crate::host::lua::{bytes_arg, return_bytes, watchdog, with_function_arg};
 use crate::host::{Deadline, endpoint, fiber, txn};
 use crate::replication::lease;
 use crate::router::{self, execute::has_no_leader};
@@ -59,11 +62,18 @@ impl OpenTransaction {
     }
 }
 
+/// The lock that has made a function fail.
+struct Blocker {
+    lock: Vec<u8>,
+    /// Whether the function ran without waiting, and so has not talked to anything outside this process.
+    is_repeatable: bool,
+}
+
 thread_local! {
     /// The open transactions, by fiber id.
     static RUNNING: RefCell<BTreeMap<usize, Rc<OpenTransaction>>> = const { RefCell::new(BTreeMap::new()) };
-    /// The lock that has last made a function fail, by fiber id.
-    static BLOCKER: RefCell<BTreeMap<usize, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
+    /// What has blocked each fiber's last `picodata.atomic`, by fiber id.
+    static BLOCKER: RefCell<BTreeMap<usize, Blocker>> = const { RefCell::new(BTreeMap::new()) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -88,12 +98,33 @@ fn set(fiber: usize, running: Option<Rc<OpenTransaction>>) {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
+    take_blocker();
     // SAFETY: `l` comes from Lua, and `run` raises nothing.
     unsafe { with_function_arg(l, run) }
 }
 
+fn take_blocker() -> Option<Blocker> {
+    BLOCKER.with_borrow_mut(|blockers| blockers.remove(&fiber::id()))
+}
+
+fn set_blocker(blocker: Blocker) {
+    BLOCKER.with_borrow_mut(|blockers| blockers.insert(fiber::id(), blocker));
+}
+
+/// `core.is_atomic_repeatable()`: whether this fiber's last `picodata.atomic` has met a lock, and may run again without
+/// having asked for it.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn is_repeatable(l: *mut lua_State) -> c_int {
+    let is_repeatable = BLOCKER.with_borrow(|blockers| blockers.get(&fiber::id()).is_some_and(|it| it.is_repeatable));
+    // SAFETY: a new C call has space for 20 values.
+    unsafe { tlua::ffi::lua_pushboolean(l, is_repeatable.into()) };
+    1
+}
+
 /// `core.await_blocker(seconds)`: waits in the queue of the lock that has made this fiber's last `picodata.atomic`
-/// fail.
+/// fail. Returns 'free' if its turn has come.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -102,10 +133,9 @@ pub unsafe extern "C-unwind" fn await_blocker(l: *mut lua_State) -> c_int {
     unsafe {
         let deadline = Deadline::after_ms((tlua::ffi::lua_tonumber(l, 1).clamp(0.0, 1e9) * 1e3) as u64);
         return_bytes(l, || {
-            let Some(name) = BLOCKER.with_borrow_mut(|blockers| blockers.remove(&fiber::id())) else {
-                return Ok(Vec::new());
-            };
-            match router::coordinator::await_turn(&name, deadline) {
+            let Some(blocker) = take_blocker() else { return Ok(Vec::new()) };
+            match router::coordinator::await_turn(&blocker.lock, deadline) {
+                Ok(()) => Ok(b"free".to_vec()),
                 Err(error) if error.code == Code::Cancelled => Err(error),
                 // The next attempt shows whether the row is free.
                 _ => Ok(Vec::new()),
@@ -130,7 +160,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     }
     binding::check_not_bound("picodata.atomic")?;
     await_lease()?;
-    let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
+    let ended = storage::get()?.run_steps(|steps| run_noting_blocker(steps, body));
     ended.map_err(|error| match txn::has_yielded(&error) {
         true => Error::new(Code::InvalidStatement, "the function of picodata.atomic yielded and was rolled back")
             .with_hint(HINT),
@@ -138,8 +168,21 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     })
 }
 
-/// Gives a master whose lease has expired, as after a stall, time to renew it. A function that has begun cannot be
-/// retried, because it may have effects outside the transaction.
+fn run_noting_blocker(steps: &mut StepRunner<'_>, body: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (turn, _of_other_work) = (watchdog::current_turn()?, locks::last_blocker());
+    let result = run_registered(steps, None, body).and_then(|(result, _)| result);
+    if result.is_err() && watchdog::current_turn()? == turn {
+        // A write through `box.space` is refused by a trigger, which knows nothing of this transaction.
+        let lock = take_blocker().map_or_else(locks::last_blocker, |blocker| blocker.lock);
+        if !lock.is_empty() {
+            set_blocker(Blocker { lock, is_repeatable: true });
+        }
+    }
+    result
+}
+
+/// Gives a master whose lease has expired, as after a stall, time to renew it. No router retries a function
+/// that has begun, because it may have effects outside the transaction.
 fn await_lease() -> Result<()> {
     let storage = storage::get()?;
     let is_settled = || (lease::is_valid() || !storage.guard.borrow().is_master() || has_no_leader()).then_some(());
@@ -275,7 +318,7 @@ pub fn run_in_current_transaction(table: &Table, operation: &[u8]) -> Option<Res
     Some(result.map(|()| answer).map_err(|error| match error.code {
         Code::WrongBucket | Code::NoMaster | Code::RowLocked if running.task.is_some() => running.abort(error),
         Code::RowLocked => {
-            BLOCKER.with_borrow_mut(|blockers| blockers.insert(fiber::id(), locks::last_blocker()));
+            set_blocker(Blocker { lock: locks::last_blocker(), is_repeatable: false });
             let hint = "run the function again, or pass {retry = true} to picodata.atomic";
             running.abort(Error { code: Code::Conflict, ..error }.with_hint(hint))
         }

@@ -279,6 +279,13 @@ pub fn without_yielding<T>(work: impl FnOnce() -> T) -> Option<T> {
     result.ok().filter(|_| has_gone_on)
 }
 
+/// The number of the event loop's turn. It has changed if a fiber has waited for a timer or for I/O.
+///
+/// Errors: `Storage` when the watchdog cannot start.
+pub fn current_turn() -> Result<u64> {
+    start().map(|()| TURNS.load(Relaxed))
+}
+
 /// Delays a program until the instance has had time for its own work after a long loop turn. Otherwise many programs,
 /// each within its limit, could together make the instance lose its lease.
 pub fn throttle_program() {

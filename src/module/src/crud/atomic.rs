@@ -209,7 +209,8 @@ fn run_registered<T>(
     let running = Rc::new(OpenTransaction { steps: Cell::new(Some(steps)), abort_error: RefCell::new(None), task });
     let ends = Unregister(fiber::id());
     set(ends.0, Some(Rc::clone(&running)));
-    let result = body();
+    // Its writes through `box.space` bypass `steps`, so `storage::watching` must check them.
+    let result = txn::run_as_external(body);
     drop(ends);
     let follow_ups = running.task.as_ref().map_or_else(Vec::new, |task| task.follow_ups.take());
     running.abort_error.take().map_or(Ok((result, follow_ups)), Err)
@@ -308,7 +309,7 @@ pub fn run_in_current_transaction(table: &Table, operation: &[u8]) -> Option<Res
             // The function may have yielded since the last check.
             storage.check_lease();
             // SAFETY: the pointer is valid while it is in `RUNNING`, and nobody else has it.
-            let result = unsafe { (*steps.as_ptr())(operation, &mut answer) };
+            let result = txn::run_as_own(|| unsafe { (*steps.as_ptr())(operation, &mut answer) });
             running.steps.set(Some(steps));
             result
         }

@@ -260,24 +260,39 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     1
 }
 
-/// `core.space_truncated(old, new)`, called by Tarantool's trigger on its list of truncations.
+/// `core.space_truncated(old, new)`, called by Tarantool's trigger on its list of truncations. Raises to refuse one.
 ///
 /// # Safety
 /// As `row_changed`.
 pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
-    // SAFETY: as above.
-    let tuple = unsafe { host_lua::tuple_arg(l, 2) };
-    let notified = guard::catch_panic(|| {
-        let Some(bytes) = tuple.as_ref().map(Tuple::to_vec) else { return Ok(()) };
-        let mut reader = Reader::new(&bytes);
-        reader.array_len()?;
-        invalidate_views_and_caches(TableId::try_from(reader.uint()?).ok());
-        mark_external_txns_in_flight();
-        Ok(())
-    });
-    if let Err(error) = notified {
-        log::error!("running queries were not notified of a truncation: {error}");
-        invalidate_views_and_caches(None);
-    }
+    let report = || {
+        // SAFETY: as above.
+        let Some(record) = (unsafe { host_lua::tuple_arg(l, 2) }) else { return Ok(()) };
+        guard::catch_panic(|| report_truncation(&record.to_vec())).unwrap_or_else(|error| {
+            log::error!("running queries were not notified of a truncation: {error}");
+            invalidate_views_and_caches(None);
+            Ok(())
+        })
+    };
+    // SAFETY: `l` comes from Lua, and `report` raises nothing.
+    unsafe { host_lua::return_bytes(l, || report().map(|()| Vec::new())) };
+    // Tarantool expects a tuple or nothing from a trigger.
     0
+}
+
+/// The inner error is the reason why a truncation through Tarantool's own function is refused.
+fn report_truncation(record: &[u8]) -> Result<Result<()>> {
+    let mut reader = Reader::new(record);
+    reader.array_len()?;
+    let table = TableId::try_from(reader.uint()?).ok();
+    if txn::is_started_externally()
+        && !crate::host::space::is_read_only()
+        && let Some(layout) = table.and_then(|table| super::get().ok()?.tables().get(table).cloned())
+        && let Err(refusal) = locks::check_external_truncation(&layout)
+    {
+        return Ok(Err(refusal));
+    }
+    invalidate_views_and_caches(table);
+    mark_external_txns_in_flight();
+    Ok(Ok(()))
 }

@@ -43,6 +43,23 @@ pub fn is_started_externally() -> bool {
     unsafe { own::box_txn_id() != LAST_OWN_ID.get() }
 }
 
+/// Runs a user's code within the running fiber's own transaction, which counts as started externally meanwhile.
+pub fn run_as_external<T>(code: impl FnOnce() -> T) -> T {
+    let own_id = LAST_OWN_ID.replace(NO_TRANSACTION);
+    let result = code();
+    LAST_OWN_ID.set(own_id);
+    result
+}
+
+/// Runs picodata's writes on behalf of the code of `run_as_external`. They must not yield.
+pub fn run_as_own<T>(writes: impl FnOnce() -> T) -> T {
+    // SAFETY: reads a field of the running fiber.
+    let previous_id = LAST_OWN_ID.replace(unsafe { own::box_txn_id() });
+    let result = writes();
+    LAST_OWN_ID.set(previous_id);
+    result
+}
+
 /// Whether the running fiber is in a transaction.
 #[inline]
 pub fn is_active() -> bool {

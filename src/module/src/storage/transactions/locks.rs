@@ -317,6 +317,23 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8]) -> Result<()> {
     })
 }
 
+/// Checks a truncation by Tarantool's own function, which fires no trigger for the rows.
+///
+/// Errors: `NeedsTransaction`; `Conflict` when a transaction has locked rows of the table.
+pub fn check_external_truncation(layout: &Layout) -> Result<()> {
+    let (table, hint) = (&layout.table, "use TRUNCATE or picodata.crud.truncate");
+    table.check_not_frozen()?;
+    if !table.constraints.is_empty() {
+        return Err(storage::needs_transaction_error(&table.name).with_hint(hint));
+    }
+    let has_locks =
+        |all: &Transactions| all.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table.id));
+    match existing().is_some_and(has_locks) {
+        true => Err(Error { code: Code::Conflict, ..row_locked_error(&table.name) }.with_hint(hint)),
+        false => Ok(()),
+    }
+}
+
 /// Checks that this master knows all locks, before rows leave it. The catalog names a new master earlier.
 ///
 /// Errors: `NotReady`.

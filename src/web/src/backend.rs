@@ -41,6 +41,9 @@ pub trait Backend: Send + Sync {
         args: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>>>;
 
+    /// Rolls back the transactions of a login that has ended, in the background.
+    fn disconnect(&self, user: &User);
+
     /// Checks that a user has the role `pg_monitor`, without waiting for other instances.
     ///
     /// Errors: `AccessDenied`; `logged_out_error`.

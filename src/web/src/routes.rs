@@ -23,13 +23,13 @@ pub struct Context {
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
 
-pub(crate) fn router(context: Context) -> Router {
+pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
     Router::new()
         // HAProxy checks with OPTIONS unless it is given another method.
         .route("/health/live", get(health::live).options(health::live))
         .route("/health/ready", get(health::ready).options(health::ready))
         .route("/metrics", get(scrape::serve))
-        .merge(api::routes())
+        .merge(api::routes(logins))
         .merge(console::routes())
         .fallback(not_found)
         .layer(from_fn_with_state(BodyBudget::default(), limits::read_body))

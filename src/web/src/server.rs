@@ -1,8 +1,9 @@
 //! The listener, its threads, and the life of a connection.
 
+use crate::api::Logins;
 use crate::connections::{Connection, Connections};
 use crate::scrape::Scrapes;
-use crate::{Backend, Context, Peer, routes};
+use crate::{Backend, Context, Peer, User, routes};
 use axum::Router;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -41,6 +42,7 @@ pub struct ServerOptions {
 /// Serves requests until it is dropped.
 pub struct Server {
     _runtime: Runtime,
+    logins: Logins,
 }
 
 impl Server {
@@ -57,9 +59,17 @@ impl Server {
         };
         let (connections, certificate) = (Connections::new(options.connections_max), options.certificate.map(Arc::new));
         let scrapes = Scrapes::new(options.are_metrics_open, Arc::clone(&connections), certificate.clone());
-        let router = routes::router(Context { backend, is_tls: certificate.is_some(), scrapes: Arc::new(scrapes) });
+        let context = Context { backend, is_tls: certificate.is_some(), scrapes: Arc::new(scrapes) };
+        let logins = Logins::default();
+        let router = routes::router(context, logins.clone());
+        runtime.spawn(logins.clone().expire());
         runtime.spawn(accept_all(listener, connections, Site { router, certificate }));
-        Ok(Self { _runtime: runtime })
+        Ok(Self { _runtime: runtime, logins })
+    }
+
+    /// Ends the sessions whose logins are no longer valid.
+    pub fn retain_sessions(&self, is_valid: impl Fn(&User) -> bool) {
+        self.logins.retain(is_valid);
     }
 }
 

@@ -105,6 +105,37 @@ def test_a_session_ends_when_its_user_changes(cluster, name, change):
     assert [session.send("GET", path).status for path in ("status", "session")] == [401, 401]
 
 
+def wait_rolled_back(cluster, handle):
+    wait_until(lambda: [handle] not in cluster[0].sql("SELECT id FROM _pico_transaction"), "the rollback")
+
+
+@pytest.mark.parametrize(
+    ("name", "changes"),
+    [
+        ("c", []),
+        ("d", ["ALTER USER d NOLOGIN", "ALTER USER d LOGIN"]),
+        ("e", ["ALTER USER e PASSWORD 'another long one'", f"ALTER USER e PASSWORD '{USER_PASSWORD}'"]),
+        ("f", ["DROP USER f"]),
+    ],
+)
+def test_a_session_ends_for_good_and_with_its_transactions(cluster, name, changes):
+    session = new_user(cluster, name)
+    session.headers["X-Channel"] = "65535"
+    handle = session.post("sql", text="BEGIN", options={"idle_timeout": 3600})["transaction"]
+    assert [handle] in cluster[0].sql("SELECT id FROM _pico_transaction")
+    for change in changes:
+        cluster[0].sql(change)
+    if not changes:
+        session.send("DELETE", "session")
+    wait_rolled_back(cluster, handle)
+    assert [session.send("GET", path).status for path in ("session", "status")] == [401, 401]
+
+
+def test_basic_credentials_leave_no_transaction_open(cluster):
+    begun = Api(cluster[0], http.ADMIN).post("sql", text="BEGIN", options={"idle_timeout": 3600})
+    wait_rolled_back(cluster, begun["transaction"])
+
+
 def test_numbers_keep_their_digits(admin):
     amount = "1234567890123456789012345678.0123456789"
     body = f'{{"text": "INSERT INTO t VALUES (?, ?) RETURNING *", "params": [9223372036854775807, {amount}]}}'

@@ -5,8 +5,8 @@ use super::{collect, health};
 use crate::access::logins;
 use crate::bridge::{self, FiberLimit};
 use crate::host::audit::{self, Client};
-use crate::host::{endpoint, session};
-use crate::node;
+use crate::host::{endpoint, inbox, session};
+use crate::{node, sessions};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metrics::Snapshot;
@@ -25,6 +25,8 @@ static LOGINS: FiberLimit = FiberLimit::new("pico_http", 256, "logins over HTTP"
 static CALLS: FiberLimit = FiberLimit::new("pico_http", 128, "calls over HTTP");
 /// Starts above the ids that Tarantool's sessions can reach.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
+/// The number of connections that a login can have.
+const CHANNELS: u64 = 1 << u16::BITS;
 
 pub struct InstanceBackend {
     process: Arc<Process>,
@@ -45,7 +47,7 @@ impl Backend for InstanceBackend {
         let password_hash = wire::verifier::chap_sha1(password);
         let log_in = move || {
             let id = logins::log_in(&name, &password_hash, peer)?;
-            Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(1 << u16::BITS, Ordering::Relaxed) })
+            Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(CHANNELS, Ordering::Relaxed) })
         };
         run(&LOGINS, log_in).boxed()
     }
@@ -65,6 +67,12 @@ impl Backend for InstanceBackend {
             as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(user.session, &args)))
         };
         run(&CALLS, call).boxed()
+    }
+
+    fn disconnect(&self, user: &User) {
+        let connections = user.session..user.session + CHANNELS;
+        // If the tx thread takes no more work, the idle timeout or the shutdown ends the transactions.
+        inbox::post(move || sessions::connection::abandon_all_of(connections));
     }
 
     fn check_monitor(&self, user: User, peer: SocketAddr) -> BoxFuture<'static, Result<()>> {

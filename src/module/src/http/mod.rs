@@ -11,6 +11,7 @@ mod collect;
 mod health;
 mod process;
 
+use crate::access::logins;
 use crate::bridge::threads;
 use crate::host::{endpoint, process::open_files_limit};
 use crate::net::listen_address;
@@ -18,7 +19,7 @@ use backend::InstanceBackend;
 use boot::Config;
 use boot::http::HttpConfig;
 use model::{Code, Error, Result};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ const SHARE_OF_OPEN_FILES: usize = 4;
 thread_local! {
     /// It is not dropped when the process exits, so that the exit does not wait for the server's threads.
     static SERVER: ManuallyDrop<RefCell<Option<Server>>> = const { ManuallyDrop::new(RefCell::new(None)) };
+    static ACCESS_VERSION: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Starts the server if the option `http` is set. It answers health checks at once, and all else after `on_started`.
@@ -67,6 +69,18 @@ pub fn on_started(has_succeeded: bool) {
         true => health::set_started(),
         false => drop(SERVER.with(|slot| slot.take())),
     }
+}
+
+/// Ends the sessions of users who could not log in with the same password any more.
+pub fn on_catalog_change(state: &catalog::State) {
+    if ACCESS_VERSION.replace(state.access.version) == state.access.version {
+        return;
+    }
+    SERVER.with(|slot| {
+        if let Some(server) = &*slot.borrow() {
+            server.retain_sessions(|user| logins::is_still_valid(state, user.id, &user.password_hash));
+        }
+    });
 }
 
 /// Errors: `Config`.

@@ -1,16 +1,19 @@
-//! The transactions of PostgreSQL clients. Each belongs to a connection, which enforces its idle timeout and ends it
-//! when the client leaves or the instance stops.
+//! The transactions of clients whose connections Tarantool does not know: those of the PostgreSQL protocol and of HTTP.
+//! Such a connection ends its transactions itself when the client leaves.
 
 use super::{Interactive, OPEN, abandon_all, open_interactive};
 use crate::host::session::Settings;
 use crate::host::{Deadline, Session};
 use model::{Code, Error, Result, TransactionId, TransactionModes};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Longer than any process lives.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// Begins a transaction whose connection enforces the idle timeout, and ends it when the instance stops.
+///
 /// Errors: `LimitExceeded`; `AccessDenied` for a user that was dropped; `NotReady` while the cluster is being upgraded.
 pub fn begin(session: &Session, modes: TransactionModes, deadline: Deadline) -> Result<TransactionId> {
     // Each statement brings the session's current lock timeout.
@@ -38,8 +41,15 @@ pub fn roll_back(id: TransactionId) {
 /// Rolls back the transaction of a closed connection in the background, even in the middle of a call. Does not yield.
 pub fn abandon(id: TransactionId) {
     if find(id).is_some() {
-        abandon_all(&Error::new(Code::Cancelled, "the transaction's connection was closed"), |it| {
-            it.transaction.id == id
-        });
+        abandon_all(&closed_error(), |it| it.transaction.id == id);
     }
+}
+
+/// Like `abandon`, for all transactions of these connections.
+pub fn abandon_all_of(connections: Range<u64>) {
+    abandon_all(&closed_error(), |it| connections.contains(&it.connection));
+}
+
+fn closed_error() -> Error {
+    Error::new(Code::Cancelled, "the transaction's connection was closed")
 }

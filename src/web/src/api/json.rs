@@ -75,6 +75,12 @@ pub fn result_text(result: &[u8], limit: Option<usize>) -> Result<String> {
     crud::json::display_text(result)
 }
 
+/// Whether a result of `picodata.sql` is that of BEGIN, in which the handle follows the count.
+pub fn has_transaction(result: &[u8]) -> bool {
+    let mut reader = Reader::new(result);
+    reader.map_len().is_ok() && (0..2).all(|_| reader.skip().is_ok()) && reader.str() == Ok("transaction")
+}
+
 /// Copies a statement's result with at most `limit` rows, and adds `row_total` beside them.
 fn copy_limited(reader: &mut Reader<'_>, limit: usize, out: &mut Vec<u8>) -> Result<()> {
     let entries = (0..reader.map_len()?).map(|_| Ok((reader.str()?, reader.raw()?))).collect::<Result<Vec<_>>>()?;

@@ -3,7 +3,7 @@
 
 use super::sessions::{Secrets, Sessions};
 use super::{Failure, JSON, header};
-use crate::backend::User;
+use crate::backend::{Backend, User};
 use crate::scrape::basic_credentials;
 use crate::{Context, Peer, lock};
 use axum::body::Bytes;
@@ -16,21 +16,53 @@ use axum::{Extension, Json};
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::json;
+use std::borrow::Borrow;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 const TOKEN_HEADER: &str = "x-csrf-token";
 
+/// The user of a session. Dropping this rolls back the session's transactions, which nobody could end any more.
+pub(super) struct Login {
+    pub user: User,
+    backend: Arc<dyn Backend>,
+}
+
+impl Borrow<User> for Login {
+    fn borrow(&self) -> &User {
+        &self.user
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        self.backend.disconnect(&self.user);
+    }
+}
+
 #[derive(Clone, Default)]
-pub(super) struct Logins(Arc<Mutex<Sessions>>);
+pub struct Logins(Arc<Mutex<Sessions<Login>>>);
 
 impl Logins {
-    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+    fn sessions(&self) -> MutexGuard<'_, Sessions<Login>> {
         lock(&self.0)
     }
 
-    pub async fn authenticate(
+    /// Ends the sessions of all other users.
+    pub fn retain(&self, is_valid: impl Fn(&User) -> bool) {
+        self.sessions().retain(is_valid);
+    }
+
+    /// Ends each session when it expires. Never returns.
+    pub async fn expire(self) {
+        loop {
+            let next = self.sessions().close_expired(Instant::now());
+            tokio::time::sleep_until(next.into()).await;
+        }
+    }
+
+    pub(super) async fn authenticate(
         &self,
         context: &Context,
         peer: SocketAddr,
@@ -43,8 +75,14 @@ impl Logins {
         }
     }
 
-    fn resume(&self, headers: &HeaderMap) -> Result<User, Failure> {
-        secrets_of(headers).and_then(|secrets| self.sessions().resume(&secrets, Instant::now())).ok_or_else(|| {
+    pub(super) fn resume(&self, headers: &HeaderMap) -> Result<User, Failure> {
+        self.with_login(headers, |login| login.user.clone())
+    }
+
+    /// Runs `work` on the login of a request's session. It must be short, because all sessions are locked meanwhile.
+    pub(super) fn with_login<T>(&self, headers: &HeaderMap, work: impl FnOnce(&mut Login) -> T) -> Result<T, Failure> {
+        let done = secrets_of(headers).and_then(|secrets| self.sessions().resume(&secrets, Instant::now()).map(work));
+        done.ok_or_else(|| {
             let hint = "send Basic credentials, or the cookie and the X-CSRF-Token of POST /api/v1/session";
             Failure(StatusCode::UNAUTHORIZED, Error::new(Code::AccessDenied, "you are not logged in").with_hint(hint))
         })
@@ -81,7 +119,8 @@ async fn log_in(
     let secrets = Secrets { cookie: random_secret()?, csrf_token: random_secret()? };
     let cookie = cookie(&context, &headers, &secrets.cookie);
     let body = Json(json!({"user": user.name, "csrf_token": secrets.csrf_token}));
-    logins.sessions().open(secrets, user, Instant::now());
+    let login = Login { user, backend: context.backend };
+    logins.sessions().open(secrets, login, Instant::now());
     Ok(([(SET_COOKIE, cookie)], body).into_response())
 }
 

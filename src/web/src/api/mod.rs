@@ -7,7 +7,9 @@ mod json;
 mod login;
 mod sessions;
 
-use crate::backend::is_logged_out;
+pub use login::Logins;
+
+use crate::backend::{User, is_logged_out};
 use crate::{Context, Peer, response};
 use axum::body::Bytes;
 use axum::extract::{Request, State};
@@ -18,7 +20,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Router};
 use json::Fields;
-use login::Logins;
 use model::{Code, Error, Result};
 
 const JSON: &str = "application/json";
@@ -64,7 +65,7 @@ impl IntoResponse for Failure {
     }
 }
 
-pub fn routes() -> Router<Context> {
+pub fn routes(logins: Logins) -> Router<Context> {
     let mut router = Router::new().route("/api/v1/session", login::methods());
     for &(path, function, names) in ROUTES {
         let method = if names.is_empty() { MethodFilter::GET } else { MethodFilter::POST };
@@ -72,7 +73,7 @@ pub fn routes() -> Router<Context> {
             move |context, logins, peer, headers, body| call((function, names), context, logins, peer, headers, body);
         router = router.route(path, on(method, handler));
     }
-    router.route_layer(middleware::from_fn(refuse_foreign_pages)).route_layer(Extension(Logins::default()))
+    router.route_layer(middleware::from_fn(refuse_foreign_pages)).route_layer(Extension(logins))
 }
 
 /// A browser may attach a password that it remembers from `/metrics` to requests of other sites' pages. Such a page
@@ -102,17 +103,21 @@ async fn call(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let mut user = logins.authenticate(&context, peer, &headers).await?;
-    user.session += u64::from(channel(&headers)?);
+    let user = logins.authenticate(&context, peer, &headers).await?;
+    let on_channel = User { session: user.session + u64::from(channel(&headers)?), ..user.clone() };
     let (args, limit) = off_the_server_threads(move || {
         let mut fields = Fields::read(&body)?;
         let limit = if function == SQL { fields.take_limit()? } else { None };
         Ok((fields.into_arguments(names)?, limit))
     })
     .await?;
-    let result = context.backend.call(user, peer, function, args).await;
+    let result = context.backend.call(on_channel, peer, function, args).await;
     if result.as_ref().is_err_and(is_logged_out) {
         logins.close(&headers);
+    }
+    // A login with Basic credentials ends with its request, and a session may have ended during the call.
+    if function == SQL && result.as_deref().is_ok_and(json::has_transaction) && logins.resume(&headers).is_err() {
+        context.backend.disconnect(&user);
     }
     let text = off_the_server_threads(move || json::result_text(&result?, limit)).await?;
     Ok(([(CONTENT_TYPE, JSON)], text).into_response())

@@ -1,6 +1,7 @@
 //! The sessions of browsers. They exist only in this process's memory, so they need neither a leader nor the disk.
 
 use crate::backend::User;
+use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -17,41 +18,61 @@ pub struct Secrets {
     pub csrf_token: String,
 }
 
-struct Session {
-    user: User,
+struct Session<L> {
+    login: L,
     opened_at: Instant,
     used_at: Instant,
 }
 
-impl Session {
-    fn is_valid(&self, now: Instant) -> bool {
-        now < self.used_at + IDLE_MAX && now < self.opened_at + AGE_MAX
+impl<L: Borrow<User>> Session<L> {
+    fn user(&self) -> &User {
+        self.login.borrow()
+    }
+
+    fn expires_at(&self) -> Instant {
+        (self.used_at + IDLE_MAX).min(self.opened_at + AGE_MAX)
     }
 }
 
-#[derive(Default)]
-pub struct Sessions(HashMap<Secrets, Session>);
+/// `L` is a user with all that the session holds on the instance. It is dropped when the session ends, for any reason.
+pub struct Sessions<L>(HashMap<Secrets, Session<L>>);
 
-impl Sessions {
-    pub fn open(&mut self, secrets: Secrets, user: User, now: Instant) {
-        self.0.retain(|_, session| session.is_valid(now));
-        let of_user = || self.0.iter().filter(|(_, session)| session.user.id == user.id);
+impl<L> Default for Sessions<L> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+impl<L: Borrow<User>> Sessions<L> {
+    pub fn open(&mut self, secrets: Secrets, login: L, now: Instant) {
+        let new = Session { login, opened_at: now, used_at: now };
+        let of_user = || self.0.iter().filter(|(_, session)| session.user().id == new.user().id);
         let oldest = of_user().min_by_key(|(_, session)| session.used_at).map(|(secrets, _)| secrets.clone());
         if let Some(oldest) = oldest.filter(|_| of_user().count() >= SESSIONS_PER_USER_MAX) {
             self.close(&oldest);
         }
-        self.0.insert(secrets, Session { user, opened_at: now, used_at: now });
+        self.0.insert(secrets, new);
     }
 
-    /// Returns the user of a valid session, and counts this as a use of it.
-    pub fn resume(&mut self, secrets: &Secrets, now: Instant) -> Option<User> {
-        let session = self.0.get_mut(secrets).filter(|session| session.is_valid(now))?;
+    /// Returns the login of a valid session, and counts this as a use of it.
+    pub fn resume(&mut self, secrets: &Secrets, now: Instant) -> Option<&mut L> {
+        let session = self.0.get_mut(secrets).filter(|session| now < session.expires_at())?;
         session.used_at = now;
-        Some(session.user.clone())
+        Some(&mut session.login)
     }
 
     pub fn close(&mut self, secrets: &Secrets) {
         self.0.remove(secrets);
+    }
+
+    pub fn retain(&mut self, is_valid: impl Fn(&User) -> bool) {
+        self.0.retain(|_, session| is_valid(session.user()));
+    }
+
+    /// Ends the sessions that have expired. Returns the earliest time at which another can, even one that opens later.
+    pub fn close_expired(&mut self, now: Instant) -> Instant {
+        self.0.retain(|_, session| now < session.expires_at());
+        self.0.values().map(Session::expires_at).fold(now + IDLE_MAX, Instant::min)
     }
 }
 
@@ -84,6 +105,15 @@ mod tests {
         assert!(sessions.resume(&secrets(1), opened + IDLE_MAX).is_none());
         let mut uses = (1..100).map(|step| IDLE_MAX / 2 * step);
         assert_eq!(uses.find(|age| sessions.resume(&secrets(2), opened + *age).is_none()), Some(AGE_MAX));
+    }
+
+    #[test]
+    fn an_expired_session_is_dropped_without_a_request() {
+        let (mut sessions, opened, login) = (Sessions::default(), Instant::now(), std::rc::Rc::new(user(7)));
+        sessions.open(secrets(1), login.clone(), opened);
+        assert_eq!(sessions.close_expired(opened + IDLE_MAX / 2), opened + IDLE_MAX);
+        assert_eq!(sessions.close_expired(opened + IDLE_MAX), opened + IDLE_MAX * 2);
+        assert_eq!(std::rc::Rc::strong_count(&login), 1);
     }
 
     #[test]

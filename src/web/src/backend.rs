@@ -3,7 +3,7 @@
 use crate::health::Problem;
 use futures::future::BoxFuture;
 use metrics::Snapshot;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 use std::net::SocketAddr;
 
 const LOGGED_OUT: &str = "the user was dropped, may not log in any more, or has a new password";
@@ -60,4 +60,13 @@ pub fn logged_out_error() -> Error {
 
 pub fn is_logged_out(error: &Error) -> bool {
     error.code == Code::AccessDenied && error.message == LOGGED_OUT
+}
+
+/// Marks an error as the refusal of a request that has not run, because too many others are in progress.
+pub fn as_overload(error: Error) -> Error {
+    error.with_sqlstate(sqlstate::TOO_MANY_CONNECTIONS)
+}
+
+pub fn is_overload(error: &Error) -> bool {
+    error.code == Code::LimitExceeded && error.sqlstate() == sqlstate::TOO_MANY_CONNECTIONS
 }

@@ -13,20 +13,23 @@ use model::{Code, Error};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout, timeout_at};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bodies up to this size are bounded by the number of connections, so slow uploads cannot delay them.
 const SMALL_BODY_BYTES: usize = 16 << 10;
-/// The number of larger bodies that can be in memory.
-const LARGE_BODIES_MAX: usize = 32;
+/// The memory of all larger bodies. A body counts until its handler returns.
+const LARGE_BODIES_BYTES_MAX: usize = 32 << 20;
+/// The longest wait for that memory. It is not the client's fault, so it does not count towards `BODY_TIMEOUT`.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub struct BodyBudget(Arc<Semaphore>);
 
 impl Default for BodyBudget {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(LARGE_BODIES_MAX)))
+        Self(Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX)))
     }
 }
 
@@ -34,6 +37,7 @@ enum Refusal {
     TooLarge,
     TooSlow,
     Malformed,
+    NoMemory,
 }
 
 pub async fn read_body(
@@ -43,7 +47,7 @@ pub async fn read_body(
     next: Next,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    match tokio::time::timeout(BODY_TIMEOUT, budget.read(body)).await.unwrap_or(Err(Refusal::TooSlow)) {
+    match budget.read(body).await {
         Ok((bytes, _permit)) => {
             let _busy = connection.mark_busy();
             next.run(Request::from_parts(parts, bytes.into())).await
@@ -57,15 +61,20 @@ impl BodyBudget {
         if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
             return Err(Refusal::TooLarge);
         }
+        let size_max = body.size_hint().exact().unwrap_or(BODY_BYTES_MAX as u64) as u32;
+        let mut deadline = Instant::now() + BODY_TIMEOUT;
         let (mut chunks, mut bytes, mut permit) = (body.into_data_stream(), Vec::new(), None);
-        while let Some(chunk) = chunks.next().await {
+        while let Some(chunk) = timeout_at(deadline, chunks.next()).await.map_err(|_| Refusal::TooSlow)? {
             let chunk = chunk.map_err(|_| Refusal::Malformed)?;
             let size = bytes.len() + chunk.len();
             if size > BODY_BYTES_MAX {
                 return Err(Refusal::TooLarge);
             }
             if size > SMALL_BODY_BYTES && permit.is_none() {
-                permit = self.0.acquire().await.ok();
+                let began = Instant::now();
+                let acquired = timeout(MEMORY_TIMEOUT, self.0.acquire_many(size_max)).await;
+                permit = acquired.map_err(|_| Refusal::NoMemory)?.ok();
+                deadline += began.elapsed();
             }
             bytes.extend_from_slice(&chunk);
         }
@@ -81,6 +90,10 @@ impl Refusal {
             }
             Self::TooSlow => {
                 (StatusCode::REQUEST_TIMEOUT, Code::Timeout, format!("was not received within {BODY_TIMEOUT:?}"))
+            }
+            Self::NoMemory => {
+                let why = format!("does not fit: those in progress may have {LARGE_BODIES_BYTES_MAX} bytes together");
+                (StatusCode::SERVICE_UNAVAILABLE, Code::LimitExceeded, why)
             }
             Self::Malformed => (StatusCode::BAD_REQUEST, Code::Argument, "is incomplete or malformed".into()),
         };

@@ -180,6 +180,24 @@ def test_a_statement_is_found_by_its_session_and_cancelled(admin):
         assert code_of(running.result()) == "CANCELLED"
 
 
+def test_waiting_statements_leave_room_for_other_requests(cluster, admin):
+    app, places = new_user(cluster, "app"), 128
+    for text in ["INSERT INTO t VALUES (-2, 0)", "GRANT ALL ON t TO app"]:
+        cluster[0].sql(text)
+    # The comment makes it a large body.
+    update = "UPDATE t SET amount = amount + 1 WHERE id = -2 -- " + "x" * 20_000
+    options = {"transaction": app.post("sql", text="BEGIN")["transaction"]}
+    app.post("sql", text=update, options=options)
+    with concurrent.futures.ThreadPoolExecutor(places + 1) as pool:
+        sent = [pool.submit(app.send, "POST", "sql", {"text": update}) for _ in range(places + 1)]
+        refused = next(concurrent.futures.as_completed(sent)).result()
+        assert (refused.status, code_of(refused)) == (503, "LIMIT_EXCEEDED")
+        assert (app.get("status")["name"], app.post("cancel", id="i1-0")) == ("i1", False)
+        assert admin.sql("VALUES (1)") == [[1]]
+        app.post("sql", text="COMMIT", options=options)
+    assert admin.sql("SELECT amount FROM t WHERE id = -2") == [[places + 1]]
+
+
 def test_load_and_sizes_cover_all_instances(cluster, admin):
     def of_i2():
         return {it["name"]: it for it in admin.get("load")["instances"]}["i2"]

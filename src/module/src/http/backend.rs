@@ -1,9 +1,9 @@
 //! Passes the HTTP server's requests to the tx thread.
 
 use super::process::Process;
-use super::{collect, health};
+use super::{collect, fibers, health};
 use crate::access::logins;
-use crate::bridge::{self, FiberLimit};
+use crate::bridge;
 use crate::host::audit::{self, Client};
 use crate::host::{endpoint, inbox, session};
 use crate::{node, sessions};
@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metrics::Snapshot;
 use model::access::{ADMIN, MONITOR};
+use model::msgpack::Reader;
 use model::{Code, Error, Result};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,9 +21,6 @@ use web::backend::logged_out_error;
 use web::health::{Problem, TX_TIMEOUT};
 use web::{Backend, User};
 
-/// Both are far below the limit on connections, so that some are always left for health checks.
-static LOGINS: FiberLimit = FiberLimit::new("pico_http", 256, "logins over HTTP");
-static CALLS: FiberLimit = FiberLimit::new("pico_http", 128, "calls over HTTP");
 /// Starts above the ids that Tarantool's sessions can reach.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
 /// The number of connections that a login can have.
@@ -49,7 +47,7 @@ impl Backend for InstanceBackend {
             let id = logins::log_in(&name, &password_hash, peer)?;
             Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(CHANNELS, Ordering::Relaxed) })
         };
-        run(&LOGINS, log_in).boxed()
+        fibers::run(&fibers::LOGINS, log_in).boxed()
     }
 
     fn call(
@@ -59,6 +57,7 @@ impl Backend for InstanceBackend {
         function: &'static str,
         args: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>>> {
+        let (user_id, ends_transaction) = (user.id, statement_of(function, &args).map(fibers::ends_transaction));
         let call = move || {
             check_logged_in(&user)?;
             let endpoint = endpoint::find(function).filter(|_| endpoint::is_user_callable(function));
@@ -66,7 +65,10 @@ impl Backend for InstanceBackend {
                 endpoint.ok_or_else(|| Error::internal(format!("{function} is not a function for users")))?;
             as_client(&user, peer, || session::acting_as(user.id, || endpoint.run_for_client(user.session, &args)))
         };
-        run(&CALLS, call).boxed()
+        match ends_transaction {
+            Some(ends_transaction) => fibers::run_statement(user_id, ends_transaction, call).boxed(),
+            None => fibers::run(&fibers::CALLS, call).boxed(),
+        }
     }
 
     fn disconnect(&self, user: &User) {
@@ -125,11 +127,9 @@ fn as_client<T>(user: &User, peer: SocketAddr, work: impl FnOnce() -> T) -> T {
     audit::with_client(audit::is_open().then(|| Client::new(&user.name, &peer.to_string())), work)
 }
 
-/// Runs `work` on a new fiber, unless the tx thread is unresponsive.
-async fn run<T: Send + 'static>(
-    limit: &'static FiberLimit,
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    health::check_responsive().await?;
-    limit.run(work).await
+/// Returns the text in a call of `picodata.sql`.
+fn statement_of<'a>(function: &str, args: &'a [u8]) -> Option<&'a str> {
+    let mut reader = Reader::new(args);
+    reader.array_len().ok().filter(|_| function == "picodata.sql")?;
+    reader.str().ok()
 }

@@ -3,11 +3,13 @@
 //! | | |
 //! |---|---|
 //! | `backend` | logins and calls, passed from the server's threads to the tx thread |
+//! | `fibers` | the limits on requests in progress |
 //! | `health` | whether this instance is ready |
 //! | `collect`, `process` | the metrics that are read from the instance's state, and from the operating system |
 
 mod backend;
 mod collect;
+mod fibers;
 mod health;
 mod process;
 

@@ -9,7 +9,7 @@ mod sessions;
 
 pub use login::Logins;
 
-use crate::backend::{User, is_logged_out};
+use crate::backend::{User, is_logged_out, is_overload};
 use crate::{Context, Peer, response};
 use axum::body::Bytes;
 use axum::extract::{Request, State};
@@ -52,7 +52,7 @@ impl From<Error> for Failure {
             Code::AccessDenied => StatusCode::FORBIDDEN,
             Code::Internal | Code::Corrupted | Code::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
             Code::Conflict | Code::Deadlock | Code::LockNotAvailable => StatusCode::CONFLICT,
-            code if code.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
+            code if code.is_retryable() || is_overload(&error) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };
         Self(status, error)

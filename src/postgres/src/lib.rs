@@ -4,6 +4,7 @@
 pub mod activity;
 pub mod command;
 pub mod conditions;
+pub mod console;
 pub mod control;
 pub mod copy;
 pub mod dialect;

@@ -12,9 +12,10 @@ export const sessionEvents = new EventTarget();
 addEventListener('storage', event => event.key === TOKEN_KEY && location.reload());
 
 export class ApiError extends Error {
-  constructor({code, message, hint}) {
+  /** `isUnanswered` means that the instance may have got the request, but that no response of it has arrived. */
+  constructor({code, message, hint, position}, {status, isUnanswered = false} = {}) {
     super(message);
-    Object.assign(this, {code, hint});
+    Object.assign(this, {code, hint, position, status, isUnanswered});
   }
 }
 
@@ -26,24 +27,26 @@ export function parseExact(json) {
 }
 
 /** Sends a request. Throws an `ApiError`. */
-export async function request(method, path, body, {channel = 0, timeoutMs = TIMEOUT_MS, parse = JSON.parse} = {}) {
+export async function request(method, path, body, {timeoutMs = TIMEOUT_MS, parse = JSON.parse, keepalive} = {}) {
   const token = localStorage.getItem(TOKEN_KEY);
-  const headers = {'Content-Type': 'application/json', 'X-CSRF-Token': token ?? '', 'X-Channel': channel};
+  const headers = {'Content-Type': 'application/json', 'X-CSRF-Token': token ?? ''};
   let response, text;
   try {
     const signal = timeoutMs ? AbortSignal.timeout(timeoutMs) : null;
-    response = await fetch(`api/v1/${path}`, {method, headers, body: body && JSON.stringify(body), signal});
+    response = await fetch(`api/v1/${path}`, {method, headers, body: body && JSON.stringify(body), signal, keepalive});
     text = await response.text();
   } catch {
     const hint = 'Check that its process runs, or open the console of another instance';
-    throw new ApiError({code: 'NO_RESPONSE', message: `The instance at ${location.host} does not respond`, hint});
+    const message = `The instance at ${location.host} does not respond`;
+    throw new ApiError({code: 'NO_RESPONSE', message, hint}, {isUnanswered: true});
   }
   if (response.ok) return parse(text);
   const isOfSession = path !== 'session' && token === localStorage.getItem(TOKEN_KEY);
   if (response.status === 401 && isOfSession) sessionEvents.dispatchEvent(new Event('expired'));
   // A proxy's error is not JSON.
   const isOurs = response.headers.get('Content-Type') === 'application/json' && JSON.parse(text).error;
-  throw new ApiError(isOurs || {code: `HTTP ${response.status}`, message: text.slice(0, 200) || response.statusText});
+  throw new ApiError(isOurs || {code: `HTTP ${response.status}`, message: text.slice(0, 200) || response.statusText},
+    {status: response.status, isUnanswered: !isOurs && response.status >= 500});
 }
 
 export const get = path => request('GET', path);

@@ -2,7 +2,7 @@
 
 import {select} from './api.js';
 import {groupBy} from './format.js';
-import {KEYWORDS, quoteName, splitStatements, tokenize} from './lexer.js';
+import {KEYWORDS, quoteName, splitCalls, tokenize} from './lexer.js';
 
 const SUGGESTIONS_MAX = 8;
 const BEFORE_TABLE = ['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE', 'TRUNCATE'];
@@ -56,7 +56,7 @@ export function suggest(text, caret, schema, isRequested) {
   const before = significant(text.slice(0, start));
   const isWanted = isRequested || prefix.length >= 2 || before.at(-1)?.text === '.';
   if (!isWanted || ['string', 'comment', 'name'].includes(last?.kind)) return {start, items: []};
-  const statement = splitStatements(text).findLast(it => it.start <= caret)?.text ?? '';
+  const statement = splitCalls(text).findLast(it => it.start <= caret)?.text ?? '';
   const matching = candidates(before, statement, schema).filter(({name}) => name.toLowerCase().startsWith(prefix));
   // A complete word needs no list.
   if (!isRequested && matching.some(item => item.text.toLowerCase() === prefix)) return {start, items: []};

@@ -1,45 +1,84 @@
-// The editor's connection: runs statements one at a time, keeps their transaction, and cancels them.
+// The editor's console session (docs/http-api.md). The instance owns the transaction: this only shows its state.
 
-import {get, parseExact, post, request, select} from './api.js';
-import {endsTransaction} from './lexer.js';
+import {ApiError, parseExact, post, request} from './api.js';
 
-const KEEP_TRANSACTION = ['SELECT', 'WITH', 'INSERT', 'UPDATE', 'DELETE', 'EXPLAIN', 'SAVEPOINT'];
+/** The pauses before a statement without a response is sent again. The instance runs it only once. */
+const RESEND_PAUSES_MS = [0, 500, 2000];
+const GONE = 410;
 
 export class Connection {
-  /** The handle of the open transaction. */
-  transaction = null;
-  /** Tells this tab's statements from those of other tabs, which share the session. */
-  #channel = 1 + Math.floor(Math.random() * 65535);
+  /** The id of the console session, as a promise. The first statement opens it. */
+  #id = null;
+  #sequence = 0;
+  #isRunning = false;
+  #key;
 
-  /** Runs a statement of `splitCalls`, and returns its result with at most `limit` rows. */
-  async run(statement, limit) {
-    const body = {text: statement.text, options: {transaction: this.transaction}, limit};
+  /** The connection lasts until `signal` aborts. */
+  constructor(user, signal) {
+    this.#key = `picodata.transaction.${user}`;
+    this.#forgetSession();
+    const hasWork = () => this.#isRunning || this.transaction === 'open';
+    addEventListener('beforeunload', event => hasWork() && event.preventDefault(), {signal});
+    addEventListener('pagehide', () => this.#close(), {signal});
+  }
+
+  /**
+   * The state that the instance last reported: `none`, `open` or `failed`; or `lost` if its session has ended since.
+   * It outlasts a reload and a new login, so that the next session refuses the rest of a lost transaction.
+   */
+  get transaction() { return sessionStorage.getItem(this.#key) ?? 'none'; }
+
+  /** Runs a statement, and returns `{result}` with at most `limit` rows, or `{deferred}`. Throws an `ApiError`. */
+  async run(text, limit) {
+    const sequence = ++this.#sequence;
+    this.#isRunning = true;
     try {
-      const result = await request('POST', 'sql', body, {channel: this.#channel, timeoutMs: 0, parse: parseExact});
-      if (result.transaction) this.transaction = result.transaction;
-      else await this.#forgetEnded(statement);
-      return result;
-    } catch (error) {
-      if (error.code === 'NO_RESPONSE') error.hint = 'The statement may have run: check before you repeat it';
-      else if (error.code === 'NO_SUCH_TRANSACTION') this.transaction = null;
-      else if (error.code !== 'SYNTAX') await this.#forgetEnded(statement);
-      throw error;
+      const reply = await this.#send({id: await (this.#id ??= this.#open()), sequence, text, limit});
+      sessionStorage.setItem(this.#key, reply.transaction);
+      if (reply.error) throw new ApiError(reply.error);
+      return reply;
+    } finally {
+      this.#isRunning = false;
     }
   }
 
-  /** A schema change ends a transaction too. In doubt the handle is kept, so nothing commits by itself unexpectedly. */
-  async #forgetEnded(statement) {
-    if (!this.transaction || KEEP_TRANSACTION.includes(statement.words[0])) return;
-    const isListed = () => select('SELECT id FROM _pico_transaction WHERE id = ?', this.transaction)
-      .then(rows => rows.length > 0, () => true);
-    if (endsTransaction(statement) || !await isListed()) this.transaction = null;
+  async cancel() {
+    const sequence = this.#sequence;
+    if (this.#id) await post('console/cancel', {id: await this.#id, sequence});
   }
 
-  /** Cancels the running statement, or else its transaction. Returns whether there was something to cancel. */
-  async cancel() {
-    const [{name}, {session, queries}] =
-      await Promise.all([get('status'), request('GET', 'queries', undefined, {channel: this.#channel})]);
-    const id = queries.find(it => it.session === session && it.instance === name)?.id ?? this.transaction;
-    return id != null && post('cancel', {id});
+  #open() {
+    return post('console/open', {lost_transaction: this.transaction !== 'none'}).then(({id}) => id, error => {
+      this.#id = null;
+      throw error;
+    });
+  }
+
+  async #send(statement) {
+    for (let resent = 0; ; resent++) {
+      try {
+        return await request('POST', 'console/run', statement, {timeoutMs: 0, parse: parseExact});
+      } catch (error) {
+        if (error.isUnanswered && resent < RESEND_PAUSES_MS.length) {
+          await new Promise(resolve => setTimeout(resolve, RESEND_PAUSES_MS[resent]));
+          continue;
+        }
+        if (resent > 0) error.hint = 'The statement may have run: check before you repeat it';
+        // A session in an unknown state must not get further statements.
+        if (resent > 0 || error.status === GONE) this.#close();
+        throw error;
+      }
+    }
+  }
+
+  #close() {
+    // If this fails, the idle timeout ends the transaction.
+    this.#id?.then(id => request('POST', 'console/close', {id}, {keepalive: true})).catch(() => {});
+    this.#forgetSession();
+  }
+
+  #forgetSession() {
+    this.#id = null;
+    if (this.transaction !== 'none') sessionStorage.setItem(this.#key, 'lost');
   }
 }

@@ -50,8 +50,8 @@ export function tokenize(source) {
   return tokens;
 }
 
-/** Returns `{text, start, end, words}` for each statement; `words` are its first three tokens in upper case. */
-export function splitStatements(source) {
+/** Returns the calls that run a script: `{text, start, end, words}` for each statement. `words` are in upper case. */
+export function splitCalls(source) {
   const groups = [[]];
   for (const token of tokenize(source)) {
     if (token.text === ';') groups.push([]);
@@ -59,28 +59,8 @@ export function splitStatements(source) {
   }
   return groups.filter(tokens => tokens.length > 0).map(tokens => {
     const [start, end] = [tokens[0].start, tokens.at(-1).end];
-    return {text: source.slice(start, end), start, end, words: tokens.slice(0, 3).map(it => it.text.toUpperCase())};
+    return {text: source.slice(start, end), start, end, words: tokens.map(it => it.text.toUpperCase())};
   });
-}
-
-export const endsTransaction = ({words}) => ['COMMIT', 'END', 'ROLLBACK'].includes(words[0]) && !words.includes('TO');
-
-/**
- * Returns the calls that run a script: one for each statement, except that a complete `BEGIN; ...; COMMIT` with
- * schema changes is one call, because only that makes them atomic.
- */
-export function splitCalls(source) {
-  const statements = splitStatements(source);
-  const calls = [];
-  for (let at = 0; at < statements.length; at++) {
-    const first = statements[at];
-    const begins = ['BEGIN', 'START'].includes(first.words[0]);
-    const last = begins ? statements.findIndex((it, index) => index > at && endsTransaction(it)) : -1;
-    const isBatch = statements.slice(at, Math.max(last, at)).some(changesSchema);
-    calls.push(isBatch ? {...first, text: source.slice(first.start, statements[last].end)} : first);
-    if (isBatch) at = last;
-  }
-  return calls;
 }
 
 export const changesSchema = ({words}) => ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT'].includes(words[0]);

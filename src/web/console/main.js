@@ -125,7 +125,7 @@ function showConsole(session) {
     scrollTo(0, 0);
     document.title = `${argument || view.title} · picodata`;
     drawHeader();
-    view.show(root, {session, status, load, argument, signal: route.signal});
+    view.show(root, {session, status, load, argument, signal: route.signal, loginSignal: signal});
   };
   // The history of the charts also grows while other views are shown.
   watchAll(signal, [status, load], drawHeader);

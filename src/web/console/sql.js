@@ -7,17 +7,23 @@ import {Editor} from './editor.js';
 import {Feed} from './feed.js';
 import {compact, duration, plural} from './format.js';
 import {History} from './history.js';
-import {changesSchema, splitCalls, splitStatements} from './lexer.js';
+import {changesSchema, splitCalls} from './lexer.js';
 import {resultView} from './results.js';
-import {badge, button, dialog, empty, failure, muted, panel, toast} from './widgets.js';
+import {badge, button, dialog, empty, failure, muted, panel} from './widgets.js';
 
 const ROW_LIMITS = [1000, 10000, 100000, 1000000];
 /** The results of earlier statements of a long script are dropped. */
 const RESULTS_MAX = 20;
 const SCHEMA_REFRESH_MS = 20000;
 const COUNTS_ROWS = ['INSERT', 'UPDATE', 'DELETE', 'WITH'];
+const TRANSACTION_BADGES = {
+  open: ['in a transaction', 'warn'],
+  failed: ['the transaction has failed', 'bad'],
+  lost: ['the transaction has lost its session', 'bad'],
+};
 
-function outcomeOf(result, statement, note) {
+function outcomeOf({result, deferred}, statement, note) {
+  if (deferred) return h('header', h('p', h('strong', 'Not run yet'), ' ', muted('Schema changes run at COMMIT.')));
   if (result.rows) return resultView(result, note, statement.words[0] === 'EXPLAIN');
   const hasCount = result.row_count > 0 && !changesSchema(statement) || COUNTS_ROWS.includes(statement.words[0]);
   return [
@@ -29,7 +35,7 @@ function outcomeOf(result, statement, note) {
 
 /** The state of the view. It lasts for the session, so a statement keeps running while another view is shown. */
 class Workspace {
-  #connection = new Connection();
+  #connection;
   #history;
   #schema = new Feed(loadSchema, SCHEMA_REFRESH_MS);
   #limit = ROW_LIMITS[0];
@@ -39,7 +45,8 @@ class Workspace {
   #results = h('div.stack', empty('Ctrl+Enter runs the text, or the selected part. Ctrl+Space completes a name.'));
   #recent = h('aside');
 
-  constructor({user}) {
+  constructor({user}, signal) {
+    this.#connection = new Connection(user, signal);
     this.#history = new History(user);
     this.editor = new Editor(this.#history.draft, text => { this.#history.draft = text; });
     const onkeydown = event => {
@@ -66,7 +73,7 @@ class Workspace {
   }
 
   #explain() {
-    const statements = splitStatements(this.editor.text);
+    const statements = splitCalls(this.editor.text);
     const statement = statements.findLast(it => it.start <= this.editor.caret) ?? statements[0];
     if (statement) this.#run(`EXPLAIN ANALYZE ${statement.text.replace(/^EXPLAIN(\s+ANALYZE)?\s/i, '')}`);
   }
@@ -86,7 +93,7 @@ class Workspace {
     if (left > 0) this.#results.append(empty(`Not run: ${plural(left, 'more statement')}.`));
     this.#isRunning = false;
     this.#draw();
-    if (calls.some(changesSchema)) this.#schema.refresh();
+    if (calls.some(it => changesSchema(it) || it.words[0] === 'COMMIT')) this.#schema.refresh();
   }
 
   async #runOne(statement, isOfScript) {
@@ -95,33 +102,30 @@ class Workspace {
     if (this.#results.children.length > RESULTS_MAX) this.#results.firstChild.remove();
     const source = isOfScript && h('code.source', statement.text.slice(0, 200));
     const began = performance.now();
-    const {result, error} = await this.#connection.run(statement, this.#limit)
-      .then(result => ({result}), error => ({error}));
+    const {reply, error} = await this.#connection.run(statement.text, this.#limit)
+      .then(reply => ({reply}), error => ({error}));
     const note = muted(`in ${duration((performance.now() - began) / 1000)}`);
     section.replaceChildren();
-    render(section, source, error ? failure(error) : outcomeOf(result, statement, note));
+    render(section, source, error ? failure(error) : outcomeOf(reply, statement, note));
     return !error;
   }
 
-  async #cancel() {
+  #cancel() {
     this.#isCancelled = true;
-    try {
-      const isCancelled = await this.#connection.cancel();
-      if (!isCancelled && this.#isRunning) toast('The statement cannot be cancelled now. It ends at its timeout.');
-    } catch (error) {
-      dialog('The statement was not cancelled', failure(error));
-    }
+    this.#connection.cancel().catch(error => dialog('The statement was not cancelled', failure(error)));
   }
 
   #draw() {
+    const {transaction} = this.#connection;
     const busy = {'aria-disabled': this.#isRunning};
     const onchange = event => { this.#limit = Number(event.target.value); };
     render(this.#toolbar,
       button('Run', () => this.#runText(), {class: 'primary', title: 'Ctrl+Enter', ...busy}),
       button('Explain analyze', () => this.#explain(), {title: 'Ctrl+Shift+Enter', ...busy}),
       this.#isRunning && button('Cancel', () => this.#cancel(), {class: 'danger', 'data-key': 'cancel'}),
-      this.#connection.transaction && h('span.tools', {'data-key': 'transaction'}, badge('in a transaction', 'warn'),
-        button('Commit', () => this.#run('COMMIT'), busy), button('Roll back', () => this.#run('ROLLBACK'), busy)),
+      transaction !== 'none' && h('span.tools', {'data-key': transaction}, badge(...TRANSACTION_BADGES[transaction]),
+        transaction === 'open' && button('Commit', () => this.#run('COMMIT'), busy),
+        button('Roll back', () => this.#run('ROLLBACK'), busy)),
       h('label.aside', {'data-key': 'limit'}, 'Rows ',
         h('select', {onchange}, ROW_LIMITS.map(limit => h('option', {value: limit}, compact(limit))))));
     const entries = this.#history.entries;
@@ -141,8 +145,8 @@ export function openInEditor(text) {
   location.hash = '#/sql';
 }
 
-export function show(root, {session, signal}) {
-  if (!workspaces.has(session)) workspaces.set(session, new Workspace(session));
+export function show(root, {session, signal, loginSignal}) {
+  if (!workspaces.has(session)) workspaces.set(session, new Workspace(session, loginSignal));
   const workspace = workspaces.get(session);
   root.append(workspace.element);
   workspace.watchSchema(signal);

@@ -5,6 +5,7 @@ use futures::future::BoxFuture;
 use metrics::Snapshot;
 use model::{Code, Error, Result, sqlstate};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 const LOGGED_OUT: &str = "the user was dropped, may not log in any more, or has a new password";
 
@@ -41,6 +42,16 @@ pub trait Backend: Send + Sync {
         args: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>>>;
 
+    /// Opens a console session. After a lost transaction, it refuses statements until ROLLBACK or COMMIT.
+    ///
+    /// Errors: `logged_out_error`; `LimitExceeded`.
+    fn open_console(
+        &self,
+        user: User,
+        peer: SocketAddr,
+        has_lost_transaction: bool,
+    ) -> BoxFuture<'static, Result<Box<dyn Console>>>;
+
     /// Rolls back the transactions of a login that has ended, in the background.
     fn disconnect(&self, user: &User);
 
@@ -51,6 +62,25 @@ pub trait Backend: Send + Sync {
 
     /// Adds the instance's metrics. Those that need the tx thread are left out if it is unresponsive.
     fn collect(&self, snapshot: Snapshot) -> BoxFuture<'static, Snapshot>;
+}
+
+/// A session on the instance that owns a transaction block. Dropping this cancels its statement, and rolls back.
+pub trait Console: Send {
+    /// Runs one statement. The future must have completed before the next call.
+    fn run(&self, text: Arc<str>) -> BoxFuture<'static, StatementReply>;
+
+    /// Cancels the statement of the last `run`, even if its future was not polled yet.
+    fn cancel(&self);
+
+    /// Whether an operator has terminated the session.
+    fn is_ended(&self) -> bool;
+}
+
+pub struct StatementReply {
+    /// A result of `picodata.sql`; None if the statement is deferred until COMMIT.
+    pub result: Result<Option<Vec<u8>>>,
+    /// The state of the transaction block afterwards: `none`, `open` or `failed`.
+    pub transaction: &'static str,
 }
 
 /// The error for a login that is no longer valid.

@@ -1,7 +1,7 @@
 //! Passes the HTTP server's requests to the tx thread.
 
 use super::process::Process;
-use super::{collect, fibers, health};
+use super::{collect, console, fibers, health};
 use crate::access::logins;
 use crate::bridge;
 use crate::host::audit::{self, Client};
@@ -13,11 +13,13 @@ use metrics::Snapshot;
 use model::access::{ADMIN, MONITOR};
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
+use postgres::console::Block;
+use postgres::session::Port;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use web::backend::logged_out_error;
+use web::backend::{Console, logged_out_error};
 use web::health::{Problem, TX_TIMEOUT};
 use web::{Backend, User};
 
@@ -28,11 +30,12 @@ const CHANNELS: u64 = 1 << u16::BITS;
 
 pub struct InstanceBackend {
     process: Arc<Process>,
+    port: Port,
 }
 
 impl InstanceBackend {
-    pub fn new(data_folder: &Path) -> Self {
-        Self { process: Arc::new(Process::new(data_folder)) }
+    pub fn new(data_folder: &Path, port: Port) -> Self {
+        Self { process: Arc::new(Process::new(data_folder)), port }
     }
 }
 
@@ -69,6 +72,18 @@ impl Backend for InstanceBackend {
             Some(ends_transaction) => fibers::run_statement(user_id, ends_transaction, call).boxed(),
             None => fibers::run(&fibers::CALLS, call).boxed(),
         }
+    }
+
+    fn open_console(
+        &self,
+        user: User,
+        peer: SocketAddr,
+        has_lost_transaction: bool,
+    ) -> BoxFuture<'static, Result<Box<dyn Console>>> {
+        // No channel of the login has this number, so no call with a handle can reach the console's transaction.
+        let user = User { session: NEXT_SESSION.fetch_add(1, Ordering::Relaxed), ..user };
+        let block = if has_lost_transaction { Block::Lost } else { Block::None };
+        console::open(user, peer, self.port.clone(), block).boxed()
     }
 
     fn disconnect(&self, user: &User) {
@@ -117,7 +132,7 @@ async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(TX_TIMEOUT, work).await.unwrap_or_else(|_| Err(Problem::Unresponsive.into()))
 }
 
-fn check_logged_in(user: &User) -> Result<()> {
+pub(super) fn check_logged_in(user: &User) -> Result<()> {
     let is_valid = logins::is_still_valid(&node::get()?.state(), user.id, &user.password_hash);
     if is_valid { Ok(()) } else { Err(logged_out_error()) }
 }

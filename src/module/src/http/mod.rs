@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `backend` | logins and calls, passed from the server's threads to the tx thread |
 //! | `fibers` | the limits on requests in progress |
+//! | `console` | the sessions of the SQL editor |
 //! | `health` | whether this instance is ready |
 //! | `collect`, `process` | the metrics that are read from the instance's state, and from the operating system |
 
 mod backend;
 mod collect;
+mod console;
 mod fibers;
 mod health;
 mod process;
@@ -21,6 +23,7 @@ use backend::InstanceBackend;
 use boot::Config;
 use boot::http::HttpConfig;
 use model::{Code, Error, Result};
+use postgres::session::Port;
 use std::cell::{Cell, RefCell};
 use std::mem::ManuallyDrop;
 use std::path::Path;
@@ -44,7 +47,6 @@ thread_local! {
 pub fn start(config: &Config, data_folder: &Path) -> Result<()> {
     let Some(http) = &config.http else { return Ok(()) };
     let certificate = load_certificate(http)?;
-    let backend = Arc::new(InstanceBackend::new(data_folder));
     let server = listen_address(&http.listen).and_then(|address| {
         let options = ServerOptions {
             address,
@@ -53,7 +55,8 @@ pub fn start(config: &Config, data_folder: &Path) -> Result<()> {
             connections_max: CONNECTIONS_MAX.min(open_files_limit() / SHARE_OF_OPEN_FILES),
             on_thread_start: threads::block_signals,
         };
-        Server::start(options, backend)
+        let port = Port { address, sessions_max: options.connections_max, encryption: None };
+        Server::start(options, Arc::new(InstanceBackend::new(data_folder, port)))
     });
     let server = server.map_err(|error| {
         Error::new(Code::Config, format!("picodata.start: http cannot listen on {}: {error}", http.listen))

@@ -1,9 +1,9 @@
 //! The registry of statements that run on this instance's worker threads, for `picodata.queries` and `picodata.cancel`.
 //!
 //! A statement's id is its instance and a number, such as `i1-17`. Statements that run on a fiber are not registered:
-//! that would be a large part of their cost.
+//! that would be a large part of their cost. Those of console sessions are, because a person may be waiting for them.
 
-use super::{Sql, fragments, read_views, scans};
+use super::{Sql, activity, fragments, read_views, scans};
 use crate::access;
 use crate::bridge::threads;
 use crate::host::concurrently::{self, Task};
@@ -17,7 +17,7 @@ use model::msgpack::{Reader, write_array_len, write_bool, write_double, write_ma
 use model::{Code, Error, Result};
 use sql::front::StatementContext;
 use sql::stop::StopFlag;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,11 +46,17 @@ struct Entry {
     user: u32,
     began: Instant,
     deadline: Instant,
+    /// Its PostgreSQL or console session, if it has one.
+    pid: Option<i32>,
+    /// None for a statement on a fiber, which is cancelled through its session.
+    work: Option<Work>,
+}
+
+/// The work of a statement on the worker threads.
+struct Work {
     abort: AbortHandle,
     /// The flag that cancels the query in the middle of a long computation.
     stop: StopFlag,
-    /// Its session of the PostgreSQL protocol, if it has one.
-    pid: Option<i32>,
     began_writing: Arc<AtomicBool>,
 }
 
@@ -71,32 +77,39 @@ impl RunningQuery {
         work: F,
     ) -> (Self, impl Future<Output = Result<T>> + use<T, F>) {
         let (abort, registration) = AbortHandle::new_pair();
-        let number = LAST.fetch_add(1, Ordering::Relaxed) + 1;
-        let shown = text.chars().take(SHOWN_CHARS_MAX).collect();
-        let entry = Entry {
-            text: shown,
-            session: session.origin().id,
-            user: session.user(),
-            began: Instant::now(),
-            deadline: context.deadline,
-            abort,
-            stop: context.stop.clone(),
-            pid: session.client_session().map(|client| client.identity.pid),
-            began_writing: Arc::clone(&context.began_writing),
-        };
-        running().insert(number, entry);
+        let handles = Work { abort, stop: context.stop.clone(), began_writing: Arc::clone(&context.began_writing) };
         let work = Abortable::new(work, registration);
-        (Self(number), async move {
+        (Self::insert(session, text, context.deadline, Some(handles)), async move {
             let cancelled = |_| Err(Error::new(Code::Cancelled, "the statement was cancelled"));
             work.await.unwrap_or_else(cancelled)
         })
+    }
+
+    /// Registers a statement of a session with a pid, in place of any work that it has on the worker threads.
+    pub(super) fn on_fiber(session: &Session, text: &str) -> Self {
+        Self::insert(session, text, super::deadline_of(session).instant(), None)
+    }
+
+    fn insert(session: &Session, text: &str, deadline: Instant, work: Option<Work>) -> Self {
+        let number = LAST.fetch_add(1, Ordering::Relaxed) + 1;
+        let entry = Entry {
+            text: text.chars().take(SHOWN_CHARS_MAX).collect(),
+            session: session.origin().id,
+            user: session.user(),
+            began: Instant::now(),
+            deadline,
+            pid: session.pid(),
+            work,
+        };
+        running().insert(number, entry);
+        Self(number)
     }
 }
 
 impl Drop for RunningQuery {
     fn drop(&mut self) {
         let entry = running().remove(&self.0);
-        entry.inspect(|entry| entry.stop.set());
+        entry.and_then(|entry| entry.work).inspect(|work| work.stop.set());
     }
 }
 
@@ -205,7 +218,9 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
     write_array_len(&mut out, 2);
     {
         let running = running();
-        let shown = || running.iter().filter(|(_, entry)| user_filter.is_none_or(|user| entry.user == user));
+        let on_fibers: BTreeSet<_> = running.values().filter(|it| it.work.is_none()).map(|it| it.pid).collect();
+        let distinct = || running.iter().filter(|(_, entry)| entry.work.is_none() || !on_fibers.contains(&entry.pid));
+        let shown = || distinct().filter(|(_, entry)| user_filter.is_none_or(|user| entry.user == user));
         write_array_len(&mut out, shown().count());
         for (number, entry) in shown() {
             write_map_len(&mut out, 7);
@@ -303,16 +318,23 @@ fn cancel(number: u64, user_filter: Option<u32>) -> bool {
     let Some(entry) = running.get(&number).filter(|entry| user_filter.is_none_or(|user| entry.user == user)) else {
         return false;
     };
-    entry.stop.set();
-    entry.abort.abort();
+    if let Some(work) = &entry.work {
+        work.stop.set();
+        work.abort.abort();
+    } else if let Some(pid) = entry.pid {
+        drop(running);
+        activity::cancel(pid);
+    }
     true
 }
 
 /// Cancels the statements of a session, whose transaction is interrupted. One that has begun to write first gets time
 /// to notice that, because the outcome of a write that is stopped from outside is unknown.
 pub(super) fn cancel_session(pid: i32) {
-    let describe = |(number, entry): (&u64, &Entry)| (*number, entry.began_writing.load(Ordering::Relaxed));
-    let statements: Vec<_> = running().iter().filter(|(_, entry)| entry.pid == Some(pid)).map(describe).collect();
+    let describe =
+        |(number, entry): (&u64, &Entry)| Some((*number, entry.work.as_ref()?.began_writing.load(Ordering::Relaxed)));
+    let statements: Vec<_> =
+        running().iter().filter(|(_, entry)| entry.pid == Some(pid)).filter_map(describe).collect();
     for (number, began_writing) in statements {
         let cancel_later = move || {
             fiber::sleep(WRITE_GRACE_S);

@@ -1,6 +1,7 @@
 //! Finds the user of a request: by the session of a browser, or by the Basic credentials of a script. Also serves
 //! `/api/v1/session`, which opens and closes sessions.
 
+use super::consoles::Consoles;
 use super::sessions::{Secrets, Sessions};
 use super::{Failure, JSON, header};
 use crate::backend::{Backend, User};
@@ -25,7 +26,8 @@ const TOKEN_HEADER: &str = "x-csrf-token";
 
 /// The user of a session. Dropping this rolls back the session's transactions, which nobody could end any more.
 pub(super) struct Login {
-    pub user: User,
+    user: User,
+    pub consoles: Consoles,
     backend: Arc<dyn Backend>,
 }
 
@@ -119,7 +121,7 @@ async fn log_in(
     let secrets = Secrets { cookie: random_secret()?, csrf_token: random_secret()? };
     let cookie = cookie(&context, &headers, &secrets.cookie);
     let body = Json(json!({"user": user.name, "csrf_token": secrets.csrf_token}));
-    let login = Login { user, backend: context.backend };
+    let login = Login { user, consoles: Consoles::default(), backend: context.backend };
     logins.sessions().open(secrets, login, Instant::now());
     Ok(([(SET_COOKIE, cookie)], body).into_response())
 }
@@ -164,7 +166,7 @@ fn secrets_of(headers: &HeaderMap) -> Option<Secrets> {
     Some(Secrets { cookie: cookie.into(), csrf_token: header(headers, TOKEN_HEADER)?.into() })
 }
 
-fn random_secret() -> Result<String> {
+pub(super) fn random_secret() -> Result<String> {
     let mut bytes = [0; 16];
     #[expect(deprecated, reason = "only its key exchange is outdated, not its source of random numbers")]
     let random = tokio_rustls::rustls::crypto::ring::default_provider().secure_random;

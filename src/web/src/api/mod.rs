@@ -1,8 +1,9 @@
 //! The JSON API under `/api/v1` (docs/http-api.md).
 //!
 //! Each route calls one of the functions that IPROTO clients call, as the logged-in user. The functions check
-//! privileges and write the audit log, so nothing here does.
+//! privileges and write the audit log, so nothing here does. The routes of `consoles` run SQL in a session instead.
 
+mod consoles;
 mod json;
 mod login;
 mod sessions;
@@ -17,7 +18,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, on};
+use axum::routing::{MethodFilter, on, post};
 use axum::{Extension, Router};
 use json::Fields;
 use model::{Code, Error, Result};
@@ -66,7 +67,12 @@ impl IntoResponse for Failure {
 }
 
 pub fn routes(logins: Logins) -> Router<Context> {
-    let mut router = Router::new().route("/api/v1/session", login::methods());
+    let mut router = Router::new()
+        .route("/api/v1/session", login::methods())
+        .route("/api/v1/console/open", post(consoles::open))
+        .route("/api/v1/console/run", post(consoles::run))
+        .route("/api/v1/console/cancel", post(consoles::cancel))
+        .route("/api/v1/console/close", post(consoles::close));
     for &(path, function, names) in ROUTES {
         let method = if names.is_empty() { MethodFilter::GET } else { MethodFilter::POST };
         let handler =

@@ -25,6 +25,7 @@ pub struct Session {
     settings: Settings,
     /// Looked up on first use, because operations by key do not need it.
     origin: OnceCell<SessionOrigin>,
+    pid: Option<i32>,
     client_session: Option<Arc<ClientSession>>,
 }
 
@@ -74,7 +75,8 @@ pub struct SessionOrigin {
 impl Session {
     /// Creates a session that does not depend on Tarantool's, with the default settings.
     pub fn new(user: u32, origin: SessionOrigin) -> Self {
-        Self { user, is_acting: false, settings: Settings::default(), origin: origin.into(), client_session: None }
+        let settings = Settings::default();
+        Self { user, is_acting: false, settings, origin: origin.into(), pid: None, client_session: None }
     }
 
     /// Creates the session of a call on the running fiber: as the role of `acting_as` if there is one, otherwise as the
@@ -84,7 +86,14 @@ impl Session {
         let acting = fiber_session::impersonated_user();
         let user = acting.unwrap_or_else(fiber_session::logged_in_user);
         let is_acting = acting.is_some();
-        Self { user, is_acting, settings: Settings::default(), origin: OnceCell::new(), client_session: None }
+        Self {
+            user,
+            is_acting,
+            settings: Settings::default(),
+            origin: OnceCell::new(),
+            pid: None,
+            client_session: None,
+        }
     }
 
     /// Returns the same session with another id, for a client whose calls run on different fibers.
@@ -99,7 +108,17 @@ impl Session {
 
     /// Returns the same session for a client of the PostgreSQL protocol.
     pub fn with_client_session(self, client_session: Arc<ClientSession>) -> Self {
-        Self { client_session: Some(client_session), ..self }
+        Self { pid: Some(client_session.identity.pid), client_session: Some(client_session), ..self }
+    }
+
+    /// Returns the same session for a console, which has a pid but neither PostgreSQL's dialect nor its parameters.
+    pub fn with_pid(self, pid: i32) -> Self {
+        Self { pid: Some(pid), ..self }
+    }
+
+    /// The number under which the session is listed and its statements are cancelled, if it outlasts a call.
+    pub fn pid(&self) -> Option<i32> {
+        self.pid
     }
 
     /// The state that lasts between the statements of a PostgreSQL client; None for the other protocols.

@@ -1,4 +1,4 @@
-//! The registry of this instance's PostgreSQL sessions, and the interruption of their statements.
+//! The registry of this instance's PostgreSQL and console sessions, and the interruption of their statements.
 //!
 //! A pid is the instance's Raft id followed by five digits, so any instance can tell where a session is (`cluster`).
 //!
@@ -6,6 +6,7 @@
 //! fails the call, and ends its waits for rows on the masters. `running` stops its work on the worker threads.
 
 pub mod cluster;
+pub mod console;
 pub mod views;
 
 pub use cluster::cancel_request;
@@ -83,7 +84,7 @@ pub fn register(role: RoleId, user: String, database: String, peer: SocketAddr, 
 impl Drop for Registration {
     fn drop(&mut self) {
         // This stops a statement that is still on its way to the tx thread.
-        self.client.activity.terminate(Error::new(Code::Cancelled, "the client has closed its connection"));
+        self.client.activity.terminate(closed_error());
         let pid = self.client.identity.pid;
         inbox::post(move || {
             if let Err(error) = fiber::spawn("pico_session_end", move || close(pid)) {
@@ -109,7 +110,7 @@ fn find(pid: i32) -> Option<Rc<Entry>> {
 }
 
 fn entry_of(session: &Session) -> Option<Rc<Entry>> {
-    find(session.client_session()?.identity.pid)
+    find(session.pid()?)
 }
 
 /// The Raft id of a session's instance.
@@ -142,9 +143,30 @@ pub fn track<T>(session: &Session, execute: impl FnOnce() -> Result<T>) -> Resul
 ///
 /// Errors: `Cancelled` if the statement is cancelled already; the cause, if the session is terminated.
 pub fn attach(session: &Session, statement: &Statement) -> Result<()> {
-    let Some(client) = session.client_session() else { return Ok(()) };
-    find(client.identity.pid).inspect(|entry| _ = entry.transaction.replace(Rc::downgrade(&statement.transaction)));
-    client.activity.check()
+    let Some(pid) = session.pid() else { return Ok(()) };
+    let entry = find(pid).ok_or_else(closed_error)?;
+    entry.transaction.replace(Rc::downgrade(&statement.transaction));
+    entry.client.activity.check()
+}
+
+fn closed_error() -> Error {
+    Error::new(Code::Cancelled, "the client has closed its connection")
+}
+
+/// Cancels the running statement of a session of this instance. Does not yield.
+pub(super) fn cancel(pid: i32) {
+    find(pid).inspect(|entry| entry.cancel());
+}
+
+/// Like `cancel`, on any thread.
+fn cancel_soon(client: &ClientSession) {
+    let pid = client.identity.pid;
+    if client.activity.cancel() {
+        // The flag is cleared if the statement ends first, so this cannot reach the next one.
+        inbox::post(move || {
+            _ = find(pid).filter(|it| it.client.activity.check().is_err()).inspect(|it| it.interrupt())
+        });
+    }
 }
 
 /// Ends a session of this instance. Its transaction cannot begin to commit any more. Does not yield.

@@ -35,13 +35,8 @@ fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
         return Ok(Vec::new());
     }
     let mut waits = collect_waits()?;
-    if !waits.is_empty() {
-        let owners = Owners::collect()?;
-        for wait in &mut waits {
-            std::iter::once(&mut wait.waiter).chain(&mut wait.blockers).for_each(|id| *id = owners.of(*id));
-            wait.started_us = i64::MIN;
-        }
-    }
+    let owners = if waits.is_empty() { Owners::default() } else { Owners::collect()? };
+    waits.iter_mut().for_each(|wait| wait.started_us = i64::MIN);
     waits.extend(claims.iter().map(|info| Wait {
         waiter: info.claim.owner,
         started_us: info.serial.cast_signed(),
@@ -49,5 +44,9 @@ fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
         number: info.serial,
         blockers: info.blockers.clone().unwrap_or_default(),
     }));
+    // Claims need this too: those of a console session belong to its transaction.
+    for wait in &mut waits {
+        std::iter::once(&mut wait.waiter).chain(&mut wait.blockers).for_each(|id| *id = owners.of(*id));
+    }
     Ok(waits)
 }

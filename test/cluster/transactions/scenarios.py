@@ -188,6 +188,9 @@ LOCKS = {
     "DO UPDATE by a unique value": """a: INSERT INTO users VALUES (#3, 'eve', 1)
         b: INSERT INTO users VALUES (#4, 'eve', 2) ON CONFLICT (email) DO UPDATE SET v = users.v + 2 RETURNING *
         a: COMMIT; b: COMMIT""",
+    "DO UPDATE returns the stored row": """a: UPDATE users SET v = 30 WHERE id = #1
+        b: INSERT INTO users VALUES (#1, 'eve', 0) ON CONFLICT (id) DO UPDATE SET email = excluded.email RETURNING *
+        a: COMMIT; b: COMMIT""",
     "children do not block updates of their parent": """a: INSERT INTO child VALUES (#3, #1)
         b: INSERT INTO child VALUES (#4, #1); a: UPDATE parent SET v = v + 1 WHERE id = #1
         b: UPDATE parent SET v = v + 1 WHERE id = #1; a: COMMIT; b: COMMIT""",

@@ -8,7 +8,7 @@ use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{columns_read, computed_defaults, query_of, reject_primary_key_assignment};
-use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
+use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::Assignment;
@@ -53,6 +53,7 @@ impl ConflictUpdate {
         names: &NameResolver<'_>,
         arbiter: &Arbiter,
         (assignments, selection): (&[Assignment], Option<&Expr>),
+        returning: Option<&Returning>,
         params: &[Value],
     ) -> Result<Self> {
         let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
@@ -72,13 +73,12 @@ impl ConflictUpdate {
         });
         let values: Vec<Expr> = values.collect();
         let mut read = columns_read(table, values.iter().chain(selection.as_ref()));
-        if !arbiter.is_primary {
-            // The arbiter key must be unchanged too, or the row no longer conflicts.
-            read.extend(&arbiter.columns);
-            read.retain(|at| !table.primary_key.contains(at));
-            read.sort_unstable();
-            read.dedup();
-        }
+        // The arbiter key must be unchanged too, or the row no longer conflicts.
+        read.extend(&arbiter.columns);
+        read.extend(returning.into_iter().flat_map(Returning::columns_read).filter(|at| !set.contains(at)));
+        read.retain(|at| !table.primary_key.contains(at));
+        read.sort_unstable();
+        read.dedup();
         Ok(Self { defaults: computed_defaults(table, assignments, &set), set, values, read, selection })
     }
 
@@ -109,13 +109,11 @@ impl DmlExecution<'_> {
     pub(super) async fn update_or_insert(
         &self,
         table: &Arc<Table>,
-        names: &NameResolver<'_>,
         qualifier: &str,
         arbiter: &Arbiter,
-        clauses: (&[Assignment], Option<&Expr>),
+        update: &ConflictUpdate,
         rows: Vec<Vec<Value>>,
     ) -> Result<Vec<ChangedRow>> {
-        let update = ConflictUpdate::new(table, names, arbiter, clauses, self.params)?;
         arbiter.check_no_duplicate_keys(&rows)?;
         let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
         let (mut changed, mut pairs) = (Vec::new(), Vec::new());

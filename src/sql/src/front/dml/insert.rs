@@ -4,7 +4,7 @@ use crate::cluster::{RowChange, Schema};
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::returning::Returning;
 use crate::front::dml::values::{GivenRow, ValuesLayout};
-use crate::front::dml::{DmlExecution, WritePlan, apply_time_zone};
+use crate::front::dml::{ConflictUpdate, DmlExecution, WritePlan, apply_time_zone};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
@@ -50,8 +50,9 @@ impl DmlExecution<'_> {
             OnConflict::Update { assignments, selection } => {
                 let names = NameResolver { schema: &*schema, text: self.text };
                 let [arbiter] = &arbiters[..] else { return Err(Error::internal("DO UPDATE needs one conflict key")) };
-                let update = (&assignments[..], selection.as_deref());
-                self.update_or_insert(&table, &names, &qualifier, arbiter, update, rows).await?
+                let clauses = (&assignments[..], selection.as_deref());
+                let update = ConflictUpdate::new(&table, &names, arbiter, clauses, returning.as_ref(), self.params)?;
+                self.update_or_insert(&table, &qualifier, arbiter, &update, rows).await?
             }
             // RETURNING shows only the inserted rows, so they must be known before the write.
             OnConflict::Skip if returning.is_some() || looks_for_keys => {

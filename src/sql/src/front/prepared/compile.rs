@@ -177,8 +177,9 @@ impl Compiler<'_> {
         let qualifier = &insert.alias.as_ref().unwrap_or(&insert.table).text;
         let returning =
             insert.returning.as_deref().map(|items| dml::Returning::new(items, &table, qualifier, self.dml.params));
-        let returning = returning.map(|returning| self.returning(&returning?)).transpose()?;
-        let conflicts = self.conflicts(insert, &table, qualifier)?;
+        let resolved = returning.transpose()?;
+        let returning = resolved.as_ref().map(|returning| self.returning(returning)).transpose()?;
+        let conflicts = self.conflicts(insert, &table, qualifier, resolved.as_ref())?;
         Ok(insert::Insert {
             table,
             columns,
@@ -216,14 +217,20 @@ impl Compiler<'_> {
         Ok(Source::Values { rows, computed: computed.map(|(plan, _)| plan) })
     }
 
-    fn conflicts(&self, insert: &Insert, table: &Arc<Table>, qualifier: &str) -> Result<Conflicts> {
+    fn conflicts(
+        &self,
+        insert: &Insert,
+        table: &Arc<Table>,
+        qualifier: &str,
+        returning: Option<&dml::Returning>,
+    ) -> Result<Conflicts> {
         let names = NameResolver { schema: &**self.schema, text: self.dml.text };
         let arbiters = dml::arbiters(insert, table, &names)?;
         let lookups = || arbiters.iter().map(|arbiter| KeyLookup::new(table, &arbiter.columns)).collect::<Result<_>>();
         Ok(match (&insert.on_conflict, &arbiters[..]) {
             (OnConflict::Update { assignments, selection }, [arbiter]) => {
-                let update =
-                    ConflictUpdate::new(table, &names, arbiter, (assignments, selection.as_deref()), self.dml.params)?;
+                let clauses = (&assignments[..], selection.as_deref());
+                let update = ConflictUpdate::new(table, &names, arbiter, clauses, returning, self.dml.params)?;
                 if !update.defaults.is_empty() {
                     return Err(unsupported("it assigns a computed default"));
                 }

@@ -22,6 +22,7 @@ mod insert;
 mod literal_rows;
 mod moved;
 mod parts;
+mod retries;
 mod returning;
 mod select;
 mod values;
@@ -32,6 +33,7 @@ pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, up
 pub(super) use defaults::{DefaultInputs, apply_time_zone, complete_rows, missing_defaults, sequence_of};
 pub(super) use insert::{InsertRows, arbiters, plain_change};
 pub(super) use parts::PendingWrites;
+pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{keep_first_of_each, query_of};
 
@@ -66,9 +68,6 @@ impl Default for DmlLimits {
     }
 }
 
-/// The maximum number of retries after a key that was looked up as absent turned out to exist.
-const DUPLICATES_MAX: u32 = 3;
-
 /// One execution of a statement that changes rows.
 pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
@@ -100,7 +99,7 @@ pub struct DmlResult {
 }
 
 /// The computed changes of a statement, ready to be written.
-struct WritePlan {
+pub(super) struct WritePlan {
     table: Arc<Table>,
     changes: Vec<RowChange>,
     returned: Option<RowSet>,
@@ -119,20 +118,33 @@ impl DmlExecution<'_> {
         began_writing: &AtomicBool,
         check: RowCheck<'_>,
     ) -> Result<DmlResult> {
-        let (mut attempt, mut attempts) = (0, Attempts::default());
+        let (mut retries, mut attempts) = (Retries::new(self.limits.retries_max), Attempts::default());
         loop {
             let plan = self.plan(statement, &mut attempts).await?;
-            plan.returned.iter().try_for_each(check)?;
-            began_writing.store(true, Ordering::Relaxed);
-            let written = match plan.changes.is_empty() {
-                true => Ok(0),
-                false => self.cluster.write(&plan.table, plan.changes, self.deadline).await,
-            };
-            match written {
-                Ok(count) => return Ok(DmlResult { count, returned: plan.returned }),
-                Err(error) => check_retry(error, plan.looked_for_keys, attempt, self.limits.retries_max)?,
+            if let Some(result) = self.write(plan, began_writing, check, &mut retries).await? {
+                return Ok(result);
             }
-            attempt += 1;
+        }
+    }
+
+    /// Writes the changes. Returns None if they must be computed again.
+    pub(super) async fn write(
+        &self,
+        plan: WritePlan,
+        began_writing: &AtomicBool,
+        check: RowCheck<'_>,
+        retries: &mut Retries,
+    ) -> Result<Option<DmlResult>> {
+        plan.returned.iter().try_for_each(check)?;
+        began_writing.store(true, Ordering::Relaxed);
+        retries.before_write(&plan.changes, plan.looked_for_keys);
+        let written = match plan.changes.is_empty() {
+            true => Ok(0),
+            false => self.cluster.write(&plan.table, plan.changes, self.deadline).await,
+        };
+        match written {
+            Ok(count) => Ok(Some(DmlResult { count, returned: plan.returned })),
+            Err(error) => retries.check(error).map(|()| None),
         }
     }
 
@@ -191,22 +203,6 @@ impl DmlExecution<'_> {
             return Err(Error::new(Code::LimitExceeded, message).with_hint("change them in several statements"));
         }
         Ok(())
-    }
-}
-
-/// Decides whether a statement is computed again after its write has failed. `attempt` counts from 0.
-///
-/// Errors: the statement's, if it is not.
-pub(super) fn check_retry(error: Error, looked_for_keys: bool, attempt: u32, retries_max: u32) -> Result<()> {
-    match error.code {
-        Code::Conflict if attempt < retries_max => Ok(()),
-        _ if looked_for_keys && error.hint.as_deref() == Some(crud::references::NEWER_DUPLICATE_HINT) => {
-            let message = "could not serialize access: ON CONFLICT met a row that its snapshot does not have";
-            Err(Error::new(Code::Conflict, message).with_hint("run the transaction again"))
-        }
-        // Another row may have been inserted with the key since the lookup.
-        Code::DuplicateKey if looked_for_keys && attempt < DUPLICATES_MAX => Ok(()),
-        _ => Err(error),
     }
 }
 

@@ -4,7 +4,7 @@
 //! a row that an earlier part changes is left alone by the later ones, but is an error for a MERGE.
 
 use crate::cluster::{Cluster, RowChange, TableChanges};
-use crate::front::dml::{Attempts, DmlExecution, coerce_to_column};
+use crate::front::dml::{Attempts, DmlExecution, Retries, coerce_to_column};
 use crate::front::statement::{OnConflict, Statement};
 use crate::result::RowSet;
 use model::{Code, Error, Result, Table, TableId, Value, sqlstate};
@@ -20,7 +20,7 @@ pub(in crate::front) struct PendingWrites {
     /// The encoded primary keys of the existing rows that are changed.
     changed: HashSet<(TableId, Vec<u8>)>,
     /// Whether the keys of new rows were looked up in secondary unique indexes.
-    pub looked_for_keys: bool,
+    looked_for_keys: bool,
     /// Whether the part that is being computed is an action of a MERGE.
     pub is_merging: bool,
 }
@@ -74,7 +74,8 @@ impl PendingWrites {
     /// Writes all changes or none. Returns the number of rows that the main statement has changed.
     ///
     /// Errors: those of `DataWriter::write_together`.
-    pub async fn write(self, cluster: &Arc<dyn Cluster>, deadline: Instant) -> Result<u64> {
+    pub async fn write(self, cluster: &Arc<dyn Cluster>, retries: &mut Retries, deadline: Instant) -> Result<u64> {
+        retries.before_write(self.writes.iter().flat_map(|(_, changes)| changes), self.looked_for_keys);
         let (positions, mut writes): (Vec<usize>, Vec<TableChanges>) =
             self.writes.into_iter().enumerate().filter(|(_, (_, changes))| !changes.is_empty()).unzip();
         let counts = match writes.len() {

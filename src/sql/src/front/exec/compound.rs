@@ -7,7 +7,7 @@
 use super::Execution;
 use super::row_arrays::RowArrays;
 use crate::cluster::Schema;
-use crate::front::dml::{PendingWrites, RowCheck, check_retry};
+use crate::front::dml::{PendingWrites, Retries, RowCheck};
 use crate::front::queries::QueryRequest;
 use crate::front::rights::required_rights;
 use crate::front::statement::compound::Definitions;
@@ -33,7 +33,7 @@ impl Execution<'_> {
         let order = compound.order();
         self.check_unused_queries(compound, &order)?;
         let tables = tables_of(statement, &*self.cluster.schema())?;
-        let mut attempt = 0;
+        let mut retries = Retries::new(RETRIES_MAX);
         loop {
             let mut pending = PendingWrites::default();
             self.cluster.share_snapshot(Some(tables.clone()));
@@ -42,12 +42,10 @@ impl Execution<'_> {
             let returned = computed?;
             returned.iter().try_for_each(check)?;
             self.context.began_writing.store(true, Ordering::Relaxed);
-            let looked_for_keys = pending.looked_for_keys;
-            match pending.write(self.cluster, self.deadline).await {
+            match pending.write(self.cluster, &mut retries, self.deadline).await {
                 Ok(count) => return Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows)),
-                Err(error) => check_retry(error, looked_for_keys, attempt, RETRIES_MAX)?,
+                Err(error) => retries.check(error)?,
             }
-            attempt += 1;
         }
     }
 

@@ -277,6 +277,10 @@ impl Schema for CatalogSchema {
         self.state.schema.routines.keys().cloned().collect()
     }
 
+    fn user_name(&self) -> String {
+        self.state.access.name_of(self.caller().role).to_owned()
+    }
+
     fn owner_of_routine(&self, name: &str) -> String {
         self.state.owner_of_routine(name).to_owned()
     }

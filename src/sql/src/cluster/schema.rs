@@ -123,6 +123,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn has_routines(&self) -> bool;
     /// The names of all procedures and functions, for hints.
     fn routine_names(&self) -> Vec<String>;
+    /// The name of the caller, for schemas that have one.
+    fn user_name(&self) -> String {
+        String::new()
+    }
     /// The name of the role that owns a routine.
     fn owner_of_routine(&self, name: &str) -> String;
     /// The objects that a role owns.

@@ -6,6 +6,7 @@
 mod aggregates;
 mod catalog;
 mod locks;
+mod reserved;
 mod scalars;
 mod session;
 #[cfg(test)]
@@ -59,6 +60,11 @@ pub fn is_callable_by_users(name: &str) -> bool {
     let also =
         |prefix: &str, own: &str| name.strip_prefix(prefix).is_some_and(|rest| is_known(&format!("{own}{rest}")));
     is_known(name) || SYNTAX.contains(&name) || also("list_", "array_") || also("jsonb_", "json_") || name == "to_jsonb"
+}
+
+/// Whether a new user-defined function cannot have this name.
+pub fn is_reserved(name: &str) -> bool {
+    SYNTAX.contains(&name) || reserved::RESERVED_NAMES.split_whitespace().any(|reserved| reserved == name)
 }
 
 /// Whether a non-aggregate function accepts OVER.

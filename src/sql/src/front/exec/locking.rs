@@ -2,6 +2,7 @@
 
 use super::{Execution, Executor};
 use crate::cluster::{LockRequest, Schema};
+use crate::front::expand::shadowing;
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
     FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
@@ -23,7 +24,7 @@ impl Executor {
     pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
         match &*self.parse_cached(text).ok()? {
             Parsed { statement: Statement::Query(query), params_count, uses_current_user: false }
-                if !query.locks.is_empty() =>
+                if !query.locks.is_empty() && shadowing::ambiguous_names(text, schema).is_empty() =>
             {
                 let query = LockingQuery::new(query, NameResolver { schema, text }, &*self.engine).ok()?;
                 LockingText::new(&query, *params_count)

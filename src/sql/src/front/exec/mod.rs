@@ -24,6 +24,7 @@ mod validation;
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
+use crate::front::expand::shadowing;
 use crate::front::expand::{nextval, views};
 use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
@@ -212,8 +213,12 @@ impl Executor {
         procedures.get(name, version).cloned()
     }
 
-    /// A definition that uses enums or domains depends on the schema, and is not cached.
+    /// A text that uses enums, domains or shadowed built-in functions depends on the schema, and is not cached.
     fn parse(&self, cluster: &Arc<dyn Cluster>, text: &str) -> Result<Arc<Parsed>> {
+        let schema = cluster.schema();
+        if !shadowing::ambiguous_names(text, &*schema).is_empty() {
+            return parse_in_schema(text, &self.limits.text, &*schema).map(Arc::new);
+        }
         self.parse_cached(text).or_else(|error| self.parse_again(cluster, text, error).map(Arc::new))
     }
 

@@ -7,9 +7,10 @@
 use crate::cluster::{Schema, SystemColumns};
 use crate::front::expand::function;
 use crate::front::names::Relation;
-use crate::front::parse::parse_stored;
+use crate::front::parse::parse_stored_with;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
+use crate::functions::is_callable_by_users;
 use crate::syntax::extension_calls::spell_schema;
 use crate::syntax::locks::reject_locks;
 use crate::syntax::parts::quoted;
@@ -168,7 +169,7 @@ impl Expansion<'_> {
 
     /// `SELECT inner AS outer, ... FROM (the view's query) AS name`
     fn query_of(&mut self, view: &View, depth: usize) -> Result<Box<Query>> {
-        let mut inner = parse_view_query(&view.text)?;
+        let mut inner = parse_view_query(view)?;
         function::expand(&mut inner, self.schema, &mut self.functions)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = parse_query_template("SELECT 1 FROM (SELECT 1) AS v")?;
@@ -218,8 +219,13 @@ pub(in crate::front) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     Ok(probe)
 }
 
-fn parse_view_query(text: &str) -> Result<Box<Query>> {
-    match parse_stored(text)? {
+fn parse_view_query(view: &View) -> Result<Box<Query>> {
+    // Earlier releases stored the calls of a function that shadows a built-in one without the schema.
+    let is_unqualified = |name: &&String| {
+        is_callable_by_users(name)
+            && !view.text.replace('"', "").to_lowercase().contains(&format!("{PUBLIC_SCHEMA}.{name}("))
+    };
+    match parse_stored_with(&view.text, &view.calls.iter().filter(is_unqualified).cloned().collect())? {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("a view must be a query, not {}", other.kind()))),
     }
@@ -244,7 +250,7 @@ fn to_sql(query: &Query) -> Result<String> {
 
 /// Returns the query of a view with the schema in the names of its tables and functions.
 pub(in crate::front) fn qualified_text(view: &View) -> Result<String> {
-    let mut query = parse_view_query(&view.text)?;
+    let mut query = parse_view_query(view)?;
     spell_schema(&mut query, true)?;
     walk_tables(&mut query, |factor, name| {
         qualify(factor, &name);
@@ -288,6 +294,6 @@ pub(in crate::front) fn define(
     let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
     view.validate()?;
     // A view whose stored SQL does not parse could never be used.
-    parse_view_query(&view.text)?;
+    parse_view_query(&view)?;
     Ok(view)
 }

@@ -18,16 +18,22 @@ use postgres::conditions;
 use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::collections::BTreeSet;
 
 /// The maximum nesting depth of IFs.
 const DEPTH_MAX: usize = 32;
 /// The maximum number of statements in a body.
 const STEPS_MAX: usize = 10_000;
 
-/// Parses the body of a routine with these parameters.
+/// Parses the body of a routine with these parameters. `shadowed` comes from `shadowing::in_body`.
 ///
 /// Errors: `Syntax` with the position in the body, `Unsupported`, `LimitExceeded`.
-pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> Result<Body> {
+pub fn parse_body(
+    text: &str,
+    language: Language,
+    parameters: &[Parameter],
+    shadowed: &BTreeSet<String>,
+) -> Result<Body> {
     let scanned = scan(text, &TextLimits::default())?;
     if scanned.params_count > parameters.len() {
         let message =
@@ -38,6 +44,7 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
     let given = parameters.iter().map(|parameter| variable(&parameter.name, parameter.ty));
     let mut body = BodyParser {
         text,
+        shadowed,
         tokens: scanned.tokens,
         at: 0,
         current_user: parameters.len() + 1,
@@ -56,6 +63,7 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
 
 struct BodyParser<'a> {
     text: &'a str,
+    shadowed: &'a BTreeSet<String>,
     tokens: Vec<TokenWithSpan>,
     at: usize,
     variables: Vec<Variable>,
@@ -461,7 +469,7 @@ impl BodyParser<'_> {
             return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise the caller"));
         }
         current_user::replace_with_parameter(&mut tokens, self.current_user);
-        parse_tokens(self.text, tokens, false, false, None)
+        parse_tokens(self.text, tokens, false, false, self.shadowed, None)
     }
 
     /// Parses an SQL statement with an optional INTO.
@@ -549,7 +557,7 @@ struct OpenIf {
 ///
 /// Errors: syntax errors in the body.
 pub(in crate::front) fn block(text: &str) -> Result<Routine> {
-    parse_body(text, Language::Plpgsql, &[])?;
+    parse_body(text, Language::Plpgsql, &[], &BTreeSet::new())?;
     Ok(Routine {
         id: 0,
         name: String::new(),

@@ -13,25 +13,56 @@ use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
-    AccessExpr, CastKind, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query,
-    Select, SelectFlavor, TableAlias, TableFactor, With,
+    AccessExpr, CastKind, DataType, Expr, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind,
+    Query, Select, SelectFlavor, TableAlias, TableFactor, With,
 };
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use std::collections::BTreeSet;
 
-/// Rejects unsupported clauses, and qualifies calls of unlisted functions with the schema name. Calls in `stored` SQL
-/// are left alone, because it may contain the engine's internal functions.
+/// Tells which calls of a text may be those of user-defined functions.
+#[derive(Clone)]
+pub struct CallScope {
+    /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
+    is_stored: bool,
+    /// Where the user has written a call without a schema.
+    unqualified_at: BTreeSet<Location>,
+    /// The names of built-in functions that mean user-defined ones there: see `expand::shadowing`.
+    pub shadowed: BTreeSet<String>,
+}
+
+impl CallScope {
+    /// `tokens` must still have their `pg_catalog.`.
+    pub fn new(tokens: &[TokenWithSpan], is_stored: bool, shadowed: &BTreeSet<String>) -> Self {
+        let calls = tokens.windows(3).filter(|it| {
+            matches!((&it[1].token, &it[2].token), (Token::Word(_), Token::LParen)) && it[0].token != Token::Period
+        });
+        Self { is_stored, unqualified_at: calls.map(|it| it[1].span.start).collect(), shadowed: shadowed.clone() }
+    }
+
+    fn qualify_if_shadowed(&self, name: &mut ObjectName) {
+        if let [ObjectNamePart::Identifier(word)] = &name.0[..]
+            && self.unqualified_at.contains(&word.span.start)
+            && self.shadowed.contains(&fold_case(word).text)
+        {
+            name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC_SCHEMA)));
+        }
+    }
+}
+
+/// Rejects unsupported clauses, and qualifies calls of functions that are not built in with the schema name.
 ///
 /// Errors: `Unsupported`.
-pub fn reject_unsupported(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
-    walk::change(tree, &mut Clauses { stored, allows_locks: false })
+pub fn reject_unsupported(tree: &mut impl walk::Tree, calls: &CallScope) -> Result<()> {
+    walk::change(tree, &mut Clauses { calls, allows_locks: false })
 }
 
 /// Like `reject_unsupported`, for a statement that is executed and so may have locking clauses.
-pub fn reject_unsupported_in_statement(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
-    walk::change(tree, &mut Clauses { stored, allows_locks: true })
+pub fn reject_unsupported_in_statement(tree: &mut impl walk::Tree, calls: &CallScope) -> Result<()> {
+    walk::change(tree, &mut Clauses { calls, allows_locks: true })
 }
 
-struct Clauses {
-    stored: bool,
+struct Clauses<'a> {
+    calls: &'a CallScope,
     allows_locks: bool,
 }
 
@@ -39,7 +70,7 @@ fn refuse(written: bool, what: &str) -> Result<()> {
     if written { Err(Error::new(Code::Unsupported, format!("{what} is not supported"))) } else { Ok(()) }
 }
 
-impl walk::RewritingVisitor for Clauses {
+impl walk::RewritingVisitor for Clauses<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let Query {
             with,
@@ -125,6 +156,9 @@ impl walk::RewritingVisitor for Clauses {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Function(function) = expr {
+            self.calls.qualify_if_shadowed(&mut function.name);
+        }
         replace_named_operator(expr);
         if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {
             limit_cast_precision(data_type);
@@ -153,7 +187,7 @@ impl walk::RewritingVisitor for Clauses {
             ),
             // Reject an invalid escape in a cast to VARBINARY, where it can only be a mistake. Elsewhere such a string
             // is taken as raw bytes.
-            Expr::Cast { expr: value, data_type, .. } if !self.stored => match literal::constant(value) {
+            Expr::Cast { expr: value, data_type, .. } if !self.calls.is_stored => match literal::constant(value) {
                 Some(Ok(Value::Text(written)))
                     if column_type(data_type).is_ok_and(|ty| ty == ColumnType::Varbinary) =>
                 {
@@ -161,7 +195,7 @@ impl walk::RewritingVisitor for Clauses {
                 }
                 _ => Ok(()),
             },
-            Expr::Function(function) if !self.stored => match &function.name.0[..] {
+            Expr::Function(function) if !self.calls.is_stored => match &function.name.0[..] {
                 // A function that is not built in may be user-defined.
                 [ObjectNamePart::Identifier(name)] if functions::check_supported(&fold_case(name).text).is_err() => {
                     function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC_SCHEMA)));
@@ -174,6 +208,9 @@ impl walk::RewritingVisitor for Clauses {
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+            self.calls.qualify_if_shadowed(name);
+        }
         match factor {
             TableFactor::Table {
                 name,

@@ -26,7 +26,7 @@ pub(super) fn copy(source: &mut StatementParser) -> Result<Statement> {
     let mut condition = source.take_word("WHERE").then(|| source.parse_with(Parser::parse_expr)).transpose()?;
     if let Some(condition) = &mut condition {
         balance(condition);
-        clauses::reject_unsupported(condition, false)?;
+        clauses::reject_unsupported(condition, &source.calls)?;
     }
     Ok(Statement::Copy(CopyFrom { table, columns, condition: condition.map(Box::new) }))
 }

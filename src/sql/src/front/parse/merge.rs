@@ -84,7 +84,7 @@ impl StatementParser<'_> {
             let cte_tables = self.parse_with(|parser| parser.parse_comma_separated(Parser::parse_cte))?;
             let with = With { with_token: AttachedToken::empty(), recursive: false, cte_tables };
             let mut holder = Query { with: Some(with), ..select(Vec::new(), Vec::new(), None) };
-            reject_unsupported_in_statement(&mut holder, self.is_stored)?;
+            reject_unsupported_in_statement(&mut holder, &self.calls)?;
             parts = self.with_parts(holder.with.map(|with| with.cte_tables).unwrap_or_default())?;
         }
         self.expect_word("MERGE")?;
@@ -109,7 +109,7 @@ impl StatementParser<'_> {
 
     fn checked<T: Tree>(&self, mut tree: T) -> Result<T> {
         balance(&mut tree);
-        reject_unsupported_in_statement(&mut tree, self.is_stored).map(|()| tree)
+        reject_unsupported_in_statement(&mut tree, &self.calls).map(|()| tree)
     }
 
     fn merge_expr(&mut self) -> Result<Expr> {
@@ -151,7 +151,7 @@ impl StatementParser<'_> {
         self.expect_word("UPDATE")?;
         self.expect_word("SET")?;
         let mut written = self.parse_with(|parser| parser.parse_comma_separated(Parser::parse_assignment))?;
-        written.iter_mut().try_for_each(|it| reject_unsupported_in_statement(&mut it.value, self.is_stored))?;
+        written.iter_mut().try_for_each(|it| reject_unsupported_in_statement(&mut it.value, &self.calls))?;
         self.assignments(written).map(Action::Update)
     }
 

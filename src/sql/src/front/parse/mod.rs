@@ -24,6 +24,7 @@ pub mod tokens;
 mod type_scope;
 
 use crate::cluster::{PlacementStatement, Schema};
+use crate::front::expand::shadowing;
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
@@ -44,6 +45,7 @@ use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
+use clauses::CallScope;
 use model::error::closest_name;
 use model::{Code, Error, Result, Routine, TransactionModes};
 use postgres::control::leading_modes;
@@ -51,9 +53,10 @@ use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use type_scope::TypeScope;
 pub use type_scope::needs_user_types;
+use type_scope::{TypeScope, shadowed_in};
 
 /// The parser's recursion limit: about 20 nested queries or 45 nested parentheses. A higher limit would let hostile
 /// statements take exponential time, because the parser tries some constructs in more than one way.
@@ -84,9 +87,11 @@ pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
     parse_text(text, limits, None).map_err(|error| secrets::mask_parse_error(text, error))
 }
 
-/// Like `parse_with`, for definitions that use enums or domains. The result holds only for this schema.
+/// Like `parse_with`, for texts that use enums, domains or shadowed built-in functions. The result holds only for this
+/// schema and its caller.
 pub fn parse_in_schema(text: &str, limits: &TextLimits, schema: &dyn Schema) -> Result<Parsed> {
-    parse_text(text, limits, Some(&TypeScope::new(schema))).map_err(|error| secrets::mask_parse_error(text, error))
+    parse_text(text, limits, Some(&TypeScope::new(text, schema)))
+        .map_err(|error| secrets::mask_parse_error(text, error))
 }
 
 fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
@@ -144,7 +149,7 @@ fn parse_scanned(scanned: TokenizedSql<'_>, types: Option<&TypeScope<'_>>) -> Re
     let uses_current_user = current_user::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
         Some(body_start) => transaction(text, tokens, body_start, false, types)?,
-        None => parse_tokens(text, tokens, simple, false, types)?,
+        None => parse_tokens(text, tokens, simple, false, shadowed_in(types), types)?,
     };
     if uses_current_user && let Statement::Schema(schema) = &statement {
         let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
@@ -163,8 +168,10 @@ pub(super) fn parse_tokens(
     mut tokens: Vec<TokenWithSpan>,
     simple: bool,
     is_stored: bool,
+    shadowed: &BTreeSet<String>,
     types: Option<&TypeScope<'_>>,
 ) -> Result<Statement> {
+    let calls = CallScope::new(&tokens, is_stored, shadowed);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     remove_only(&mut tokens);
@@ -183,7 +190,7 @@ pub(super) fn parse_tokens(
     let parser_of = |tokens, conflict_indexes| {
         let parser =
             Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
-        StatementParser { text, parser, replaces, overriding, is_stored, conflict_indexes, types }
+        StatementParser { text, parser, replaces, overriding, calls: calls.clone(), conflict_indexes, types }
     };
     let mut conflict_indexes = Vec::new();
     for (location, target) in take_conflict_targets(&mut tokens) {
@@ -209,8 +216,13 @@ fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
 ///
 /// Errors: those of `parse`.
 pub fn parse_stored(text: &str) -> Result<Statement> {
+    parse_stored_with(text, &BTreeSet::new())
+}
+
+/// Like `parse_stored`, where these names of built-in functions mean user-defined ones.
+pub(super) fn parse_stored_with(text: &str, shadowed: &BTreeSet<String>) -> Result<Statement> {
     let TokenizedSql { text, tokens, .. } = scan(text, &TextLimits::default())?;
-    parse_tokens(text, tokens, false, true, None)
+    parse_tokens(text, tokens, false, true, shadowed, None)
 }
 
 /// The maximum number of statements in a transaction.
@@ -254,6 +266,7 @@ fn transaction(
     let modes = if first.len() > body_start { leading_modes(text)? } else { TransactionModes::default() };
     let mut statements = Vec::new();
     let mut schema: Option<SchemaStatement> = None;
+    let mut shadowed = shadowed_in(types).clone();
     let mut is_over = false;
     for part in parts.filter(|part| !part.is_empty()) {
         if is_over {
@@ -274,8 +287,11 @@ fn transaction(
             let message = format!("a transaction has at most {TRANSACTION_STATEMENTS_MAX} statements");
             return Err(Error::new(Code::LimitExceeded, message));
         }
-        match parse_tokens(text, part.to_vec(), false, false, types)? {
-            Statement::Schema(next) if statements.is_empty() => schema.get_or_insert_default().append(next),
+        match parse_tokens(text, part.to_vec(), false, false, &shadowed, types)? {
+            Statement::Schema(next) if statements.is_empty() => {
+                shadowed.extend(shadowing::created_by(&next));
+                schema.get_or_insert_default().append(next);
+            }
             rows @ (Statement::Query(_)
             | Statement::Insert(_)
             | Statement::Update(_)
@@ -383,8 +399,7 @@ pub(super) struct StatementParser<'a> {
     pub replaces: bool,
     /// Whether INSERT says OVERRIDING SYSTEM VALUE, which the parser does not know.
     pub overriding: bool,
-    /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
-    pub is_stored: bool,
+    pub calls: CallScope,
     /// The targets that `take_conflict_targets` has taken out.
     pub conflict_indexes: Vec<(Location, IndexDraft)>,
     /// None if the text is parsed without the catalog.
@@ -507,6 +522,9 @@ impl<'a> StatementParser<'a> {
     /// Parses the whole text: one statement, or several DDL statements.
     fn all(&mut self) -> Result<Statement> {
         let mut statement = self.statement()?;
+        if let Statement::Schema(first) = &statement {
+            self.calls.shadowed.extend(shadowing::created_by(first));
+        }
         while let Statement::Schema(schema) = &mut statement
             && self.take_semicolons()
         {
@@ -518,6 +536,7 @@ impl<'a> StatementParser<'a> {
                     at,
                 ));
             };
+            self.calls.shadowed.extend(shadowing::created_by(&next));
             schema.append(next);
         }
         self.end()?;
@@ -539,7 +558,7 @@ impl<'a> StatementParser<'a> {
             Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
                 let mut statement = self.parse_with(Parser::parse_statement)?;
-                clauses::reject_unsupported_in_statement(&mut statement, self.is_stored)?;
+                clauses::reject_unsupported_in_statement(&mut statement, &self.calls)?;
                 self.convert_dml(statement, None)
             }
             Keyword::EXPLAIN => self.explain(),
@@ -570,7 +589,7 @@ impl<'a> StatementParser<'a> {
 
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
-        clauses::reject_unsupported_in_statement(&mut query, self.is_stored)?;
+        clauses::reject_unsupported_in_statement(&mut query, &self.calls)?;
         let Some(with) = query.with.take_if(|with| compound::changes_rows(with)) else {
             return self.convert_query(*query);
         };

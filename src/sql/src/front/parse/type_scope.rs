@@ -5,13 +5,14 @@
 
 use super::StatementParser;
 use crate::cluster::Schema;
+use crate::front::expand::shadowing;
 use crate::front::statement::DeclaredType;
 use crate::syntax::types::{column_type, column_type_among, element_of, spelling, user_type_name};
 use model::user_type::{TypeChange, UserType};
 use model::{ColumnType, Error, Result, enums, sqlstate};
 use sqlparser::ast::DataType;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether a text that failed to parse with this error may parse with `parse_in_schema`.
 pub fn needs_user_types(error: &Error) -> bool {
@@ -22,12 +23,19 @@ pub(in crate::front) struct TypeScope<'a> {
     schema: &'a dyn Schema,
     /// The types that the text has changed so far; None for a name that is free again.
     changed: RefCell<BTreeMap<String, Option<UserType>>>,
+    shadowed: BTreeSet<String>,
 }
 
 impl<'a> TypeScope<'a> {
-    pub fn new(schema: &'a dyn Schema) -> Self {
-        Self { schema, changed: RefCell::default() }
+    pub fn new(text: &str, schema: &'a dyn Schema) -> Self {
+        Self { schema, changed: RefCell::default(), shadowed: shadowing::in_statement(text, schema) }
     }
+}
+
+/// The names of built-in functions that mean user-defined ones in the text; none without the catalog.
+pub(super) fn shadowed_in<'a>(scope: Option<&'a TypeScope<'_>>) -> &'a BTreeSet<String> {
+    static NONE: BTreeSet<String> = BTreeSet::new();
+    scope.map_or(&NONE, |scope| &scope.shadowed)
 }
 
 impl StatementParser<'_> {

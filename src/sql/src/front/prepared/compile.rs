@@ -9,6 +9,7 @@ use super::parameterize::parameterize;
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
 use crate::cluster::Schema;
 use crate::front::dml::{self, ConflictUpdate, DmlExecution, query_of};
+use crate::front::expand::shadowing;
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -47,8 +48,10 @@ impl Compiled {
         schema: &Arc<dyn Schema>,
     ) -> Result<Self> {
         let Parsed { statement, uses_current_user, .. } = parsed;
-        if uses_current_user {
-            let statement = Err(unsupported("it uses CURRENT_USER"));
+        let ambiguous = shadowing::ambiguous_names(text.as_str(), &**schema).pop_first();
+        let ambiguity = ambiguous.map(|name| format!("\"{name}\" is both a built-in and a user-defined function"));
+        if let Some(reason) = uses_current_user.then_some("it uses CURRENT_USER").or(ambiguity.as_deref()) {
+            let statement = Err(unsupported(reason));
             return Ok(Self {
                 version: schema.definitions_version(),
                 usages: vec![Default::default(); arguments.len() - 1],

@@ -14,7 +14,7 @@ pub use script::{Script, ScriptStorage};
 
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
-use crate::front::expand::variables;
+use crate::front::expand::{shadowing, variables};
 use crate::front::parse::body::parse_body;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
@@ -83,7 +83,8 @@ fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
         error.message = format!("{} \"{}\": {}", routine.kind, routine.name, error.message);
         error
     };
-    let mut body = parse_body(&routine.body, routine.language, &routine.parameters).map_err(in_routine)?;
+    let shadowed = shadowing::in_body(routine, schema);
+    let mut body = parse_body(&routine.body, routine.language, &routine.parameters, &shadowed).map_err(in_routine)?;
     if routine.language == Language::Sql && matches!(routine.returns, Returns::Rows(_)) {
         return_last_query(&mut body);
     }

@@ -29,7 +29,7 @@ impl Execution<'_> {
                 .with_hint("write CREATE PROCEDURE, or one SELECT in LANGUAGE sql"));
         }
         let engine = &self.executor.engine;
-        if functions::check_supported(&routine.name).is_ok() {
+        if functions::is_reserved(&routine.name) {
             let message = format!("\"{}\" is a built-in function", routine.name);
             return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
         }

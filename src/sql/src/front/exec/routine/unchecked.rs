@@ -3,7 +3,7 @@
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
-use crate::functions::is_callable_by_users;
+use crate::functions::{is_callable_by_users, is_reserved};
 use crate::syntax::extension_calls::name_in_public;
 use generics::walk::{self, RewritingVisitor};
 use model::{Code, Extension, PrivilegeTarget, RequiredRights, Result, Rights};
@@ -39,9 +39,9 @@ struct Calls<'a> {
 
 impl Calls<'_> {
     fn add(&mut self, name: &ObjectName) {
-        let Some((name, _)) = name_in_public(name) else { return };
+        let Some((name, has_schema)) = name_in_public(name) else { return };
         let is_of_extension = Extension::of_function(&name).is_some_and(|it| self.schema.has_extension(it));
-        let is_built_in = is_of_extension || is_callable_by_users(&name);
+        let is_built_in = is_of_extension || is_reserved(&name) || !has_schema && is_callable_by_users(&name);
         let on = PrivilegeTarget::Routine(name);
         if !is_built_in && self.needs.iter().all(|need| need.on != on) {
             self.needs.push(RequiredRights { on, rights: Rights::EXECUTE });

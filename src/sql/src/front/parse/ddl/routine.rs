@@ -225,7 +225,7 @@ pub(in crate::front) fn call(source: &mut StatementParser) -> Result<Statement> 
             source.parser.next_token();
         }
         let mut value = source.parse_with(Parser::parse_expr)?;
-        clauses::reject_unsupported(&mut value, false)?;
+        clauses::reject_unsupported(&mut value, &source.calls)?;
         Ok((name, value))
     })?;
     let is_named = |argument: &(Option<_>, _)| argument.0.is_some();

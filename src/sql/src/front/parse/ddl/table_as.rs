@@ -48,7 +48,7 @@ pub(in crate::front) fn create_table_as(
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
-    clauses::reject_unsupported(&mut query, false)?;
+    clauses::reject_unsupported(&mut query, &source.calls)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
     source.reject_if(changes, "CREATE TABLE AS with a data-modifying statement")?;

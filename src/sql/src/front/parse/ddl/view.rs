@@ -29,7 +29,7 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
-    clauses::reject_unsupported(&mut query, false)?;
+    clauses::reject_unsupported(&mut query, &source.calls)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
     source.reject_if(changes, "a view that changes data")?;

@@ -1,0 +1,74 @@
+//! Decides whether a call means a built-in function or a user-defined one of the same name.
+//!
+//! That depends on who wrote the call, so that no user can put code into the statements of others. Each function here
+//! returns the names that mean user-defined functions in a text. The parser qualifies their calls with `public`; any
+//! call of a built-in name that remains unqualified, such as a generated one, means the built-in function.
+
+use crate::cluster::Schema;
+use crate::front::statement::{SchemaAction, SchemaStatement};
+use crate::functions::is_callable_by_users;
+use model::routine::{Routine, RoutineKind};
+use model::{PrivilegeTarget, RequiredRights, Rights};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+const ADMIN_NAME: &str = "admin";
+
+/// The words of a text that name both a built-in and a user-defined function. If there are any, users cannot share a
+/// plan of the text.
+pub(in crate::front) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    if !schema.has_routines() {
+        return BTreeSet::new();
+    }
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| word.starts_with(|c: char| !c.is_ascii_digit()))
+        .map(|word| if word.contains(char::is_uppercase) { word.to_lowercase().into() } else { Cow::from(word) })
+        .filter(|name| is_callable_by_users(name))
+        .filter(|name| schema.routine(name).is_some_and(|routine| routine.kind == RoutineKind::Function))
+        .map(Cow::into_owned)
+        .collect()
+}
+
+/// In a text of the caller: the caller's own functions, and those of `admin` that the caller may execute.
+pub(in crate::front) fn in_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    let mut names = ambiguous_names(text, schema);
+    names.retain(|name| {
+        is_trusted(name, &schema.user_name(), schema) && schema.authorize(&[execution_of(name)]).is_ok()
+    });
+    names
+}
+
+/// In the statements that follow this one in a batch of schema changes.
+pub(in crate::front) fn created_by(statement: &SchemaStatement) -> impl Iterator<Item = String> {
+    statement.actions.iter().filter_map(|action| match action {
+        SchemaAction::CreateRoutine { routine, .. } if routine.kind == RoutineKind::Function => {
+            is_callable_by_users(&routine.name).then(|| routine.name.clone())
+        }
+        _ => None,
+    })
+}
+
+/// In the body of a routine. A stored one means the same for all its callers.
+pub(in crate::front) fn in_body(routine: &Routine, schema: &dyn Schema) -> BTreeSet<String> {
+    let is_stored = schema.routine(&routine.name).is_some_and(|stored| stored.version == routine.version);
+    let mut names = ambiguous_names(&routine.body, schema);
+    match routine.kind {
+        _ if !is_stored => names = in_statement(&routine.body, schema),
+        // Its needs have recorded what it called when it was created.
+        RoutineKind::Function => names.retain(|name| routine.needs.contains(&execution_of(name))),
+        RoutineKind::Procedure => {
+            names.retain(|name| is_trusted(name, &schema.owner_of_routine(&routine.name), schema))
+        }
+    }
+    // No function can call itself, but it may wrap the built-in function of its name.
+    names.remove(&routine.name);
+    names
+}
+
+fn is_trusted(function: &str, author: &str, schema: &dyn Schema) -> bool {
+    [author, ADMIN_NAME].contains(&schema.owner_of_routine(function).as_str())
+}
+
+fn execution_of(function: &str) -> RequiredRights {
+    RequiredRights { on: PrivilegeTarget::Routine(function.to_owned()), rights: Rights::EXECUTE }
+}

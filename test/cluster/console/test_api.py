@@ -3,6 +3,7 @@
 import concurrent.futures
 import decimal
 import json
+import random
 import re
 
 import pytest
@@ -142,6 +143,29 @@ def test_numbers_keep_their_digits(admin):
     assert body_of(admin.send("POST", "sql", body.encode()))["rows"] == [[2**63 - 1, decimal.Decimal(amount)]]
     others = "SELECT CAST('NaN' AS DOUBLE), x'00ff', DATE '2026-01-31', ARRAY[1, NULL]"
     assert admin.sql(others) == [["NaN", "x'00ff'", "2026-01-31", [1, None]]]
+
+
+def test_a_fraction_is_a_decimal_parameter(admin):
+    text = "SELECT 1000.123456789012345678 + ? + ?, round(8.45 * ?, 2), ? * 2"
+    exact = [decimal.Decimal(it) for it in ("1000.133456799012345678", "0.85", "2e300")]
+    assert admin.post("sql", text=text, params=[0.01, 1e-8, 0.1, 1e300], limit=None)["rows"] == [exact]
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_doubles_and_objects_are_stored_as_they_were_sent(admin, executor):
+    def run(text, *params):
+        reply = admin.send("POST", "sql", {"text": text, "params": params, "options": {"executor": executor}})
+        assert reply.status == 200, reply.text
+        return reply.json().get("rows")
+
+    table, numbers = f"sent_{executor}", random.Random(1)
+    run(f"CREATE TABLE {table} (id INT PRIMARY KEY, x DOUBLE, xs DOUBLE[], j JSONB)")
+    for key in range(20):
+        x = numbers.random() * 10 ** (key - 8)
+        row = [key, x, [x, 1, 0.5, 1e300 if key % 2 else 1e19]]
+        run(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", *row, {"a": [key]})
+        assert run(f"SELECT * FROM {table} WHERE x = ?", x) == [[*row, f'{{"a": [{key}]}}']]
+    run(f"DROP TABLE {table}")
 
 
 def test_a_limit_shortens_the_result_and_reports_the_total(admin):

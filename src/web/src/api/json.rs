@@ -1,11 +1,14 @@
 //! Converts a request's JSON to the arguments of a function, and its result back. Numbers keep all their digits.
 
 use model::msgpack::{Reader, write_array_len, write_map_len, write_nil, write_str, write_uint};
-use model::{Code, Error, Result};
+use model::{Code, Decimal, Error, Result, Value};
 use std::collections::BTreeMap;
 
 /// The size limit of a result as MessagePack, after `limit` is applied.
 const RESULT_BYTES_MAX: usize = 64 << 20;
+/// A parameter becomes a decimal if it fits DECIMAL(38, 18), so that any two of them have a common type.
+const DECIMAL_PLACES_MAX: u8 = 18;
+const DECIMAL_BOUND: f64 = 1e20;
 
 /// The members of a request's object, as JSON texts.
 pub struct Fields<'a>(BTreeMap<String, &'a str>);
@@ -32,7 +35,12 @@ impl<'a> Fields<'a> {
     /// Errors: `Argument`.
     pub fn take_limit(&mut self) -> Result<Option<usize>> {
         let invalid = |_| Error::new(Code::Argument, "limit must be a whole number of rows");
-        self.0.remove("limit").map(|text| text.trim().parse().map_err(invalid)).transpose()
+        self.0
+            .remove("limit")
+            .map(str::trim)
+            .filter(|text| *text != "null")
+            .map(|text| text.parse().map_err(invalid))
+            .transpose()
     }
 
     /// Returns the fields as a MessagePack array, in the order of `names`. Only the first one is required.
@@ -50,11 +58,56 @@ impl<'a> Fields<'a> {
         write_array_len(&mut out, names.len());
         for name in names {
             match self.0.get(*name) {
+                Some(text) if *name == "params" => pack_parameters(text, &mut out)?,
                 Some(text) => crud::json::pack(text, &mut out)?,
                 None => write_nil(&mut out),
             }
         }
         Ok(out)
+    }
+}
+
+/// Appends the parameters of a statement. A fraction is a decimal, as in SQL text, and an object is its JSON text.
+fn pack_parameters(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    let Some(parameters) = items_of(text) else { return crud::json::pack(text, out) };
+    write_array_len(out, parameters.len());
+    for parameter in parameters {
+        match parameter {
+            object if object.starts_with('{') => write_str(out, object),
+            exact if fits_decimals(exact) => pack_with_decimals(exact, out)?,
+            other => crud::json::pack(other, out)?,
+        }
+    }
+    Ok(())
+}
+
+fn items_of(text: &str) -> Option<Vec<&str>> {
+    let mut items = Vec::new();
+    model::json::items(text.trim(), &mut |item| items.push(item.trim()))?;
+    Some(items)
+}
+
+fn is_fraction(text: &str) -> bool {
+    text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) && text.contains(['.', 'e', 'E'])
+}
+
+/// The items of an array need one type, so its fractions become decimals only if all of them can.
+fn fits_decimals(text: &str) -> bool {
+    let fits = |it: Decimal| it.normalized().scale <= DECIMAL_PLACES_MAX && it.to_f64().abs() < DECIMAL_BOUND;
+    match items_of(text) {
+        Some(items) => items.into_iter().all(fits_decimals),
+        None => !is_fraction(text) || text.parse().is_ok_and(fits),
+    }
+}
+
+fn pack_with_decimals(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    match items_of(text) {
+        Some(items) => {
+            write_array_len(out, items.len());
+            items.into_iter().try_for_each(|item| pack_with_decimals(item, out))
+        }
+        None if is_fraction(text) => text.parse().map(|decimal| Value::Decimal(decimal).write_external(out)),
+        None => crud::json::pack(text, out),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Errors as JSON responses.
 
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use model::Error;
 use serde_json::{Value, json};
@@ -17,4 +17,13 @@ pub(crate) fn error_object(error: &Error) -> Value {
         object["position"] = position.into();
     }
     object
+}
+
+/// Asks for Basic credentials if the status is 401. Some clients send them only then.
+pub(crate) fn with_challenge(mut response: Response) -> Response {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static("Basic realm=\"picodata\", charset=\"UTF-8\"");
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
 }

@@ -32,6 +32,7 @@ pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
         .merge(api::routes(logins))
         .merge(console::routes())
         .fallback(not_found)
+        .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(BodyBudget::default(), limits::read_body))
         .layer(map_response(add_headers))
         .with_state(context)
@@ -39,6 +40,11 @@ pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
 
 async fn not_found() -> Response {
     response::error(StatusCode::NOT_FOUND, &Error::new(Code::Argument, "there is nothing at this path"))
+}
+
+async fn wrong_method() -> Response {
+    let error = Error::new(Code::Argument, "this path does not take this method");
+    response::error(StatusCode::METHOD_NOT_ALLOWED, &error.with_hint("the header Allow lists its methods"))
 }
 
 async fn add_headers(mut response: Response) -> Response {

@@ -10,7 +10,7 @@ use crate::health::Problem;
 use crate::{Backend, Context, Peer, User, lock, response};
 use axum::Extension;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -48,12 +48,7 @@ pub async fn serve(
 ) -> Response {
     let (scrapes, backend) = (&context.scrapes, &*context.backend);
     if let Err((status, error)) = scrapes.authorize(backend, &headers, peer).await {
-        let mut response = response::error(status, &error);
-        if status == StatusCode::UNAUTHORIZED {
-            let challenge = HeaderValue::from_static("Basic realm=\"picodata\", charset=\"UTF-8\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
-        }
-        return response;
+        return response::with_challenge(response::error(status, &error));
     }
     let Ok(_permit) = scrapes.concurrent.try_acquire() else {
         let error = Error::new(Code::LimitExceeded, format!("{CONCURRENT_MAX} scrapes are already in progress"));

@@ -72,6 +72,17 @@ def test_pages_of_other_origins_cannot_use_basic_credentials(cluster):
     assert "Access-Control-Allow-Origin" not in script.send("OPTIONS", "sql").headers
 
 
+def test_only_scripts_are_asked_for_basic_credentials(cluster):
+    stranger = Api(cluster[0])
+    assert stranger.send("GET", "status").headers["WWW-Authenticate"].startswith("Basic ")
+    assert "WWW-Authenticate" not in stranger.send("GET", "status", headers={"X-CSRF-Token": ""}).headers
+
+
+def test_a_wrong_method_gets_an_error_with_a_code(admin):
+    reply = admin.send("GET", "sql")
+    assert (reply.status, code_of(reply), reply.headers["Allow"]) == (405, "ARGUMENT", "POST")
+
+
 def test_wrong_credentials_are_refused(cluster):
     for user, password in [("admin", "wrong"), ("guest", ""), ("pico_service", PASSWORD), ("nobody", PASSWORD)]:
         reply = Api(cluster[1]).send("POST", "session", {"user": user, "password": password})

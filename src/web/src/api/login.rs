@@ -6,11 +6,12 @@ use super::sessions::{Secrets, Sessions};
 use super::{Failure, JSON, header};
 use crate::backend::{Backend, User};
 use crate::scrape::basic_credentials;
-use crate::{Context, Peer, lock};
+use crate::{Context, Peer, lock, response};
 use axum::body::Bytes;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, COOKIE, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use axum::{Extension, Json};
@@ -94,6 +95,13 @@ impl Logins {
     pub fn close(&self, headers: &HeaderMap) {
         secrets_of(headers).inspect(|secrets| self.sessions().close(secrets));
     }
+}
+
+/// Asks scripts for credentials. The console is not asked, because the browser would show a login dialog of its own.
+pub(super) async fn challenge_scripts(request: Request, next: Next) -> Response {
+    let is_of_session = request.headers().contains_key(TOKEN_HEADER);
+    let answer = next.run(request).await;
+    if is_of_session { answer } else { response::with_challenge(answer) }
 }
 
 pub(super) fn methods() -> MethodRouter<Context> {

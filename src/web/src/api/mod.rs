@@ -77,7 +77,7 @@ pub fn routes(logins: Logins) -> Router<Context> {
         let method = if names.is_empty() { MethodFilter::GET } else { MethodFilter::POST };
         let handler =
             move |context, logins, peer, headers, body| call((function, names), context, logins, peer, headers, body);
-        router = router.route(path, on(method, handler));
+        router = router.route(path, on(method, handler).route_layer(middleware::from_fn(login::challenge_scripts)));
     }
     router.route_layer(middleware::from_fn(refuse_foreign_pages)).route_layer(Extension(logins))
 }

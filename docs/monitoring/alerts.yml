@@ -3,7 +3,11 @@ groups:
   - name: picodata
     rules:
       - alert: PicodataInstanceDown
-        expr: up == 0 and on (job, instance) present_over_time(picodata_ready[1d])
+        # A job is known as a cluster by any of its instances. When all are down, the alert keeps itself firing.
+        expr: |
+          up == 0 and on (job) (
+            present_over_time(picodata_ready[1d]) or ALERTS{alertname="PicodataInstanceDown"}
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -46,7 +50,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} buckets of {{ $labels.job }} are not served"
+          summary: "Buckets of {{ $labels.job }} that are not served: {{ $value }}"
           description: picodata status names the replicaset and the reason.
 
       - alert: PicodataInstanceOffline
@@ -54,7 +58,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} instances of {{ $labels.job }} are offline"
+          summary: "Offline instances in {{ $labels.job }}: {{ $value }}"
           description: picodata status names them. Start them, or expel them.
 
       - alert: PicodataReplicaOutOfSync
@@ -155,7 +159,12 @@ groups:
           description: Check that the queue is not paused, and that its role or its workers run.
 
       - alert: PicodataTasksFailed
-        expr: sum by (job, queue) (increase(picodata_tasks_failed_total[15m])) > 0
+        # The series of a queue without settings may begin above 0, which increase() does not count.
+        expr: |
+          sum by (job, queue) (
+            increase(picodata_tasks_failed_total[15m]) > 0
+            or (picodata_tasks_failed_total > 0 unless last_over_time(picodata_tasks_failed_total[1h] offset 15m) > 0)
+          )
         labels: {severity: warning}
         annotations:
           summary: "Tasks of the queue {{ $labels.queue }} are dead or lost"
@@ -176,3 +185,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load its certificate, and would not start again"
           description: Its log says why.
+
+      - alert: PicodataSeriesDropped
+        expr: picodata_metrics_dropped_series > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has too many series, so alerts may miss problems"
+          description: Use fewer queues, or fewer label values in the metrics of roles.

@@ -45,3 +45,24 @@ tests:
           - {labels: '{alertname="PicodataBucketsUnserved"}', value: 1}
           - {labels: '{alertname="PicodataServerErrors"}', value: 1}
           - {labels: '{alertname="PicodataTasksFailed"}', value: 1}
+
+  - name: series that begin late, end early or never exist
+    interval: 1m
+    input_series:
+      - {series: 'picodata_ready{job="p", instance="a"}', values: 1x1500}
+      - {series: 'up{job="p", instance="never scraped"}', values: 0x1500}
+      - {series: 'up{job="all down", instance="for a day"}', values: 1 0x1500}
+      - {series: 'picodata_ready{job="all down", instance="for a day"}', values: 1 stale}
+      - {series: 'up{job="back", instance="b"}', values: 1 0x1480 1x20}
+      - {series: 'picodata_ready{job="back", instance="b"}', values: 1 stale}
+      - {series: 'picodata_tasks_failed_total{job="p", instance="a", queue="new"}', values: _x1495 1x5}
+      - {series: 'picodata_tasks_failed_total{job="p", instance="a", queue="old"}', values: _x1470 1x30}
+      - {series: 'picodata_metrics_dropped_series{job="p", instance="a"}', values: _x1480 7x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance, queue) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - {labels: '{alertname="PicodataInstanceDown", instance="never scraped"}', value: 1}
+          - {labels: '{alertname="PicodataInstanceDown", instance="for a day"}', value: 1}
+          - {labels: '{alertname="PicodataTasksFailed", queue="new"}', value: 1}
+          - {labels: '{alertname="PicodataSeriesDropped", instance="a"}', value: 1}

@@ -19,11 +19,20 @@ export class ApiError extends Error {
   }
 }
 
-/** Parses JSON, and returns a number as a string if a double would change its digits. */
+/** Parses JSON, and returns a number as `{digits}` if a double would change its digits. */
 export function parseExact(json) {
-  const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-  const protect = token => token[0] === '"' || String(Number(token)) === token ? token : `"${token}"`;
-  return JSON.parse(json.replace(stringOrNumber, protect));
+  // A pattern for a whole string would need stack space for each of its escapes.
+  const tokens = /\\.|"|-?\d[\d.eE+-]*/g;
+  const parts = [];
+  let [copied, isInString] = [0, false];
+  for (const {0: token, index} of json.matchAll(tokens)) {
+    if (token === '"') isInString = !isInString;
+    else if (!isInString && String(Number(token)) !== token) {
+      parts.push(json.slice(copied, index), `{"digits":"${token}"}`);
+      copied = index + token.length;
+    }
+  }
+  return JSON.parse(parts.join('') + json.slice(copied));
 }
 
 /** Sends a request. Throws an `ApiError`. */

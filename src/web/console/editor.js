@@ -50,6 +50,9 @@ export class Editor {
     this.#changed(false);
   }
 
+  /** Underlines the token at an offset, until the text changes. Without an offset, removes the mark. */
+  markError(offset) { this.#highlight(offset); }
+
   #changed(isTyped) {
     this.#highlight();
     this.#onChange(this.text);
@@ -57,8 +60,9 @@ export class Editor {
     else this.#close();
   }
 
-  #highlight() {
-    const piece = ({kind, text}) => HIGHLIGHTED.includes(kind) ? h(`span.sql-${kind}`, text) : text;
+  #highlight(errorAt = -1) {
+    const piece = ({kind, text, start, end}) => start <= errorAt && errorAt < end ? h('span.sql-error', text)
+      : HIGHLIGHTED.includes(kind) ? h(`span.sql-${kind}`, text) : text;
     const pieces = this.text.length > ASSISTED_CHARS_MAX ? this.text : tokenize(this.text).map(piece);
     render(this.#copy, pieces, '\n');
   }

@@ -6,9 +6,23 @@ export const isNumeric = column => NUMERIC.includes(column.type);
 
 /** Returns the text of a value that is not NULL. Arrays are written as in SQL. */
 export function textOf(value) {
-  if (!Array.isArray(value)) return String(value);
+  if (!Array.isArray(value)) return value.digits ?? String(value);
   const quoted = item => /^$|^null$|[\s,{}"\\]/i.test(item) ? `"${item.replace(/["\\]/g, '\\$&')}"` : item;
   return `{${value.map(item => item === null ? 'NULL' : typeof item === 'string' ? quoted(item) : textOf(item))}}`;
+}
+
+/** A REAL arrives as a double. Replaces each with the shortest number that means the same REAL. */
+export function shortenReals({metadata, rows}) {
+  const shortest = (real, digits = 1) => {
+    const rounded = Number(real.toPrecision(digits));
+    return rounded === real || Math.fround(rounded) === real ? rounded : shortest(real, digits + 1);
+  };
+  for (const at of [...metadata.keys()].filter(at => metadata[at].type === 'real')) {
+    for (const row of rows) {
+      const real = Number(textOf(row[at] ?? 0));
+      if (real) row[at] = shortest(real);
+    }
+  }
 }
 
 /** NULL is an empty field. A text that a spreadsheet would run as a formula gets an apostrophe in front. */
@@ -31,6 +45,6 @@ export function toJsonLines({metadata, rows}) {
     keys.add(key);
   }
   const names = [...keys].map(key => JSON.stringify(key));
-  const json = (value, at) => isNumeric(metadata[at]) && /^-?\d/.test(value) ? value : JSON.stringify(value);
-  return rows.map(row => `{${row.map((value, at) => `${names[at]}:${json(value, at)}`)}}\n`).join('');
+  const json = value => Array.isArray(value) ? `[${value.map(json)}]` : value?.digits ?? JSON.stringify(value);
+  return rows.map(row => `{${row.map((value, at) => `${names[at]}:${json(value)}`)}}\n`).join('');
 }

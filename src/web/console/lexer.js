@@ -63,6 +63,15 @@ export function splitCalls(source) {
   });
 }
 
+/** Returns the line and column of an offset, with an excerpt that points at it. */
+export function describePosition(source, offset) {
+  const lines = source.slice(0, offset).split('\n');
+  const before = [...lines.at(-1)];
+  const shown = before.slice(-48);
+  const excerpt = (shown.join('') + source.slice(offset, offset + 24).split('\n')[0]).replaceAll('\t', ' ');
+  return `line ${lines.length}, column ${before.length + 1}\n  ${excerpt}\n  ${' '.repeat(shown.length)}^`;
+}
+
 export const changesSchema = ({words}) => ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT'].includes(words[0]);
 
 export function quoteName(name) {

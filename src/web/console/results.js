@@ -2,7 +2,7 @@
 
 import {barChart, lineChart} from './chart.js';
 import {h, render} from './dom.js';
-import {isNumeric, textOf, toCsv, toJsonLines} from './files.js';
+import {isNumeric, shortenReals, textOf, toCsv, toJsonLines} from './files.js';
 import {compact, count, plural} from './format.js';
 import {planTree} from './plan.js';
 import {button, dialog, empty, muted, segments} from './widgets.js';
@@ -39,13 +39,13 @@ function grid({metadata, rows}, page, turn) {
 /** Draws column `y` over column `x`: as a line if `x` is a time or has many numbers, and otherwise as bars. */
 function plot({metadata, rows}, x, y) {
   const label = row => row[x] === null ? 'NULL' : textOf(row[x]);
-  const value = row => row[y] === null ? null : Number(row[y]);
+  const value = row => row[y] === null ? null : Number(textOf(row[y]));
   const isTime = TEMPORAL.includes(metadata[x].type);
   const position = row => isTime ? Date.parse(`${label(row).replace(/\+00$/, '')}Z`) : Number(label(row));
   const isLine = isTime || isNumeric(metadata[x]) && rows.length > BARS_MAX;
   const points = isLine ? rows.map(row => [position(row), row]).filter(([at]) => Number.isFinite(at)) : [];
   if (points.length < 2) {
-    const bar = row => ({label: label(row), value: value(row), text: row[y] ?? 'NULL'});
+    const bar = row => ({label: label(row), value: value(row), text: textOf(row[y] ?? 'NULL')});
     return [barChart(rows.slice(0, BARS_MAX).map(bar)),
       rows.length > BARS_MAX && empty(`The chart shows the first ${BARS_MAX} rows.`)];
   }
@@ -78,6 +78,7 @@ function save(name, text) {
 
 /** Returns the element for a result with rows. `note` follows their number in its header. */
 export function resultView(result, note, isPlan) {
+  shortenReals(result);
   const {metadata, rows, row_total: total = rows.length} = result;
   const y = metadata.findIndex((column, at) => isNumeric(column) && (at > 0 || metadata.length === 1));
   const forms = isPlan ? ['Tree', 'Table'] : y >= 0 && rows.length > 0 ? ['Table', 'Chart'] : ['Table'];

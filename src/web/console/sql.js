@@ -7,7 +7,7 @@ import {Editor} from './editor.js';
 import {Feed} from './feed.js';
 import {compact, duration, plural} from './format.js';
 import {History} from './history.js';
-import {changesSchema, splitCalls} from './lexer.js';
+import {changesSchema, describePosition, splitCalls} from './lexer.js';
 import {resultView} from './results.js';
 import {badge, button, dialog, empty, failure, muted, panel} from './widgets.js';
 
@@ -66,29 +66,42 @@ class Workspace {
     this.#schema.watch(signal, () => { this.editor.schema = this.#schema.value ?? new Map(); });
   }
 
+  /** Returns the statements of the selection, or of the whole text. Their offsets are in `source`, the whole text. */
+  #chosenStatements() {
+    const {text: source, selection, caret} = this.editor;
+    const from = selection ? caret : 0;
+    return splitCalls(selection || source).map(it => ({...it, source, start: from + it.start, end: from + it.end}));
+  }
+
   #runText() {
     const text = (this.editor.selection || this.editor.text).trim();
     if (text && !this.#isRunning) this.#history.add(text);
-    this.#run(text);
+    this.#run(this.#chosenStatements());
   }
 
+  /** Explains the first selected statement, or the one on the caret's line, or else the next one. */
   #explain() {
-    const statements = splitCalls(this.editor.text);
-    const statement = statements.findLast(it => it.start <= this.editor.caret) ?? statements[0];
-    if (statement) this.#run(`EXPLAIN ANALYZE ${statement.text.replace(/^EXPLAIN(\s+ANALYZE)?\s/i, '')}`);
+    const [statements, {text, caret}] = [this.#chosenStatements(), this.editor];
+    const isAtCaret = it => it.start <= caret && !text.slice(it.end, caret).includes('\n');
+    const statement = statements.findLast(isAtCaret) ?? statements.find(it => it.start > caret) ?? statements.at(-1);
+    if (!statement) return;
+    const [call] = splitCalls(`EXPLAIN ANALYZE ${statement.text.replace(/^EXPLAIN(\s+ANALYZE)?\s/i, '')}`);
+    this.#run([{...call, source: text, start: statement.end - call.text.length, end: statement.end}]);
   }
 
-  /** Runs the statements of a text in order, and stops at the first error. */
-  async #run(text) {
-    const calls = splitCalls(text);
+  /** Runs statements in order, and stops at the first error. */
+  async #run(calls) {
     if (this.#isRunning || calls.length === 0) return;
     [this.#isRunning, this.#isCancelled] = [true, false];
     this.#results.replaceChildren();
+    this.editor.markError();
     this.#draw();
     let [started, isDone] = [0, true];
     while (started < calls.length && isDone && !this.#isCancelled) {
       isDone = await this.#runOne(calls[started++], calls.length > 1);
     }
+    const dropped = started - RESULTS_MAX;
+    if (dropped > 0) this.#results.prepend(empty(`Not shown: ${plural(dropped, 'earlier result')}.`));
     const left = calls.length - started;
     if (left > 0) this.#results.append(empty(`Not run: ${plural(left, 'more statement')}.`));
     this.#isRunning = false;
@@ -106,8 +119,17 @@ class Workspace {
       .then(reply => ({reply}), error => ({error}));
     const note = muted(`in ${duration((performance.now() - began) / 1000)}`);
     section.replaceChildren();
-    render(section, source, error ? failure(error) : outcomeOf(reply, statement, note));
+    render(section, source, error ? failure(this.#locate(error, statement)) : outcomeOf(reply, statement, note));
     return !error;
+  }
+
+  /** Marks the position of an error in the editor, and adds it to the message. */
+  #locate(error, {text, source, start, end}) {
+    if (!error.position || !source) return error;
+    // The server counts characters, where JavaScript counts UTF-16 units.
+    const offset = Math.max(0, start + [...text].slice(0, error.position - 1).join('').length);
+    if (source === this.editor.text) this.editor.markError(Math.min(offset, end - 1));
+    return {...error, message: `${error.message} at ${describePosition(source, offset)}`};
   }
 
   #cancel() {
@@ -124,8 +146,8 @@ class Workspace {
       button('Explain analyze', () => this.#explain(), {title: 'Ctrl+Shift+Enter', ...busy}),
       this.#isRunning && button('Cancel', () => this.#cancel(), {class: 'danger', 'data-key': 'cancel'}),
       transaction !== 'none' && h('span.tools', {'data-key': transaction}, badge(...TRANSACTION_BADGES[transaction]),
-        transaction === 'open' && button('Commit', () => this.#run('COMMIT'), busy),
-        button('Roll back', () => this.#run('ROLLBACK'), busy)),
+        transaction === 'open' && button('Commit', () => this.#run(splitCalls('COMMIT')), busy),
+        button('Roll back', () => this.#run(splitCalls('ROLLBACK')), busy)),
       h('label.aside', {'data-key': 'limit'}, 'Rows ',
         h('select', {onchange}, ROW_LIMITS.map(limit => h('option', {value: limit}, compact(limit))))));
     const entries = this.#history.entries;

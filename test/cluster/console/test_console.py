@@ -90,6 +90,28 @@ def test_results_are_exact_and_stay_text(cluster, console):
     assert console.page.locator("main img").count() == 0
 
 
+def test_arrays_and_large_values_keep_their_form(cluster, console):
+    console.log_in(cluster[0]).go("SQL")
+    expect(console.run("""SELECT repeat('"', 4000000)""")).to_contain_text("1 row")
+    expect(console.run("SELECT 0.1::real").locator("td.number")).to_have_text("0.1")
+    console.run(r"""SELECT '\' AS s, ARRAY[1.50, NULL, 2.25] AS n, ARRAY['1.50'] AS t""")
+    with console.page.expect_download() as download:
+        console.click("Save JSON")
+    assert pathlib.Path(download.value.path()).read_text() == '{"s":"\\\\","n":[1.50,null,2.25],"t":["1.50"]}\n'
+
+
+def test_positions_count_in_the_whole_text(cluster, console):
+    console.log_in(cluster[0]).go("SQL")
+    text = "SELECT 1;\n" * 20 + "-- last\n  SELECT '\U0001f600' FROM t ORDER wrong"
+    expect(console.run(text)).to_contain_text("line 22, column 21")
+    expect(console.page.locator(".sql-error")).to_have_text("ORDER")
+    expect(console.page.get_by_text("Not shown: 1 earlier result.")).to_be_visible()
+    console.editor.evaluate("(input, start) => input.setSelectionRange(start, input.value.length)", text.index("--"))
+    console.click("Explain analyze")
+    expect(console.panel("Result")).to_have_count(1)
+    expect(console.panel("Result")).to_contain_text("line 22, column 21")
+
+
 def test_comments_and_strings_end_where_the_server_ends_them(cluster, console):
     split = """async text => {
         const {splitCalls} = await import(`${location.origin}/console/lexer.js`);

@@ -72,6 +72,20 @@ export function describePosition(source, offset) {
   return `line ${lines.length}, column ${before.length + 1}\n  ${excerpt}\n  ${' '.repeat(shown.length)}^`;
 }
 
+/** Returns DELETE or UPDATE if the statement, or a query of its WITH, is one without a WHERE of its own. */
+export function unfilteredChange({words}) {
+  const byDepth = [undefined];
+  for (const [at, word] of words.entries()) {
+    const mayBeVerb = at === 0 || words[0] === 'WITH' && ['(', ')'].includes(words[at - 1]);
+    if (word === ')' && byDepth[0]) break;
+    if (word === '(') byDepth.unshift(undefined);
+    else if (word === ')') byDepth.shift();
+    else if (word === 'WHERE') byDepth[0] = undefined;
+    else if (mayBeVerb && ['DELETE', 'UPDATE'].includes(word)) byDepth[0] = word;
+  }
+  return byDepth[0];
+}
+
 export const changesSchema = ({words}) => ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT'].includes(words[0]);
 
 export function quoteName(name) {

@@ -7,9 +7,9 @@ import {Editor} from './editor.js';
 import {Feed} from './feed.js';
 import {compact, duration, plural} from './format.js';
 import {History} from './history.js';
-import {changesSchema, describePosition, splitCalls} from './lexer.js';
+import {changesSchema, describePosition, splitCalls, unfilteredChange} from './lexer.js';
 import {resultView} from './results.js';
-import {badge, button, dialog, empty, failure, muted, panel} from './widgets.js';
+import {badge, button, code, confirmed, dialog, empty, failure, muted, panel} from './widgets.js';
 
 const ROW_LIMITS = [1000, 10000, 100000, 1000000];
 /** The results of earlier statements of a long script are dropped. */
@@ -31,6 +31,11 @@ function outcomeOf({result, deferred}, statement, note) {
     result.warnings?.map(warning => h('p.notice', warning)),
     result.results?.filter(part => part.rows).map(part => resultView(part)),
   ];
+}
+
+async function isIntended(statement) {
+  const verb = unfilteredChange(statement);
+  return !verb || confirmed(`Run ${verb} without WHERE?`, code(statement.text), 'Change all rows');
 }
 
 /** The state of the view. It lasts for the session, so a statement keeps running while another view is shown. */
@@ -97,7 +102,7 @@ class Workspace {
     this.editor.markError();
     this.#draw();
     let [started, isDone] = [0, true];
-    while (started < calls.length && isDone && !this.#isCancelled) {
+    while (started < calls.length && isDone && !this.#isCancelled && await isIntended(calls[started])) {
       isDone = await this.#runOne(calls[started++], calls.length > 1);
     }
     const dropped = started - RESULTS_MAX;

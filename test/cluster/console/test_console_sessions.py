@@ -192,3 +192,19 @@ def test_the_editor_refuses_the_rest_of_a_lost_transaction(one, console):
         expect(console.run(INCREMENT)).to_contain_text("TRANSACTION_ABORTED")
         expect(console.run("ROLLBACK")).to_contain_text("Done")
     assert (questions, values(one)) == (["beforeunload"], UNCHANGED)
+
+
+def test_the_editor_asks_before_it_changes_all_rows(one, console):
+    console.log_in(one).go("SQL")
+    for text in [
+        "delete FROM t -- WHERE id = 1",
+        "UPDATE t SET n = (SELECT id FROM t WHERE id = 1)",
+        "WITH gone AS (DELETE FROM t RETURNING id) SELECT * FROM gone WHERE id = 1",
+    ]:
+        console.start(f"SELECT * FROM t FOR UPDATE; {text}\n; {INCREMENT}")
+        console.click("Back")
+        expect(console.page.get_by_text("Not run: 2 more statements.")).to_be_visible()
+    assert values(one) == UNCHANGED
+    console.start("UPDATE t SET n = 1")
+    console.click("Change all rows")
+    expect(console.panel("Result")).to_contain_text("2 rows changed")

@@ -1,9 +1,10 @@
-// The view Activity: running statements, transactions, lock waits, and the slowest statements.
+// The view Activity: running statements, transactions, lock waits, sessions, and the slowest statements.
 
 import {get, post, select} from './api.js';
 import {h, render} from './dom.js';
 import {Feed, watchAll} from './feed.js';
 import {count, duration, names, relative} from './format.js';
+import {isDown, membersOf} from './health.js';
 import {act, badge, button, code, confirmed, loaded, muted, panel, segments, table} from './widgets.js';
 
 const ROWS_MAX = 200;
@@ -12,9 +13,12 @@ const STATE_TONES = {active: 'good', aborted: 'bad', committing: 'accent'};
 
 const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT ${ROWS_MAX}`;
 const WAITS = `SELECT * FROM _pico_lock WHERE NOT granted ORDER BY transaction_id LIMIT ${ROWS_MAX}`;
+const SESSIONS = `SELECT pid, usename, application_name, client_addr, client_port, xact_start, state_change, state,
+  wait_event_type, query FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' ORDER BY xact_start LIMIT ${ROWS_MAX}`;
 // Without the filter, the console's own queries would fill the list of an idle cluster.
 const statementsBy = column =>
-  `SELECT * FROM _pico_statement WHERE strpos(text, ' _pico_') = 0 ORDER BY ${column} DESC LIMIT 25`;
+  `SELECT * FROM _pico_statement WHERE strpos(text, ' _pico_') = 0 AND strpos(text, 'pg_stat_activity') = 0
+    ORDER BY ${column} DESC LIMIT 25`;
 
 function running({queries, instances, session}, instance, cancel) {
   const others = queries.filter(query => query.session !== session || query.instance !== instance);
@@ -59,6 +63,26 @@ function lockWaits(rows) {
   ], {key: it => `${it.transaction_id} ${it.instance} ${it.key}`, none: 'No transaction is waiting for a lock.'});
 }
 
+function sessions(rows) {
+  const state = it => it.wait_event_type === 'Lock' ? badge('waiting for a lock', 'warn')
+    : badge(it.state, STATE_TONES[it.state]);
+  return table(rows, [
+    ['Pid', it => it.pid],
+    ['User', it => it.usename],
+    ['Client', it => [`${it.client_addr}:${it.client_port} `, muted(it.application_name)]],
+    ['Transaction began', it => relative(it.xact_start)],
+    ['State', state],
+    ['Since', it => relative(it.state_change)],
+    ['Last statement', it => code(it.query), 'wide'],
+  ], {key: it => it.pid, none: 'No session of the editor or the PostgreSQL port is in a transaction.'});
+}
+
+/** System tables leave out the instances that do not answer. */
+function missingPart(status) {
+  const down = status ? membersOf(status).filter(isDown).map(it => it.name) : [];
+  return down.length > 0 && h('p.notice', `No answer from ${names(down)}: this list may be incomplete.`);
+}
+
 function statements(rows) {
   const time = field => it => duration(it[field] / 1000);
   return table(rows, [
@@ -77,6 +101,7 @@ export function show(root, {status, signal}) {
   const queries = new Feed(() => get('queries'), 2000);
   const open = new Feed(() => select(TRANSACTIONS), 3000);
   const waits = new Feed(() => select(WAITS), 3000);
+  const busy = new Feed(() => select(SESSIONS), 3000);
   const slow = new Feed(() => select(statementsBy(ORDERS[order])), 10000);
   const cancel = async (id, ...question) => {
     if (!await confirmed(...question)) return;
@@ -85,10 +110,12 @@ export function show(root, {status, signal}) {
     act(send, queries, open, waits);
   };
   const reorder = chosen => { order = chosen; draw(); slow.refresh(); };
+  const partial = (title, feed, content) => panel(title, null, missingPart(status.value), loaded(feed, content));
   const draw = () => render(root,
     panel('Running statements', null, loaded(queries, value => running(value, status.value?.name, cancel))),
-    panel('Transactions', null, loaded(open, rows => transactions(rows, waits.value ?? [], cancel))),
-    panel('Lock waits', null, loaded(waits, lockWaits)),
+    partial('Transactions', open, rows => transactions(rows, waits.value ?? [], cancel)),
+    partial('Lock waits', waits, lockWaits),
+    partial('Busy sessions', busy, sessions),
     panel('Slowest statements', segments('Order', Object.keys(ORDERS), order, reorder), loaded(slow, statements)));
-  watchAll(signal, [queries, open, waits, slow], draw);
+  watchAll(signal, [queries, open, waits, busy, slow], draw);
 }

@@ -10,6 +10,8 @@ export const count = value => value == null ? NONE : grouped.format(value);
 export const compact = value => value == null ? NONE : short.format(value);
 export const plural = (number, noun) => `${count(number)} ${noun}${Number(number) === 1 ? '' : 's'}`;
 export const sum = (items, valueOf) => items.reduce((total, item) => total + Number(valueOf(item) ?? 0), 0);
+/** Like `sum`, but null if any value is unknown. */
+export const knownSum = (items, valueOf) => items.some(item => valueOf(item) == null) ? null : sum(items, valueOf);
 
 export function bytes(value) {
   if (value == null) return NONE;

@@ -3,7 +3,7 @@
 import {lineChart} from './chart.js';
 import {h, render} from './dom.js';
 import {watchAll} from './feed.js';
-import {bytes, compact, count, duration, sum} from './format.js';
+import {bytes, compact, count, duration, knownSum, sum} from './format.js';
 import {healthOf, isDown, membersOf} from './health.js';
 import {HISTORY_MS} from './load.js';
 import {topology} from './topology.js';
@@ -11,7 +11,10 @@ import {badge, empty, meter, muted, panel, segments, table} from './widgets.js';
 
 /** Larger clusters are drawn in the compact form at first. */
 const DETAILED_INSTANCES_MAX = 24;
-const CHART_MS_MIN = 60 * 1000;
+const MINUTE_MS = 60 * 1000;
+
+/** The server's messages have commands between backticks. */
+const withCode = text => text.split(/`([^`]*)`/).map((part, at) => at % 2 ? h('code', part) : part);
 
 function healthBanner(feed) {
   const {tone, text, advice, others} = healthOf(feed);
@@ -20,7 +23,7 @@ function healthBanner(feed) {
     ...(feed.value?.warnings ?? []).map(warning => `Note: ${warning}.`)];
   return h(`section.health.${tone}`, {'aria-label': 'Health'}, h(`span.dot.${tone}`),
     h('div', h('p', {role: 'status'}, h('strong', text), lowered(advice)),
-      notes.length > 0 && h('ul', notes.map(note => h('li', note)))));
+      notes.length > 0 && h('ul', notes.map(note => h('li', withCode(note))))));
 }
 
 function figures(status) {
@@ -33,7 +36,7 @@ function figures(status) {
     figure('Instances online', count(up(members)), `of ${count(members.length)}`),
     figure('Raft leader', status.leader ?? 'none', `· ${up(voters)} of ${voters.length} voters up`),
     figure('Buckets served', count(Math.max(0, buckets - status.unserved_buckets)), `of ${count(buckets)}`),
-    figure('Memory of masters', bytes(sum(status.replicasets, it => it.memory_used)),
+    figure('Memory of masters', bytes(knownSum(status.replicasets, it => it.memory_used)),
       `of ${bytes(sum(status.replicasets, it => it.memory))}`));
 }
 
@@ -41,7 +44,8 @@ function historyPanel(title, feed, format, lines) {
   if (feed.error?.code === 'ACCESS_DENIED') return panel(title, null, empty('Charts need the role pg_monitor.'));
   const history = feed.value?.history ?? [];
   const now = history.at(-1)?.at ?? Date.now();
-  const span = Math.min(HISTORY_MS, Math.max(CHART_MS_MIN, now - (history[0]?.at ?? now)));
+  const minutes = Math.max(1, Math.ceil((now - (history[0]?.at ?? now)) / MINUTE_MS));
+  const span = Math.min(HISTORY_MS, minutes * MINUTE_MS);
   const series = lines.map(([name, field, tone]) => ({name, tone, values: history.map(point => point[field])}));
   const legend = series.map(({name, tone, values}) =>
     h('span', h(`span.swatch.${tone}`), `${name} `, h('strong', format(feed.error ? null : values.at(-1)))));
@@ -50,7 +54,7 @@ function historyPanel(title, feed, format, lines) {
     xs: history.map(point => point.at),
     series,
     domain: [now - span, now],
-    ends: [`${duration(Math.round(span / 1000))} ago`, 'now'],
+    ends: [`${span / MINUTE_MS} min ago`, 'now'],
     format,
     describe: at => new Date(history[at].at).toLocaleTimeString('en-GB'),
   }));

@@ -36,7 +36,7 @@ function list(tables, sizes, filter) {
   const rows = matching.slice(0, LISTED_MAX).map(it => ({...it, parts: partsOf(it, sizes)}));
   const none = tables.length > 0 ? 'No table matches the filter.' : 'There are no tables yet. Create one in SQL.';
   return [sizeWarning(sizes), table(rows, [
-    ['Name', it => h('a', {href: `#/tables/${encodeURIComponent(it.name)}`}, it.name)],
+    ['Name', it => h('a.clipped', {href: `#/tables/${encodeURIComponent(it.name)}`, title: it.name}, it.name)],
     ['Rows', it => count(total(it.parts, 'rows')), 'number'],
     ['Data', it => bytes(total(it.parts, 'bytes')), 'number'],
     ['Indexes', it => bytes(total(it.parts, 'index_bytes')), 'number'],

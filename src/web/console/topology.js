@@ -1,7 +1,7 @@
 // The picture of the cluster: tiers, their replicasets, and the instances of each.
 
 import {h} from './dom.js';
-import {byName, bytes, count, duration, groupBy, plural, sum} from './format.js';
+import {byName, bytes, count, duration, groupBy, knownSum, plural, sum} from './format.js';
 import {MEMORY_WARNING, isDown, isInSync, membersOf} from './health.js';
 import {badge, dialog, facts, meter, muted} from './widgets.js';
 
@@ -96,7 +96,7 @@ function tier(name, replicasets, cluster, isCompact) {
   const totals = [
     plural(replicasets.length, 'replicaset'),
     plural(sum(replicasets, it => it.members.length), 'instance'),
-    `${bytes(sum(replicasets, it => it.bytes))} of data`,
+    `${bytes(knownSum(replicasets, it => it.bytes))} of data`,
   ];
   return h('div.tier', {'data-key': name},
     h('div.tier-title', h('h3', `Tier ${name}`), muted(totals.join(' · '))),

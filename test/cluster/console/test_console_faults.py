@@ -26,6 +26,8 @@ def test_a_hung_instance_and_a_lost_majority_are_named(factory, console):
     expect(console.page.get_by_text("no contact with a Raft leader")).to_be_visible()
     console.submit_login()
     expect(health).to_contain_text("i2 and i3 do not answer: start the missing voters")
+    console.go("Activity")
+    expect(console.panel("Lock waits")).to_contain_text("No answer from i2 and i3")
 
 
 def test_a_full_disk_and_a_hung_tx_thread_are_named(factory, console, disk, tmp_path):

@@ -208,3 +208,14 @@ def test_the_editor_asks_before_it_changes_all_rows(one, console):
     console.start("UPDATE t SET n = 1")
     console.click("Change all rows")
     expect(console.panel("Result")).to_contain_text("2 rows changed")
+
+
+def test_activity_shows_the_statements_and_clients_of_a_lock_wait(one, holder, pool, console):
+    console.log_in(one)
+    pool.submit(Session(one).run, INCREMENT)
+    wait_for_waiter(one)
+    console.go("Activity")
+    expect(console.panel("Running statements")).to_contain_text(INCREMENT)
+    rows = console.panel("Busy sessions").get_by_role("row").filter(has_text="127.0.0.1:")
+    expect(rows.filter(has_text="waiting for a lock")).to_contain_text(INCREMENT)
+    expect(rows.filter(has_text="idle in transaction")).to_contain_text("FOR UPDATE")

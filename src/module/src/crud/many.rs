@@ -63,7 +63,12 @@ fn write_many(call: &mut Call<'_>, within: Option<&Statement>, verb: OpKind, is_
     let rows = Rc::new(EncodedRows { within: within.cloned(), ..written.rows });
     let failures = match &route.tier {
         _ if !route.layout.table.constraints.is_empty() || route.tier.is_none() && within.is_some() => {
-            write_in_transactions(&route, &rows, deadline)?
+            match write_in_transactions(&route, &rows, deadline) {
+                Err(error) if return_errors && is_of_row(&error) && route.tier.is_some() => {
+                    attribute_to_row(&route, &rows, error, deadline)?
+                }
+                result => result?,
+            }
         }
         Some(_) => {
             let router = router::get()?;
@@ -174,14 +179,8 @@ fn read_row(
 fn write_in_transactions(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
     let (count, within) = (rows.spans.len(), rows.within.as_ref());
     let write = |positions: Range<usize>| {
-        Statement::opened(within, deadline, |statement| {
-            let command = statement.transaction.next_command();
-            let written = stage_rows(statement, route, rows, positions.clone(), deadline);
-            written.or_else(|error| statement.rollback_to(command, false, deadline).and(Err(error)))
-        })
+        Statement::opened(within, deadline, |statement| try_rows(statement, route, rows, positions.clone(), deadline))
     };
-    let is_of_row =
-        |error: &Error| !error.code.is_retryable() && !matches!(error.code, Code::Unknown | Code::TransactionAborted);
     match write(0..count) {
         Err(error) if is_of_row(&error) && rows.mode != OnRowError::Atomic && route.tier.is_some() => {}
         result => return result.map(|()| Vec::new()),
@@ -189,11 +188,57 @@ fn write_in_transactions(route: &TableRoute, rows: &EncodedRows, deadline: Deadl
     let mut failures: Vec<FailedRow> = Vec::new();
     for position in 0..count {
         let is_skipped = rows.mode == OnRowError::Stop && !failures.is_empty();
-        let skipped = || Err(Error::new(Code::Cancelled, "not written, because another row failed"));
-        let written = if is_skipped { skipped() } else { write(position..position + 1) };
+        let written = if is_skipped { Err(skipped_error()) } else { write(position..position + 1) };
         failures.extend(written.err().map(|error| FailedRow { position, error }));
     }
     Ok(failures)
+}
+
+fn is_of_row(error: &Error) -> bool {
+    !error.code.is_retryable() && !matches!(error.code, Code::Unknown | Code::TransactionAborted)
+}
+
+fn skipped_error() -> Error {
+    Error::new(Code::Cancelled, "not written, because another row failed")
+}
+
+/// Lists all rows as failed, after they have failed together. Their constraints were checked together too, so the row
+/// that has caused the error is found by staging them one by one, and rolling them back.
+///
+/// Errors: `error`, if no single row gives it.
+fn attribute_to_row(route: &TableRoute, rows: &EncodedRows, error: Error, until: Deadline) -> Result<Vec<FailedRow>> {
+    let count = rows.spans.len();
+    let cause = Statement::opened(rows.within.as_ref(), until, |statement| {
+        let (command, mut cause) = (statement.transaction.next_command(), None);
+        for position in 0..count {
+            match try_rows(statement, route, rows, position..position + 1, until) {
+                Err(own) if own == error => {
+                    cause = Some(position);
+                    break;
+                }
+                Err(own) if !is_of_row(&own) => return Err(own),
+                // Another error may be that of a child whose parent comes later.
+                _ => crate::host::fiber::sleep_zero(),
+            }
+        }
+        statement.rollback_to(command, false, until).map(|()| cause)
+    });
+    let Ok(Some(cause)) = cause else { return Err(error) };
+    let error_at = |position| if position == cause { error.clone() } else { skipped_error() };
+    Ok((0..count).map(|position| FailedRow { position, error: error_at(position) }).collect())
+}
+
+/// Like `stage_rows`, but leaves nothing after an error.
+fn try_rows(
+    statement: &Statement,
+    route: &TableRoute,
+    rows: &EncodedRows,
+    positions: Range<usize>,
+    deadline: Deadline,
+) -> Result<()> {
+    let command = statement.transaction.next_command();
+    let staged = stage_rows(statement, route, rows, positions, deadline);
+    staged.or_else(|error| statement.rollback_to(command, false, deadline).and(Err(error)))
 }
 
 fn stage_rows(
@@ -238,8 +283,7 @@ fn write_global(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> R
     let mut failures: Vec<FailedRow> = Vec::new();
     for (position, element) in elements.enumerate() {
         if rows.mode == OnRowError::Stop && !failures.is_empty() {
-            let error = Error::new(Code::Cancelled, "not written, because another row failed");
-            failures.push(FailedRow { position, error });
+            failures.push(FailedRow { position, error: skipped_error() });
             continue;
         }
         let mut reader = Reader::new(element);

@@ -90,7 +90,7 @@ pub(super) fn add_foreign_key(
         free_name(table, format!("{}_fkey", shortened(&format!("{}_{}", table.name, columns.join("_")))))
     });
     let mut changes = Vec::new();
-    if !table.has_index_beginning_with(&columns) {
+    if needs_index(table, &columns) {
         let index = index_for_foreign_key(table, &name, &columns);
         changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
     }
@@ -109,6 +109,13 @@ pub(super) fn add_foreign_key(
     changes.push(altered(&table.name, Alteration::AddForeignKey { key, parent: parent.name.clone() }));
     changes.extend(validates.then(|| altered(&table.name, Alteration::RequestValidation { name })));
     Ok(changes)
+}
+
+/// Whether the children of a parent could not be found by one search on each replicaset. The primary index begins with
+/// the bucket, so without the sharding key it would be searched in each of them.
+fn needs_index(table: &Table, columns: &[usize]) -> bool {
+    let primary_key = if table.is_sharding_key_within(columns) { table.primary_key.clone() } else { Vec::new() };
+    !Table { primary_key, ..table.clone() }.has_index_beginning_with(columns)
 }
 
 /// The index for a foreign key whose table has none that begins with its columns.
@@ -153,7 +160,7 @@ pub(in crate::front) fn drop_foreign_key(table: &Table, key: &ForeignKey) -> Vec
     let mut others = table.constraints.foreign_keys.iter().filter(|other| other.name != key.name);
     if table.indexes.iter().any(|known| known.name == index && known.columns == key.columns)
         && !table.has_constraint(&index)
-        && others.all(|other| after.has_index_beginning_with(&other.columns))
+        && others.all(|other| !needs_index(&after, &other.columns) || needs_index(table, &other.columns))
     {
         changes.push(SchemaChange::DropIndex { table: table.name.clone(), index });
     }

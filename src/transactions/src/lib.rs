@@ -6,8 +6,10 @@
 //! The crate `module` supplies box, fibers and connections; the tests supply rows in memory.
 
 pub mod advisory;
+pub mod cascade;
 pub mod commit;
 pub mod deadlock;
+pub mod held_tables;
 pub mod intents;
 pub mod locks;
 pub mod participant;

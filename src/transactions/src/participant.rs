@@ -5,6 +5,7 @@
 //! TO can undo them. Undoing goes in bounded steps, because a transaction may have millions.
 
 use crate::commit::Holdings;
+use crate::held_tables::{HeldTable, HeldTables};
 use crate::locks::{Acquisition, LockTable};
 use crate::protocol::Home;
 use crate::read_set::ReadSet;
@@ -14,7 +15,7 @@ use foldhash::HashMap;
 use model::{Code, Error, LockMode, Result, TableId, Timestamp, TransactionId};
 use sharding::BucketRange;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -68,7 +69,7 @@ pub struct Participant {
     pub added_bytes: usize,
     /// Copies of its uncommitted rows of global tables, on an instance other than the coordinator.
     pub global_rows: BTreeMap<TableId, SharedOverlay>,
-    pub locked_tables: BTreeSet<TableId>,
+    pub held_tables: HeldTables,
     pub reads: ReadSet,
     /// The lock that it is waiting for.
     pub waiting: Option<(Key, LockMode)>,
@@ -82,6 +83,11 @@ pub struct Participant {
 impl Participant {
     pub fn position(&self) -> UndoPosition {
         UndoPosition { locks: self.lock_log.len(), intents: self.intent_log.len() }
+    }
+
+    /// Notes a table in which it has just taken its first lock.
+    pub fn hold(&mut self, table: HeldTable) {
+        self.held_tables.add(table, self.lock_log.len());
     }
 
     /// Notes that the locks and intents from here on belong to this command or a later one.
@@ -271,6 +277,7 @@ impl Participants {
         let log = &mut participant.lock_log;
         let end = position.locks.max(log.len().saturating_sub(steps)).min(log.len());
         log.drain(end..).rev().for_each(|(name, previous)| self.locks.restore(&name, id, previous));
+        participant.held_tables.truncate(end);
         end <= position.locks
     }
 

@@ -7,7 +7,7 @@
 use super::{STATEMENT_BYTES_MAX, STATEMENTS_MAX, Sql, schema};
 use crate::host::{Deadline, Session};
 use crate::{access, bridge};
-use model::{Code, Error, ExecutorChoice, Result, Rights};
+use model::{Code, Error, ExecutorChoice, Result};
 use sql::cluster::{LockRequest, RowLock};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{LockingText, Step, may_have_locks};
@@ -45,7 +45,7 @@ pub fn execute(
     }
     let rewritten = rewrite(sql, text, deadline)?;
     let Some(query) = &*rewritten else { return Ok(None) };
-    if query.targets.iter().any(|target| access::check(session, &target.table, Rights::UPDATE).is_err()) {
+    if query.targets.iter().any(|target| access::check(session, &target.table, target.rights()).is_err()) {
         return Ok(None);
     }
     let Some(params) = query.split_params(params) else { return Ok(None) };

@@ -5,6 +5,7 @@
 
 use super::{Storage, watching};
 use crud::Layout;
+use crud::overlay::SharedOverlay;
 use crud::read_view::{Change, ReadView};
 use foldhash::HashMap;
 use model::{Code, Error, Result, TableId};
@@ -24,6 +25,47 @@ struct ReadViews {
 
 thread_local! {
     static READ_VIEWS: RefCell<ReadViews> = RefCell::default();
+}
+
+impl ReadViews {
+    fn add(&mut self, layout: &Arc<Layout>, view: &SharedReadView) {
+        self.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
+        view.borrow_mut().watch(layout);
+    }
+
+    fn remove(&mut self, table: TableId, view: &SharedReadView) {
+        if let Some(watching) = self.by_table.get_mut(&table) {
+            watching.retain(|other| !Rc::ptr_eq(other, view));
+            if watching.is_empty() {
+                self.by_table.remove(&table);
+            }
+        }
+    }
+}
+
+/// A read view of one table for one fiber. Dropping it unregisters it.
+pub struct TableView(TableId, SharedReadView);
+
+impl TableView {
+    /// Errors: any Tarantool error.
+    pub fn begin(layout: &Arc<Layout>) -> Result<Self> {
+        watching::subscribe(layout.table.id)?;
+        let view = create();
+        READ_VIEWS.with_borrow_mut(|views| views.add(layout, &view));
+        Ok(Self(layout.table.id, view))
+    }
+
+    /// Errors: the reason why the read view was invalidated.
+    pub fn old_versions(&self) -> Result<Option<SharedOverlay>> {
+        Ok(self.1.borrow().old_versions(self.0)?.cloned())
+    }
+}
+
+impl Drop for TableView {
+    fn drop(&mut self) {
+        READ_VIEWS.with_borrow_mut(|views| views.remove(self.0, &self.1));
+        watching::unsubscribe(self.0);
+    }
 }
 
 /// Creates a read view of the current state.
@@ -60,10 +102,7 @@ pub fn watch(storage: &Storage, number: u64, view: &SharedReadView, tables: &[Ta
     }
     READ_VIEWS.with_borrow_mut(|views| {
         views.by_number.insert(number, (Rc::clone(view), held));
-        for layout in layouts {
-            views.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
-            view.borrow_mut().watch(&layout);
-        }
+        layouts.iter().for_each(|layout| views.add(layout, view));
     });
     Ok(())
 }
@@ -72,14 +111,7 @@ pub fn watch(storage: &Storage, number: u64, view: &SharedReadView, tables: &[Ta
 pub fn end(number: u64) {
     let tables: Vec<TableId> = READ_VIEWS.with_borrow_mut(|views| {
         let Some((view, tables)) = views.by_number.remove(&number) else { return Vec::new() };
-        for table in &tables {
-            if let Some(watching) = views.by_table.get_mut(table) {
-                watching.retain(|other| !Rc::ptr_eq(other, &view));
-                if watching.is_empty() {
-                    views.by_table.remove(table);
-                }
-            }
-        }
+        tables.iter().for_each(|table| views.remove(*table, &view));
         tables
     });
     tables.into_iter().for_each(watching::unsubscribe);

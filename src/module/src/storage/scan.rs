@@ -100,6 +100,7 @@ impl Storage {
         let reading = if layout.is_sharded() { Some(self.begin_scan(&buckets)?) } else { None };
         visibility.old_versions(&layout, &buckets)?;
         visibility.record(|reads| reads.add_table(id));
+        visibility.check_definitions(&self.served_tables())?;
         let own_rows = visibility.own_rows(id);
         let counted =
             self.count_without_scan(request, &layout, &buckets, &view.borrow())?.filter(|_| own_rows.is_none());

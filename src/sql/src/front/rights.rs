@@ -219,7 +219,7 @@ impl walk::RewritingVisitor for SequencesAndLocks<'_, '_> {
         if !query.locks.is_empty() {
             // An invalid clause locks nothing, and its execution reports the error.
             for target in locked_tables(query, NameResolver { schema: self.0.schema, text: "" }).unwrap_or_default() {
-                self.0.add(PrivilegeTarget::Table(target.table.name.clone()), Rights::UPDATE);
+                self.0.add(PrivilegeTarget::Table(target.table.name.clone()), target.rights());
             }
         }
         Ok(())

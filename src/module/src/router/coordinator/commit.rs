@@ -68,12 +68,14 @@ impl Statement {
         if transaction.global_rows.has_changes() {
             return self.commit_through_raft(&members, deadline);
         }
-        self.check_locked_global_rows()?;
         let plan = CommitPlan::new(&members.iter().map(|(_, member)| member.holdings).collect::<Vec<_>>());
         let pick = |positions: &[usize]| positions.iter().map(|at| &members[*at]).collect::<Vec<_>>();
         match plan.home {
             Some(home) => self.commit_at(&members[home], &pick(&plan.prepares), &pick(&plan.confirms), deadline),
-            None => self.confirm(&pick(&plan.confirms), logical_clock::now(), false, deadline),
+            None => {
+                self.check_locked_global_rows(deadline)?;
+                self.confirm(&pick(&plan.confirms), logical_clock::now(), false, deadline)
+            }
         }
     }
 
@@ -86,18 +88,20 @@ impl Statement {
     ) -> Result<()> {
         let (id, replicaset_of) =
             (self.transaction.id, |(_, member): &Participant| member.replicaset.clone().ok_or_else(lost_error));
-        let is_distributed = !prepares.is_empty() || !confirms.is_empty();
+        let must_confirm = !confirms.is_empty() || !self.transaction.global_rows.is_empty();
+        let is_distributed = !prepares.is_empty() || must_confirm;
         let mut at = None;
         if is_distributed {
             failpoint::trigger("commit.preparing");
             let decider = Home::Replicaset(replicaset_of(home)?);
             let steps =
                 prepares.iter().map(|(name, _)| (name.clone(), Request::Prepare { id, home: Some(decider.clone()) }));
-            let mark = (!confirms.is_empty()).then(|| (home.0.clone(), Request::Prepare { id, home: None }));
+            let mark = must_confirm.then(|| (home.0.clone(), Request::Prepare { id, home: None }));
             send_steps(steps.chain(mark).collect(), deadline)?;
             failpoint::trigger("commit.prepared");
             // This instance's clock has seen all answers. Without confirmations, the home chooses a later timestamp.
-            at = (!confirms.is_empty()).then(logical_clock::now);
+            at = must_confirm.then(logical_clock::now);
+            self.check_locked_global_rows(deadline)?;
             at.map_or(Ok(()), |at| self.confirm(confirms, at, true, deadline))?;
             failpoint::trigger("commit.confirmed");
         }

@@ -8,9 +8,10 @@ use super::{Member, Statement, WorkOptions};
 use crate::host::{Deadline, failpoint, fiber, logical_clock};
 use crate::node;
 use crate::router::{self, global};
+use crate::storage::transactions::definitions::{check_held, hold};
 use crate::storage::{self, transactions::messages, transactions::recovery};
-use catalog::Op;
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
+use catalog::{Op, State};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
 use crud::wire::OpKind;
@@ -20,6 +21,7 @@ use model::{Code, Error, InstanceName, LockMode, ReplicasetName, Result, TableId
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use transactions::held_tables::HeldTable;
 use transactions::intents::serialization_error;
 use transactions::protocol::{ChangedRow, Home, Request, Work};
 
@@ -37,6 +39,8 @@ pub(super) struct GlobalRows {
     /// The changes in order, each with its command and its table's layout. A row that was only locked has equal
     /// versions.
     log: RefCell<Vec<(u32, Arc<Layout>, ChangedRow)>>,
+    /// The tables in the log, each with the command of its first entry.
+    tables: RefCell<Vec<(u32, HeldTable)>>,
     /// Grows with each change of the log.
     version: Cell<u64>,
     has_read: Cell<bool>,
@@ -59,14 +63,25 @@ impl GlobalRows {
         self.log.borrow().iter().any(|(.., row)| row.old != row.new)
     }
 
-    pub fn push(&self, command: u32, layout: Arc<Layout>, row: ChangedRow) {
+    pub fn push(&self, command: u32, layout: Arc<Layout>, row: ChangedRow) -> Result<()> {
+        let mut tables = self.tables.borrow_mut();
+        if tables.iter().all(|(_, held)| held.table.id != row.table) {
+            tables.push((command, hold(&layout)?));
+        }
         self.version.update(|version| version + 1);
         self.log.borrow_mut().push((command, layout, row));
+        Ok(())
     }
 
     pub fn rollback_to(&self, command: u32) {
         self.version.update(|version| version + u64::from(!self.is_empty()));
         self.log.borrow_mut().retain(|(of, ..)| *of < command);
+        self.tables.borrow_mut().retain(|(of, _)| *of < command);
+    }
+
+    /// Errors: `Conflict` when a schema change has rewritten, renamed or removed the rows.
+    fn check_tables(&self, state: &State) -> Result<()> {
+        self.tables.borrow().iter().try_for_each(|(_, held)| check_held(held, state))
     }
 
     fn net_changes(&self) -> Result<BTreeMap<TableId, TableChanges>> {
@@ -161,9 +176,19 @@ impl Statement {
         self.lock_values((0, 0), vec![Vec::new()], mode, deadline)
     }
 
-    /// Errors: `Conflict` when a global row that a locking query has returned is not the same any more.
-    pub(super) fn check_locked_global_rows(&self) -> Result<()> {
-        self.transaction.global_rows.net_changes()?.values().try_for_each(TableChanges::check)
+    /// Checks the global rows that locking queries have returned. The transaction's writers must be prepared, so that a
+    /// later change of these rows is also later than its commit.
+    ///
+    /// Errors: `Conflict` when one has changed; `Timeout`, `NotReady`.
+    pub(super) fn check_locked_global_rows(&self, deadline: Deadline) -> Result<()> {
+        let (rows, node) = (&self.transaction.global_rows, node::get()?);
+        if rows.is_empty() {
+            return Ok(());
+        }
+        global::await_acknowledged_writes()?;
+        await_entry(logical_clock::now().index, deadline)?;
+        rows.check_tables(&node.state())?;
+        rows.net_changes()?.values().try_for_each(TableChanges::check)
     }
 
     /// Prepares all members that have locks, and then proposes the entry that decides.
@@ -202,12 +227,12 @@ impl Statement {
         let (node, tables) = (node::get()?, self.transaction.global_rows.net_changes()?);
         loop {
             let (state, mut writes) = (node.state(), Vec::new());
+            // A later schema change counts as a write, and so makes the catalog reject the entry.
+            self.transaction.global_rows.check_tables(&state)?;
             for (table, changes) in &tables {
                 let (table_version, last_write) =
                     (changes.layout.table.version, state.global_commits.last_write(*table));
-                if !node.raft.wait_written(last_write, deadline) {
-                    return Err(Error::new(Code::Timeout, "timed out waiting for earlier writes to a global table"));
-                }
+                await_entry(last_write, deadline)?;
                 changes.check()?;
                 writes.push(GlobalTableWrite { table: *table, table_version, last_write, changes: changes.encode() });
             }
@@ -220,6 +245,13 @@ impl Statement {
                 Err(error) => return Err(error),
             }
         }
+    }
+}
+
+fn await_entry(index: u64, deadline: Deadline) -> Result<()> {
+    match node::get()?.raft.wait_written(index, deadline) {
+        true => Ok(()),
+        false => Err(Error::new(Code::Timeout, "timed out waiting for earlier writes to a global table")),
     }
 }
 

@@ -231,7 +231,7 @@ impl Statement {
                 old: Some(tuple.to_vec().into()),
                 new: Some(tuple.to_vec().into()),
             };
-            self.transaction.global_rows.push(self.transaction.command.get(), Arc::clone(&route.layout), row);
+            self.transaction.global_rows.push(self.transaction.command.get(), Arc::clone(&route.layout), row)?;
         }
         route.layout.values_of_stored(tuple).map(RowLock::Locked)
     }

@@ -7,9 +7,10 @@ use crate::host::Deadline;
 use crate::router::{self, ReplicasetRoute, TableRoute};
 use crud::retry::AttemptFailure;
 use model::msgpack::{Reader, write_array_len};
-use model::{BucketId, Error, LockMode, Result, Table, Value};
+use model::{BucketId, Code, Error, LockMode, Result, Table, Value};
 use serde_bytes::ByteBuf;
 use std::rc::Rc;
+use transactions::cascade::convert_exactly;
 use transactions::protocol::{Probe, Work};
 
 /// A search of one table by the same columns for several lists of values.
@@ -59,11 +60,9 @@ impl Search<'_> {
     /// Converts values to the stored form of the searched columns; None if that would change one of them.
     fn stored(&self, values: &[Value]) -> Option<Vec<Vec<u8>>> {
         let stored = |(column, value): (&usize, &Value)| {
-            let converted = value.clone().coerce(self.table.columns[*column].ty).ok()?;
-            let is_rounded = matches!((value, &converted), (Value::Decimal(a), Value::Decimal(b)) if a != b);
             let mut bytes = Vec::new();
-            converted.write_stored(&mut bytes);
-            (!is_rounded).then_some(bytes)
+            convert_exactly(value, self.table.columns[*column].ty)?.write_stored(&mut bytes);
+            Some(bytes)
         };
         self.columns.iter().zip(values).map(stored).collect()
     }
@@ -74,6 +73,11 @@ impl Statement {
     pub(super) fn search(&self, search: &Search<'_>, deadline: Deadline) -> Result<Vec<Vec<Vec<u8>>>> {
         if search.values.is_empty() {
             return Ok(Vec::new());
+        }
+        // All work on constraints passes here, and a request that needs no wait would not notice the deadline.
+        if deadline.has_passed() {
+            let message = format!("timed out searching table \"{}\" for a constraint", search.table.name);
+            return Err(self.fail(Error::new(Code::Timeout, message)));
         }
         let router = router::get()?;
         router.with_retries(deadline, false, || {

@@ -4,7 +4,7 @@
 //! for the log. Locks are released as soon as the local log has the rows. The next reader waits for the
 //! replicas, because their buckets count as written until then.
 
-use super::work::truncation_of;
+use super::definitions::truncation_of;
 use super::{ROWS_PER_SLICE, Transactions, await_applied, records, recovery};
 use crate::host::{Deadline, failpoint, fiber, logical_clock};
 use crate::local::memory;
@@ -211,6 +211,8 @@ impl Transactions {
             self.validate_reads(id, at)?;
         }
         if phase == Phase::Active {
+            // The other phases were checked when they began.
+            self.check_definitions(id, &storage.served_tables())?;
             self.end(id);
         }
         Ok(())

@@ -327,7 +327,7 @@ pub fn check_external_truncation(layout: &Layout) -> Result<()> {
         return Err(storage::needs_transaction_error(&table.name).with_hint(hint));
     }
     let has_locks =
-        |all: &Transactions| all.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table.id));
+        |all: &Transactions| all.participants.borrow().iter().any(|(_, it)| it.held_tables.contains(table.id));
     match existing().is_some_and(has_locks) {
         true => Err(Error { code: Code::Conflict, ..row_locked_error(&table.name) }.with_hint(hint)),
         false => Ok(()),

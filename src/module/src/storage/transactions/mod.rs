@@ -5,6 +5,7 @@
 
 pub mod commit;
 pub mod deadlocks;
+pub mod definitions;
 mod delivery;
 pub mod export;
 pub mod history;
@@ -120,7 +121,8 @@ impl Transactions {
                 self.run_work(&context, policy, &work, commits, deadline).map(Response::Work)
             }
             Request::Pin { context, number, tables, as_master, is_partial } => {
-                self.pin(&context, (number, tables), (as_master, is_partial), deadline).map(Response::Timestamp)
+                let pin = || self.pin(&context, (number, tables), (as_master, is_partial), deadline);
+                self.redirect_if_deposed(&context, pin).map(Response::Timestamp)
             }
             Request::SetTimestamp { id, snapshot } => self.set_timestamp(id, snapshot).map(done),
             Request::Unpin { id, number } => {
@@ -180,6 +182,18 @@ impl Transactions {
         self.participants.borrow_mut().active(context.id)?.begin_command(context.command);
         self.track(context.id, |tracked| tracked.requests += 1);
         Ok(RunningRequest(self, context.id))
+    }
+
+    /// Runs a request. If the master changes meanwhile, a transaction that had nothing here before has lost nothing. It
+    /// gets `NoMaster`, on which its coordinator sends the request to the new master.
+    fn redirect_if_deposed<T>(&self, context: &Context, request: impl FnOnce() -> Result<T>) -> Result<T> {
+        let epoch = self.epoch.get();
+        request().map_err(|error| match error.code {
+            Code::Conflict if !context.is_member && self.epoch.get() != epoch => {
+                Error::new(Code::NoMaster, "the replicaset has changed its master")
+            }
+            _ => error,
+        })
     }
 
     /// Returns the transaction's undo position, unless the request belongs to a command that was rolled back.

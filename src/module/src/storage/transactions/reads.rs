@@ -4,7 +4,7 @@ use super::history::Attachment;
 use super::snapshots::PinnedSnapshot;
 use super::{existing, locks};
 use crate::host::{Deadline, logical_clock};
-use crate::storage::BoxCursor;
+use crate::storage::{BoxCursor, TableSet};
 use crud::Layout;
 use crud::ordered_key::{AFTER_ALL, KeyFormat};
 use crud::overlay::{MergeCursor, SharedOverlay, Version, seek_position};
@@ -122,6 +122,14 @@ impl Visibility {
 
     pub fn old_versions(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<Option<SharedOverlay>> {
         self.snapshot.as_ref().map(|snapshot| snapshot.old_versions(layout, buckets)).transpose()
+    }
+
+    /// Errors: `Conflict` when the transaction's locks or own rows here do not fit their tables any more.
+    pub fn check_definitions(&self, tables: &TableSet) -> Result<()> {
+        match existing().zip(self.transaction) {
+            Some((all, id)) if all.phase(id).is_some() => all.check_definitions(id, tables),
+            _ => Ok(()),
+        }
     }
 
     pub fn own_rows(&self, table: TableId) -> Option<SharedOverlay> {

@@ -115,10 +115,10 @@ impl Transactions {
                 fiber::sleep_zero();
             }
         }
-        for (table, _) in head.truncations.iter().filter(|(table, _)| tables.get(*table).is_some()) {
-            self.participants.borrow_mut().get(id)?.locked_tables.insert(*table);
+        for layout in head.truncations.iter().filter_map(|(table, _)| tables.get(*table)) {
+            self.participants.borrow_mut().get(id)?.hold(super::definitions::hold(layout)?);
             // The space may not exist yet, and then nothing can write to it.
-            _ = self.snapshots.watch(*table);
+            _ = self.snapshots.watch(layout.table.id);
         }
         self.participants.borrow_mut().mark(id, head.prepared_at)?;
         // The earlier master may have applied some rows of a large transaction.
@@ -179,7 +179,7 @@ impl Transactions {
             }
             self.publish_in_doubt();
             super::history::trim();
-            let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table));
+            let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.held_tables.contains(table));
             let is_watching = self.snapshots.unwatch_idle(has_locks);
             let has_records = !self.deliveries.is_empty() || OBSOLETE.with_borrow(|ids| !ids.is_empty());
             IS_IDLE.set(!is_watching && !has_records && self.participants.borrow().is_empty());

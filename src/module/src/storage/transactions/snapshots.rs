@@ -12,6 +12,7 @@ use crud::Layout;
 use crud::overlay::SharedOverlay;
 use crud::read_view::ReadView;
 use foldhash::HashMap;
+use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result, TableId, Timestamp, TransactionId};
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
@@ -59,9 +60,14 @@ impl PinnedSnapshot {
 
     /// Returns the old versions of a table's changed rows.
     ///
-    /// Errors: `Conflict` or `SchemaChanged` when the snapshot does not have the rows of these buckets.
+    /// Errors: `Conflict` or `SchemaChanged` when the snapshot does not have the rows of these buckets; `Unsupported`.
     pub fn old_versions(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<SharedOverlay> {
         let table = &layout.table;
+        if self.is_of_transaction && table.is_internal() {
+            // Tasks change so often that their old versions would soon exceed the limit of every snapshot.
+            let message = format!("{TASK_VIEW_NAME} cannot be read at REPEATABLE READ or SERIALIZABLE");
+            return Err(Error::new(Code::Unsupported, message).with_hint("read it at READ COMMITTED"));
+        }
         let versions = self.rows.old_versions(table.id).map_err(|error| match self.is_of_transaction {
             true => serialization_error(&error.message),
             false => error,

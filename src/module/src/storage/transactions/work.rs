@@ -1,5 +1,6 @@
 //! Runs a part of a statement for a transaction: over its intents instead of box, and again after each wait.
 
+use super::definitions::{hold, truncation_of};
 use super::locks::VinylWrite;
 use super::reads::Visibility;
 use super::{Transactions, probe};
@@ -19,7 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use transactions::intents::{Attempt, CommittedRows, Interruption, RowEvent, serialization_error};
+use transactions::intents::{Attempt, CommittedRows, Interruption, RowEvent};
 use transactions::locks::LockName;
 use transactions::protocol::{ChangedRow, Context, LockPolicy, RowLocks, TRANSACTION_SNAPSHOT, Work, WorkResult};
 
@@ -39,11 +40,6 @@ pub(super) struct BoxRows<'a> {
 }
 
 pub(super) type BoxAttempt<'a> = Attempt<'a, BoxRows<'a>>;
-
-/// The last TRUNCATE of a table in the catalog.
-pub(super) fn truncation_of(table: TableId) -> Result<u64> {
-    Ok(crate::node::get()?.state().schema.truncated.get(&table).copied().unwrap_or(0))
-}
 
 impl CommittedRows for BoxRows<'_> {
     fn table(&self, table: TableId) -> Result<(Arc<Layout>, u64)> {
@@ -78,7 +74,12 @@ impl CommittedRows for BoxRows<'_> {
         };
         // The trigger refuses writes of locked rows through Tarantool's own functions.
         self.all.snapshots.watch(layout.table.id)?;
-        self.all.participants.borrow_mut().get(self.context.id)?.locked_tables.insert(layout.table.id);
+        let mut participants = self.all.participants.borrow_mut();
+        let participant = participants.get(self.context.id)?;
+        if !participant.held_tables.contains(layout.table.id) {
+            participant.hold(hold(layout)?);
+        }
+        drop(participants);
         VinylWrite::await_earlier(layout, name, self.deadline)
     }
 
@@ -135,10 +136,13 @@ impl Transactions {
         }
         loop {
             let _request = self.enter(context)?;
-            let result = self.run_until_done(context, policy, work, deadline);
-            if !commits {
+            let result = self.redirect_if_deposed(context, || {
+                let result = self.run_until_done(context, policy, work, deadline)?;
                 // The transaction may have ended here while the work waited for the replicas.
-                return result.and_then(|result| self.participants.borrow_mut().active(context.id).map(|_| result));
+                self.participants.borrow_mut().active(context.id).map(|_| result)
+            });
+            if !commits {
+                return result;
             }
             let has_rows = self.holdings(context.id).intent_bytes > 0;
             let result = result.and_then(|result| match has_rows {
@@ -180,6 +184,8 @@ impl Transactions {
                 visibility: &visibility,
                 deadline,
             };
+            // Nothing was read under the locks of an interrupted attempt, and this one takes them again.
+            self.participants.borrow_mut().get(id)?.held_tables.truncate(earlier_locks);
             self.check_definitions(id, &rows.tables)?;
             let attempt = Attempt {
                 participants: &self.participants,
@@ -221,29 +227,6 @@ impl Transactions {
                 Interruption::Failure(error) => return Err(error),
             }
         }
-    }
-
-    /// Checks that a transaction's intents are valid for the present definitions of their tables.
-    ///
-    /// Errors: `Conflict`.
-    pub(super) fn check_definitions(&self, id: model::TransactionId, tables: &TableSet) -> Result<()> {
-        for (table, intents) in &self.participants.borrow_mut().get(id)?.intents {
-            let mut rows = intents.rows.borrow_mut();
-            let now = tables.get(*table).filter(|_| tables.layout(*table).is_some());
-            if let Some(now) = now
-                .filter(|now| now.table.version != rows.layout().table.version && now.accepts_tuples_of(rows.layout()))
-            {
-                rows.set_layout(Arc::clone(now));
-            }
-            let is_same = now.is_some_and(|now| now.table.version == rows.layout().table.version);
-            if !is_same || intents.truncation != truncation_of(*table)? {
-                let name = &rows.layout().table.name;
-                return Err(serialization_error(&format!(
-                    "table \"{name}\" was changed after the transaction wrote it"
-                )));
-            }
-        }
-        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use crate::front::names::{NameResolver, Relation};
 use crate::syntax::locks::Lock;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, ReadingVisitor};
-use model::{Code, Error, LockMode, LockWait, Result, Table};
+use model::{Code, Error, LockMode, LockWait, Result, Rights, Table};
 use sqlparser::ast::{JoinOperator, Query, SetExpr, TableFactor, TableWithJoins};
 use std::sync::Arc;
 
@@ -22,6 +22,11 @@ pub struct Target {
 }
 
 impl Target {
+    /// The privileges that the lock needs. That of a global row is only checked at COMMIT, and so blocks nobody.
+    pub fn rights(&self) -> Rights {
+        if self.table.is_global() { Rights::SELECT } else { Rights::UPDATE }
+    }
+
     /// Whether the lock conflicts with changes of a column. Only such a change makes the query read the newest row.
     pub(super) fn protects(&self, column: usize) -> bool {
         self.mode != LockMode::KeyShare || self.table.unique_indexes().any(|index| index.columns.contains(&column))
@@ -88,7 +93,7 @@ pub(in crate::front) fn locked_tables(query: &Query, names: NameResolver<'_>) ->
             return Err(Error::new(Code::InvalidStatement, message).with_hint("if it has an alias, write the alias"));
         }
     }
-    let mut targets = Vec::new();
+    let (mut targets, is_join) = (Vec::new(), items.len() > 1);
     for item in items {
         let applies = |lock: &&Lock| lock.of.as_ref().is_none_or(|of| item.qualifier.as_ref() == Some(&of.text));
         let locks: Vec<&Lock> = locks.iter().filter(applies).collect();
@@ -102,7 +107,13 @@ pub(in crate::front) fn locked_tables(query: &Query, names: NameResolver<'_>) ->
         let table = match lockable(item.factor, query, names.schema, names.text)? {
             Lockable::Skipped(_) if !is_named => continue,
             Lockable::Skipped(what) | Lockable::Refused(what) => {
-                return refusal(what, "only rows of sharded tables in FROM can be locked: name them after OF");
+                return refusal(what, "only rows of tables in FROM can be locked: name them after OF");
+            }
+            // A query may join any global table for lookups, also where its rows could not be locked.
+            Lockable::Table(table)
+                if table.is_global() && !is_named && (item.is_nullable || is_join && table.has_hidden_key()) =>
+            {
+                continue;
             }
             Lockable::Table(_) if item.is_nullable => {
                 return refusal("the nullable side of an outer join,", "name the other tables after OF");
@@ -148,11 +159,9 @@ fn lockable(factor: &TableFactor, query: &Query, schema: &dyn Schema, text: &str
         return Ok(Lockable::Refused("the system table"));
     }
     Ok(match (NameResolver { schema, text }).table(&name)? {
-        table if table.is_global() => Lockable::Skipped("the global table"),
-        _ if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) => {
-            Lockable::Refused("a table with column aliases,")
-        }
-        table => Lockable::Table(table),
+        table if alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) => Lockable::Table(table),
+        table if table.is_global() => Lockable::Skipped("a table with column aliases,"),
+        _ => Lockable::Refused("a table with column aliases,"),
     })
 }
 

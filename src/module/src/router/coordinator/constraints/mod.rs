@@ -7,30 +7,30 @@
 //! - A parent that loses its key has that lock exclusively, and then looks for children.
 //! - A value of a unique index is locked on one master that its hash selects, and then looked for on all.
 
+mod actions;
+
 use super::Statement;
 use super::locking::yield_between;
 use super::probes::Search;
 use crate::host::Deadline;
-use crate::router::changes::encode_changes;
 use crate::router::{self, RoutingSnapshot};
+use actions::FollowedUpdates;
 use crud::Layout;
-use crud::change::{RowChange, coerce_to_column};
 use crud::ordered_key::KeyFormat;
 use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
-use model::{
-    Code, Deferral, Error, ForeignKey, KeyFault, LockMode, ReferentialAction, Result, TableId, Value, ViolatedKey,
-};
+use model::{Code, Deferral, Error, ForeignKey, KeyFault, LockMode, Result, TableId, Value, ViolatedKey};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use transactions::cascade::{NetChanges, convert_exactly};
 use transactions::intents::serialization_error;
 use transactions::protocol::ChangedRow;
 
 /// The number of changed rows whose related rows are searched together.
 const ROWS_PER_CHUNK: usize = 512;
 const ROWS_PER_YIELD: usize = 4_096;
-/// The most children of deleted parents that are fetched from a replicaset at a time.
-const CHILDREN_MAX: usize = 65_536;
+/// Requests to this instance do not yield, so a chain of cascades must do so itself to learn of a cancellation.
+const ROUNDS_PER_YIELD: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Checks {
@@ -55,6 +55,14 @@ struct Reference {
     is_of_parent: bool,
 }
 
+/// What the rounds of one statement's checks have in common.
+#[derive(Default)]
+struct Rounds {
+    /// The references to check after the last action.
+    references: Vec<Reference>,
+    followed: FollowedUpdates,
+}
+
 /// A foreign key with the layouts of both its tables.
 struct Relation<'r> {
     key: &'r ForeignKey,
@@ -64,9 +72,6 @@ struct Relation<'r> {
 
 /// The old and the new values of a row in some columns; None where the row does not exist.
 type Transition = (Option<Vec<Value>>, Option<Vec<Value>>);
-
-/// A key that a parent has lost, its new key unless it is deleted, and the action on its children.
-type LostKey = (Vec<Value>, Option<Vec<Value>>, ReferentialAction);
 
 impl Checks {
     pub fn rollback_to(&self, command: u32) {
@@ -131,6 +136,22 @@ fn transitions(layout: &Layout, rows: &[ChangedRow], columns: &[usize]) -> Resul
     Ok(changed)
 }
 
+/// Merges the successive updates of each row of a referenced table. Yields if there are many.
+fn net_changes(layout: &Layout, rows: Vec<ChangedRow>) -> Vec<ChangedRow> {
+    let is_update = |row: &ChangedRow| row.old.is_some() && row.new.is_some();
+    if layout.table.constraints.referenced_by.is_empty() || !rows.iter().skip(1).any(is_update) {
+        return rows;
+    }
+    let mut net = NetChanges::new(layout);
+    for (at, row) in rows.into_iter().enumerate() {
+        net.push(row);
+        if (at + 1).is_multiple_of(ROWS_PER_YIELD) {
+            crate::host::fiber::sleep_zero();
+        }
+    }
+    net.into_rows()
+}
+
 fn is_complete(values: &[Value]) -> bool {
     !values.iter().any(Value::is_null)
 }
@@ -176,7 +197,7 @@ impl Statement {
             let routes = router::get()?.snapshot();
             let layout = &routes.table_by_id(row.table).map_err(|error| self.fail(error))?.layout;
             if !layout.is_sharded() {
-                transaction.global_rows.push(command, Arc::clone(layout), row.clone());
+                transaction.global_rows.push(command, Arc::clone(layout), row.clone())?;
             }
             // The master may know of a constraint before this instance does.
             transaction.checks.changed.borrow_mut().push_back((command, row));
@@ -192,23 +213,28 @@ impl Statement {
         if checks.changed.borrow().is_empty() {
             return Ok(());
         }
-        let (node, mut references) = (crate::node::get()?, Vec::new());
+        let (node, mut rounds) = (crate::node::get()?, Rounds::default());
         node.raft.wait_written(crate::host::logical_clock::now().index, deadline);
-        while let Some((table, rows)) = checks.next_round() {
-            self.handle_rows(&router::get()?.snapshot(), table, &rows, &mut references, deadline)?;
+        for (number, (table, rows)) in std::iter::from_fn(|| checks.next_round()).enumerate() {
+            self.handle_rows(&router::get()?.snapshot(), table, rows, &mut rounds, deadline)?;
+            if (number + 1).is_multiple_of(ROUNDS_PER_YIELD) {
+                crate::host::fiber::sleep_zero();
+                self.check()?;
+            }
         }
-        self.check_references(references, deadline)
+        self.check_references(rounds.references, deadline)
     }
 
     fn handle_rows(
         &self,
         routes: &RoutingSnapshot,
         table: TableId,
-        rows: &[ChangedRow],
-        references: &mut Vec<Reference>,
+        rows: Vec<ChangedRow>,
+        rounds: &mut Rounds,
         deadline: Deadline,
     ) -> Result<()> {
         let layout = &routes.table_by_id(table)?.layout;
+        let rows = &net_changes(layout, rows)[..];
         let (constraints, layout_of) =
             (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
         for index in layout.table.indexes.iter().filter(|index| layout.table.global_unique(index).is_some()) {
@@ -223,7 +249,7 @@ impl Statement {
             let reference = Reference { child: child.id, name, key_added_at, values, is_of_parent };
             match self.transaction.checks.is_deferred(relation.key) {
                 true => self.transaction.checks.deferred.borrow_mut().push((self.transaction.command.get(), reference)),
-                false => references.push(reference),
+                false => rounds.references.push(reference),
             }
         };
         for (key, parent) in constraints.foreign_keys.iter().filter_map(|key| Some((key, layout_of(key.parent)?))) {
@@ -239,7 +265,7 @@ impl Statement {
         for child in constraints.referenced_by.iter().filter_map(|child| layout_of(*child)) {
             for key in child.table.constraints.foreign_keys.iter().filter(|key| key.parent == table) {
                 let relation = Relation { key, child, parent: layout };
-                let unsettled = self.handle_parents(&relation, rows, deadline)?;
+                let unsettled = self.run_actions(&relation, rows, &mut rounds.followed, deadline)?;
                 unsettled.into_iter().for_each(|values| refer(&relation, values, true));
             }
         }
@@ -278,81 +304,6 @@ impl Statement {
         })
     }
 
-    /// Runs a foreign key's actions for parents that have lost their keys. Returns the keys that remain to be checked.
-    fn handle_parents(
-        &self,
-        relation: &Relation<'_>,
-        rows: &[ChangedRow],
-        deadline: Deadline,
-    ) -> Result<Vec<Vec<Value>>> {
-        let (key, mut unsettled, mut updates) = (relation.key, Vec::new(), Vec::new());
-        for chunk in rows.chunks(ROWS_PER_CHUNK) {
-            let (mut restricted, mut followed) = (Vec::new(), Vec::new());
-            let lost = transitions(relation.parent, chunk, &key.parent_columns)?.into_iter();
-            let lost: Vec<_> = lost.filter_map(|(old, new)| Some((old.filter(|old| is_complete(old))?, new))).collect();
-            self.lock_global_parents(relation, lost.iter().map(|(old, _)| old), LockMode::Update, deadline)?;
-            for (old, new) in lost {
-                match if new.is_some() { key.on_update } else { key.on_delete } {
-                    ReferentialAction::NoAction => unsettled.push(old),
-                    ReferentialAction::Restrict => restricted.push(old),
-                    action => {
-                        // The default may be the key that is gone.
-                        unsettled.extend((action == ReferentialAction::SetDefault).then(|| old.clone()));
-                        followed.push((old, new, action));
-                    }
-                }
-            }
-            let children = self.search(&relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
-            if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
-                return Err(relation.violation(values, true));
-            }
-            // Keys that are updated may change places, so their children must all be found before any is changed.
-            let (mut deleted, updated): (Vec<_>, Vec<_>) = followed
-                .into_iter()
-                .partition(|(_, new, action)| new.is_none() && *action != ReferentialAction::SetDefault);
-            updates.extend(self.follow_parents(relation, &updated, usize::MAX, deadline)?.0);
-            while !deleted.is_empty() {
-                let (changes, mut has_more) =
-                    self.follow_parents(relation, &deleted, CHILDREN_MAX / deleted.len(), deadline)?;
-                self.change_children(relation, changes, deadline)?;
-                has_more.reverse();
-                deleted.retain(|_| has_more.pop() == Some(true));
-            }
-            yield_between(chunk, rows);
-        }
-        self.change_children(relation, updates, deadline).map(|()| unsettled)
-    }
-
-    /// Finds the children of parents. Returns what the actions do to them, and for each parent whether it may have more.
-    fn follow_parents(
-        &self,
-        relation: &Relation<'_>,
-        parents: &[LostKey],
-        rows_max: usize,
-        deadline: Deadline,
-    ) -> Result<(Vec<RowChange>, Vec<bool>)> {
-        let keys: Vec<_> = parents.iter().map(|(old, ..)| old.clone()).collect();
-        let (found, mut changes) =
-            (self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?, Vec::new());
-        for ((_, new, action), children) in parents.iter().zip(&found) {
-            for tuple in children {
-                changes.push(relation.follow(relation.child.values_of_stored(tuple)?, new.as_deref(), *action)?);
-                if changes.len().is_multiple_of(ROWS_PER_YIELD) {
-                    crate::host::fiber::sleep_zero();
-                }
-            }
-        }
-        Ok((changes, found.iter().map(|children| children.len() >= rows_max).collect()))
-    }
-
-    fn change_children(&self, relation: &Relation<'_>, changes: Vec<RowChange>, deadline: Deadline) -> Result<()> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let table = &relation.child.table;
-        self.stage(table, encode_changes(&*router::get()?.route_of(table)?, changes)?, deadline).map(drop)
-    }
-
     /// Rows of a global table have no locks, so a master stands in for them as it does for values of unique indexes.
     fn lock_global_parents<'v>(
         &self,
@@ -369,7 +320,7 @@ impl Statement {
             let mut name = Vec::new();
             for (column, value) in columns.iter().zip(values) {
                 let (ty, mut stored) = (parent.codecs[*column].ty, Vec::new());
-                value.clone().coerce(ty).unwrap_or(Value::Null).write_stored(&mut stored);
+                convert_exactly(value, ty).unwrap_or(Value::Null).write_stored(&mut stored);
                 crud::ordered_key::append(ty, &stored, &mut name);
             }
             name
@@ -463,31 +414,5 @@ impl Relation<'_> {
             lock: Some(lock),
             requires_rows: false,
         }
-    }
-
-    /// Returns the change that an action makes to a child, whose parent has a new key or is deleted.
-    fn follow(&self, mut row: Vec<Value>, new: Option<&[Value]>, action: ReferentialAction) -> Result<RowChange> {
-        let table = &self.child.table;
-        let key = table.primary_key.iter().map(|at| row[*at].clone()).collect();
-        let value_of = |(at, column): (usize, &usize)| {
-            let value = match (action, new) {
-                (ReferentialAction::Cascade, Some(new)) => new[at].clone(),
-                (ReferentialAction::SetDefault, _) => table.columns[*column].default.clone().unwrap_or(Value::Null),
-                _ => Value::Null,
-            };
-            Ok((*column, coerce_to_column(table, *column, value)?))
-        };
-        if action == ReferentialAction::Cascade && new.is_none() {
-            return Ok(RowChange::Delete { key, expected: Vec::new() });
-        }
-        let only = &self.key.delete_set_parts;
-        let is_set = |(at, _): &(usize, &usize)| new.is_some() || only.is_empty() || only.contains(at);
-        let set: Vec<(usize, Value)> =
-            self.key.columns.iter().enumerate().filter(is_set).map(value_of).collect::<Result<_>>()?;
-        if !set.iter().any(|(column, _)| table.primary_key.contains(column)) {
-            return Ok(RowChange::Update { key, expected: Vec::new(), set });
-        }
-        set.into_iter().for_each(|(column, value)| row[column] = value);
-        Ok(RowChange::Rekey { key, expected: Vec::new(), row })
     }
 }

@@ -39,6 +39,15 @@ def test_a_procedure_has_its_own_globals(db):
     assert "a procedure cannot stop its instance" in expect_error("PROCEDURE", db.sql, "CALL leaving()")
 
 
+def test_procedures_share_what_they_write_through_the_table_of_globals(db):
+    body = "_G.rate = 5 rawset(_G, 'fee', 6) mine = 1 _G.mine = _G.mine + 1 return {rate, mine, rawget(_G, 'mine')}"
+    procedure(db, "writer", body)
+    procedure(db, "reader", "return {_G.rate, fee, rawget(_G, 'rate'), type(_G.mine)}")
+    assert db.sql("CALL writer()") == [["[5,2,2]"]]
+    assert db.sql("CALL reader()") == [['[5,6,5,"nil"]']]
+    assert db.eval("return rate, fee") == [5, 6]
+
+
 def test_a_fiber_of_a_procedure_is_interrupted(db):
     procedure(db, "starter", "outside.spinner = fiber.new(function() while true do end end)")
     db.sql("CALL starter()")

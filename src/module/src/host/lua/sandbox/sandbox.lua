@@ -214,6 +214,29 @@ local function libraries(instance)
     }
 end
 
+--- Returns the `_G` of a procedure, through which it shares values with other procedures and the process. A name that
+--- the procedure has among its own globals stays its own. The table is a proxy, so the functions that ignore
+--- metamethods are replaced in `env`.
+local function shared_globals(env)
+    local function holder_of(name)
+        return rawequal(rawget(env, name), nil) and _G or env
+    end
+    local proxy = setmetatable({}, {
+        __index = env,
+        __newindex = function(_, name, value) rawset(holder_of(name), name, value) end,
+    })
+    local function redirected(func, target_of)
+        return function(object, ...)
+            return func(rawequal(object, proxy) and target_of(...) or object, ...)
+        end
+    end
+    local function own() return env end
+    env.rawget, env.rawset = redirected(rawget, holder_of), redirected(rawset, holder_of)
+    env.getmetatable, env.setmetatable = redirected(getmetatable, own), redirected(setmetatable, own)
+    env.pairs = redirected(pairs, function() return overlay(_G, env) end)
+    return proxy
+end
+
 function sandbox.open(key, kind, name)
     local env = setmetatable({picodata = require('picodata')}, {__index = _G})
     local instance = {key = key, kind = kind, name = name, owner = kind .. ' ' .. name, env = env, files = {}}
@@ -221,7 +244,8 @@ function sandbox.open(key, kind, name)
     for _, library in ipairs(GLOBAL_LIBRARIES) do
         env[library] = loaded[library]
     end
-    env._G, loaded._G = env, env
+    env._G = kind == 'procedure' and shared_globals(env) or env
+    loaded._G = env._G
     modules.install(instance, loaded, {log = labelled(log, instance)})
     all[key] = instance
 end

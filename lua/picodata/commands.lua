@@ -26,6 +26,7 @@ local shell_completion = require('picodata.shell_completion')
 local task = require('picodata.task_cli')
 
 local DRY_RUN = {'--dry-run', help = 'print the plan and change nothing'}
+local TRUST_MIGRATIONS = {'--trust-migrations', help = 'run migrations even if they look like down migrations'}
 local CONFIG = {'--config', value = 'FILE', help = 'read values from a YAML file; NAME=VALUE overrides them'}
 
 local WATCH = {'--watch', help = 'print the result again and again, until Ctrl-C'}
@@ -248,7 +249,7 @@ return {
     {
         name = 'role test', summary = "run a role's tests on a temporary cluster",
         examples = {'picodata role test shop greeting=Hi'},
-        arguments = {FOLDER}, takes_assignments = true, flags = {CONFIG}, run = role.test,
+        arguments = {FOLDER}, takes_assignments = true, flags = {CONFIG, TRUST_MIGRATIONS}, run = role.test,
     },
     {
         name = 'role deploy', summary = 'deploy a role to the cluster',
@@ -259,6 +260,7 @@ return {
             {'--settle', value = 'SECONDS', type = 'duration',
                 help = 'how long the new version must be healthy on each instance'},
             {'--watch', help = 'deploy a draft whenever a file is saved'},
+            TRUST_MIGRATIONS,
         },
         connects = true, run = role.deploy,
     },

@@ -120,7 +120,8 @@ function commands.deploy(parsed)
     local settle = parsed.settle or parsed.watch and 0
     local function deploy()
         local files = folder.read(parsed.folder)
-        local options = {config = config_for_folder(parsed), settle = settle, draft = parsed.watch}
+        local options = {config = config_for_folder(parsed), settle = settle, draft = parsed.watch,
+            trust_migrations = parsed.trust_migrations}
         return call(parsed, 'deploy', files, options)
     end
     if not parsed.watch then return show(parsed, deploy()) end

@@ -126,7 +126,8 @@ function role_test.run(args, config)
     local has_run, outcome = pcall(function()
         local picodata = remote(start(args.program, dir, processes, cluster_for(roles)), 'picodata')
         for _, role in ipairs(roles) do
-            picodata.role.deploy(folder.read(role), {config = role == path and config or nil})
+            local options = {config = role == path and config or nil, trust_migrations = args.trust_migrations}
+            picodata.role.deploy(folder.read(role), options)
         end
         rawset(_G, 'picodata', picodata)
         package.loaded.picodata, package.path = picodata, path .. '/?.lua;' .. package.path

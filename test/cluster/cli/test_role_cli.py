@@ -153,3 +153,25 @@ def test_the_tutorial_works_under_load(factory, tmp_path):
     wait_until(lambda: db.sql(text) == sums, "all orders to be paid")
     assert programs.run(db, "billing.close_day", "books", table="closings")["state"] == "done"
     assert db.sql("SELECT orders FROM closings") == [[buyer.rounds + 1]]
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "text"),
+    [
+        ("prose", "002_a.sql", "SELECT 1;\n-- revert the old default\n"),
+        ("archived", "archive/002_a.sql", ""),
+        ("named", "001_cleanup.sql", ""),
+        ("scratch", "002_a.sql", "CREATE TABLE brief (id INT PRIMARY KEY);\n-- not needed\nDROP TABLE brief;\n"),
+    ],
+)
+def test_suspect_migrations_run_if_they_are_trusted(cluster, tmp_path, name, path, text):
+    folder, at = tmp_path / name, address(cluster[0])
+    role("new", folder)
+    file = folder / "migrations" / path
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(f"{text}CREATE TABLE {name} (id INT PRIMARY KEY);")
+    assert "--trust-migrations" in role("deploy", folder, at, status=1)
+    role("deploy", folder, at, "--trust-migrations")
+    assert cluster[0].sql(f"SELECT * FROM {name}") == []
+    # Files that have run need no trust.
+    role("deploy", folder, at)

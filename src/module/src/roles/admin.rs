@@ -34,12 +34,12 @@ fn read_options<'a>(node: &Node, mut args: Args<'a>, known: &[&str]) -> Result<(
     node.catch_up(deadline).map(|()| (options, deadline))
 }
 
-/// `deploy(files or folder[, {config=, settle=, draft=, timeout=}])`: returns the role's status.
+/// `deploy(files or folder[, {config=, settle=, draft=, trust_migrations=, timeout=}])`: returns the role's status.
 pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let (node, bytes) = (node::get()?, call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let package = Package::from_argument(args.required("the files of the role")?)?;
-    let (options, deadline) = read_options(node, args, &["config", "settle", "draft"])?;
+    let (options, deadline) = read_options(node, args, &["config", "settle", "draft", "trust_migrations"])?;
     let (mut manifest, archive) = (package.manifest()?, package.archive());
     if options.flag("draft")? == Some(true) {
         manifest.version += &format!("+{:08x}", archive.digest as u32);
@@ -49,7 +49,8 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let settle_ms = options.duration_ms("settle", 0.0..=3_600.0)?.unwrap_or(current.map_or(0, |_| SETTLE_MS_DEFAULT));
     let earlier = current.map(|current| &current.manifest.config);
     manifest.config = manifest.config.with_changes(earlier, options.raw("config").unwrap_or(EMPTY_MAP))?;
-    let migrations = super::migration_files::list(&package, &state, &name)?;
+    let is_trusted = options.flag("trust_migrations")? == Some(true);
+    let migrations = super::migration_files::list(&package, &state, &name, is_trusted)?;
     let mut release = Release { number: 0, manifest, archive, migrations };
     state.programs.check_deploy(&state, &release)?;
     let is_deployed =

@@ -34,10 +34,11 @@ const SUSPECT_WORDS: [&str; 16] = [
 const SUSPECT_FOLDER_WORDS: [&str; 7] =
     ["archive", "archived", "deprecated", "disabled", "draft", "obsolete", "unused"];
 
-/// Returns a package's migrations in order. A new file without statements is skipped.
+/// Returns a package's migrations in order. A new file without statements is skipped. With `is_trusted`, no file is
+/// refused because its name or its comments suggest that it is not meant to run.
 ///
 /// Errors: `Config`, `Syntax`, `Unsupported`, `AlreadyExists`.
-pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migration>> {
+pub fn list(package: &Package, state: &State, role: &str, is_trusted: bool) -> Result<Vec<Migration>> {
     let is_up = |path: &&str| {
         let path = path.to_ascii_lowercase();
         path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
@@ -57,7 +58,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         }
         let file = match known {
             Some(known) => recognise(package, state, role, known).map(Some),
-            None => check_new(package, state, path),
+            None => check_new(package, state, path, is_trusted),
         };
         files.extend(file.map_err(|error| error.with_subject(path))?);
     }
@@ -74,10 +75,17 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         }
     }
     check_order(&with_recorded_names(applied), &with_recorded_names(&compared))?;
-    let Some(name) = suspect else { return Ok(files) };
+    let Some(name) = suspect.filter(|_| !is_trusted) else { return Ok(files) };
     let message = format!("file {name} has no number of its own, and is named like a down migration or a backup copy");
     let hint = "name a down migration NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
-    Err(Error::new(Code::Config, message).with_hint(hint))
+    Err(suspicion(Error::new(Code::Config, message).with_hint(hint)))
+}
+
+/// Marks a refusal as a guess, which the user can overrule.
+fn suspicion(error: Error) -> Error {
+    let advice = error.hint.as_deref().unwrap_or_default();
+    let hint = format!("{advice}; to run the files as they are, deploy with --trust-migrations");
+    error.with_hint(hint)
 }
 
 fn with_recorded_names(files: &[Migration]) -> Vec<Migration> {
@@ -104,20 +112,24 @@ fn is_suspect_folder(name: &str) -> bool {
     singulars.any(|word| SUSPECT_WORDS.contains(&word) || SUSPECT_FOLDER_WORDS.contains(&word))
 }
 
-fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migration>> {
+fn check_new(package: &Package, state: &State, path: &str, is_trusted: bool) -> Result<Option<Migration>> {
     let refused = |message: &str, hint: &str| Err(Error::new(Code::Config, message).with_hint(hint));
     if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| path.to_ascii_lowercase().ends_with(end)) {
         let message = "its name looks like that of a down migration, but it would run as an up migration";
         return refused(message, "name a down migration NAME.down.sql, and rename any other file");
     }
-    if let Some(folder) = unnumbered_folders(path).find(|folder| is_suspect_folder(folder)) {
+    if let Some(folder) = unnumbered_folders(path).find(|folder| !is_trusted && is_suspect_folder(folder)) {
         let message =
             format!("migration folder \"{folder}\" has no number, and a name that suggests files which must not run");
-        return refused(&message, "move the folder out of migrations/, or rename it if its files have to run");
+        return refused(&message, "move the folder out of migrations/, or rename it if its files have to run")
+            .map_err(suspicion);
     }
     let MigrationText { up, down, normalized, refusal, has_inner_comment } = package.migration(path)?;
-    if let Some(refusal) = refusal {
-        return Err(Error::from_text(Code::Config, &refusal));
+    match refusal.map(|refusal| Error::from_text(Code::Config, &refusal)) {
+        Some(error) if down.is_some() => return Err(error),
+        // A file without a down marker is refused only for a comment that resembles one.
+        Some(error) if !is_trusted => return Err(suspicion(error)),
+        _ => {}
     }
     match &down {
         _ if !up.is_empty() => {}
@@ -136,9 +148,11 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     };
     let (steps_up, has_down) = (steps::parse_steps(up, true)?, down.is_some());
     steps::parse_steps(down.unwrap_or_default(), true)?;
-    if let Some(object) = steps::find_created_then_dropped(&steps_up).filter(|_| has_inner_comment && !has_down) {
+    let may_lack_marker = has_inner_comment && !has_down && !is_trusted;
+    if let Some(object) = steps::find_created_then_dropped(&steps_up).filter(|_| may_lack_marker) {
         let message = format!("the migration creates {object} and drops it again: its `-- down` line may be mistyped");
-        return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end");
+        return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end")
+            .map_err(suspicion);
     }
     Ok(Some(Migration { name, digest, has_down, is_half_undone: false }))
 }

@@ -28,7 +28,11 @@ local NO_SUCH_TABLE, ALREADY_EXISTS, INVALID_STATEMENT, IDEMPOTENCY_MISMATCH = 2
 local RESTART_HINT = 'to begin again from the first row, give --restart'
 
 import.FLAGS = {
-    {'--create', help = 'create the table, with types that fit all values of the file'},
+    {'--create', help = 'create the table, with types that keep all values of the file'},
+    {
+        '--type', value = 'NAME=TYPE', field = 'types', repeats = true, needs = '--create',
+        help = 'the type of a column of the new table, such as zip=text; repeatable',
+    },
     {'--primary-key', value = 'NAME,...', needs = '--create', help = 'the primary key of the new table'},
     {'--rejects', value = 'FILE', help = 'where rejected rows go; by default NAME.rejected.csv in the current folder'},
     {'--file-format', value = 'csv|json', choices = {'csv', 'json'}, help = 'CSV or JSON Lines; detected by default'},
@@ -59,7 +63,18 @@ local function split_names(list)
     return names
 end
 
+-- Returns a pair of a name and a type for each --type.
+local function given_types(args)
+    local types = {}
+    for i, word in ipairs(args.types or {}) do
+        types[i] = {word:match('^(.+)=%s*([%a_"][^;]-)%s*$')}
+        if #types[i] == 0 then arguments.usage_error('--type takes a column and its type, such as zip=text') end
+    end
+    return types
+end
+
 local function check_arguments(args)
+    given_types(args)
     if args.first_year and (args.first_year < 1 or args.first_year > 9900) then
         arguments.usage_error('--first-year takes a year, such as 1950')
     end
@@ -120,7 +135,7 @@ local function read_options(args)
         columns = args.columns and split_names(args.columns), nulls = args.nulls, trim = args.trim,
         decimal = args.decimal, date_order = args.date_order, first_year = args.first_year,
         ignore_extra_columns = args.ignore_extra_columns, unescape_formulas = args.unescape_formulas,
-        batch_rows = args.batch_rows,
+        batch_rows = args.batch_rows, types = given_types(args),
     }, {__serialize = 'map'})
 end
 
@@ -137,6 +152,8 @@ end
 
 local function create_table(args, connection, input)
     local inferred, parts = read(input, 'infer_columns', {path = input.path, options = read_options(args)}), {}
+    -- A file that cannot be read into these columns must leave no table behind.
+    read(input, 'open_batches', {path = input.path, options = read_options(args), metadata = inferred.columns})
     -- The key can name a column as the file does, or as the table will.
     local renamed = {}
     for i, column in ipairs(inferred.columns) do

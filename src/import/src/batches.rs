@@ -3,7 +3,7 @@
 //! The same file, table and options always give the same batches. Resuming an import relies on that, and checks it
 //! with the digests.
 
-use crate::conventions::{Conventions, Evidence, Sample, date_readings, number_readings};
+use crate::conventions::{self, AMBIGUOUS, ColumnEvidence, Conventions, Sample, date_readings, number_readings};
 use crate::export::unescape_formula;
 use crate::names::ColumnNames;
 use crate::options::ReadOptions;
@@ -55,7 +55,9 @@ pub struct BatchReader<R> {
     targets: Vec<Option<usize>>,
     /// Names from this position on were not in the sample, so the user has not been told that they are ignored.
     sampled_names: usize,
-    conventions: Conventions,
+    /// For each of `columns`.
+    conventions: Vec<Conventions>,
+    has_examined_all: bool,
     digest: u64,
 }
 
@@ -91,9 +93,17 @@ impl<R: Read + Seek> BatchReader<R> {
     pub fn open(source: R, columns: Vec<(String, ColumnType)>, options: ReadOptions) -> Result<Self> {
         let names: Vec<&str> = columns.iter().map(|(name, _)| name.as_str()).collect();
         let (rows, names) = (Rows::open(source, &options, Some(&names))?, ColumnNames::new(&names));
-        let conventions = Conventions::new(&options, &Evidence::default(), &Evidence::default(), false)?;
-        let mut reader =
-            Self { rows, options, columns, names, targets: Vec::new(), sampled_names: 0, conventions, digest: 0 };
+        let mut reader = Self {
+            rows,
+            options,
+            columns,
+            names,
+            targets: Vec::new(),
+            sampled_names: 0,
+            conventions: Vec::new(),
+            has_examined_all: false,
+            digest: 0,
+        };
         let conventions = reader.examine_sample();
         reader.check_names()?;
         (reader.conventions, reader.sampled_names) = (conventions?, reader.targets.len());
@@ -117,23 +127,58 @@ impl<R: Read + Seek> BatchReader<R> {
         self.targets.extend(new.iter().map(|name| self.names.find(name)));
     }
 
-    fn examine_sample(&mut self) -> Result<Conventions> {
-        let (mut marks, mut orders, mut row, mut count) = (Evidence::default(), Evidence::default(), Row::default(), 0);
-        let prefers_point = self.rows.prefers_point();
-        let (mut padded, mut quoted_empty) = (None, None);
+    /// Adds the numbers and dates of a row to the evidence of their columns.
+    fn observe(&mut self, row: &Row, evidence: &mut [ColumnEvidence]) {
         self.match_new_names();
-        while (count < SAMPLE_ROWS || marks.is_needed() || orders.is_needed())
-            && self.rows.read_checked(&mut row, &self.options)?
-        {
+        let (options, prefers_point) = (&self.options, self.rows.prefers_point());
+        for cell in row.cells.iter().filter(|cell| cell.kind != CellKind::Json) {
+            let Some(at) = self.targets[cell.name] else { continue };
+            let (ty, ColumnEvidence { marks, orders }) = (self.columns[at].1, &mut evidence[at]);
+            match row.value(cell, ty, options) {
+                Some(text) if is_numeric(ty) => {
+                    marks.observe_number(&number_readings(&text, options), row.line, &text, prefers_point);
+                }
+                Some(text) if has_date(ty) => orders.observe(&date_readings(&text, options), row.line, &text),
+                _ => {}
+            }
+        }
+    }
+
+    fn decide(&self, mut evidence: Vec<ColumnEvidence>) -> Vec<Result<Conventions>> {
+        conventions::withdraw_presumptions(&mut evidence);
+        evidence.iter().map(|column| Conventions::new(&self.options, column, self.rows.prefers_point())).collect()
+    }
+
+    /// Looks in the whole file for the conventions that the sample has left open, and then goes to a line.
+    fn examine_all(&mut self, line: u64) -> Result<()> {
+        let (mut evidence, mut row) = (vec![ColumnEvidence::default(); self.columns.len()], Row::default());
+        self.rows.rewind()?;
+        while self.rows.read(&mut row)? {
+            self.observe(&row, &mut evidence);
+        }
+        for (found, known) in self.decide(evidence).into_iter().zip(&mut self.conventions) {
+            // A column that is still ambiguous has such values rejected.
+            let Ok(found) = found else { continue };
+            (known.mark, known.order) = (known.mark.or(found.mark), known.order.or(found.order));
+        }
+        self.has_examined_all = true;
+        self.rows.input.go_to_line(line)
+    }
+
+    fn examine_sample(&mut self) -> Result<Vec<Conventions>> {
+        let (mut evidence, mut row) = (vec![ColumnEvidence::default(); self.columns.len()], Row::default());
+        let (mut padded, mut quoted_empty, mut count) = (None, None, 0);
+        self.match_new_names();
+        while count < SAMPLE_ROWS || evidence.iter().any(ColumnEvidence::is_needed) {
+            if !self.rows.read_checked(&mut row, &self.options)? {
+                self.has_examined_all = true;
+                break;
+            }
             count += 1;
-            self.match_new_names();
+            self.observe(&row, &mut evidence);
             for cell in row.cells.iter().filter(|cell| cell.kind != CellKind::Json) {
                 let Some(ty) = self.targets[cell.name].map(|at| self.columns[at].1) else { continue };
                 match row.value(cell, ty, &self.options) {
-                    Some(text) if is_numeric(ty) => {
-                        marks.observe_number(&number_readings(&text, &self.options), row.line, &text, prefers_point);
-                    }
-                    Some(text) if has_date(ty) => orders.observe(&date_readings(&text, &self.options), row.line, &text),
                     Some(text) if cell.kind == CellKind::Unquoted && text::is_text(ty) && text.trim() != text => {
                         padded.get_or_insert_with(|| Sample::new(row.line, &text));
                     }
@@ -148,7 +193,7 @@ impl<R: Read + Seek> BatchReader<R> {
         let notes = &mut self.rows.notes;
         notes.extend(padded.map(|sample| format!("strings such as {sample} keep their spaces; --trim removes them")));
         notes.extend(quoted_empty.map(|sample| format!("{sample} is an empty string; --null '' makes it NULL")));
-        Conventions::new(&self.options, &marks, &orders, prefers_point)
+        self.decide(evidence).into_iter().collect()
     }
 
     /// A name that the table lacks is ignored only if it cannot be the misspelled name of a column that the file lacks.
@@ -198,6 +243,10 @@ impl<R: Read + Seek> BatchReader<R> {
             let start = rows.len();
             if let Some(reason) = row.problem.take().or_else(|| self.write_row(&row, &mut rows).err()) {
                 rows.truncate(start);
+                if !self.has_examined_all && reason.contains(AMBIGUOUS) {
+                    self.examine_all(row.line)?;
+                    continue;
+                }
                 self.digest = xxh3_64_with_seed(row.text.as_bytes(), self.digest);
                 rejected.push(Rejected { line: row.line, reason, text: row.text.clone() });
             } else {
@@ -239,7 +288,7 @@ impl<R: Read + Seek> BatchReader<R> {
                 write_nil(out);
                 continue;
             };
-            self.write_value(&text, cell, *ty, out)
+            self.write_value(&text, cell, column, out)
                 .map_err(|reason| format!("column \"{name}\": {} {reason}", quoted(&text)))?;
         }
         Ok(())
@@ -259,15 +308,16 @@ impl<R: Read + Seek> BatchReader<R> {
         Ok(())
     }
 
-    fn write_value(&self, text: &str, cell: &Cell, ty: ColumnType, out: &mut Vec<u8>) -> Result<(), String> {
+    fn write_value(&self, text: &str, cell: &Cell, column: usize, out: &mut Vec<u8>) -> Result<(), String> {
+        let (ty, conventions) = (self.columns[column].1, &self.conventions[column]);
         if is_numeric(ty) {
-            let number = if cell.kind == CellKind::Json { text.into() } else { self.conventions.number(text)? };
+            let number = if cell.kind == CellKind::Json { text.into() } else { conventions.number(text)? };
             match ty.is_integer().then(|| numbers::integer(&number)).flatten() {
                 Some(integer) => write_int(out, integer),
                 None => write_str(out, &number),
             }
         } else if has_date(ty) {
-            write_str(out, &self.conventions.date(text, &self.options)?);
+            write_str(out, &conventions.date(text, &self.options)?);
         } else if ty == ColumnType::Time {
             write_str(out, &dates::respell_time(text));
         } else if self.options.unescape_formulas && text::is_text(ty) {

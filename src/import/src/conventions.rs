@@ -1,7 +1,7 @@
-//! Finds out from its values whether a file has decimal commas, and whether its dates begin with the day.
+//! Finds out from its values whether a column has decimal commas, and whether its dates begin with the day.
 //!
-//! Each value is read both ways. One that has only one reading, such as `12,5` or `31/01/2024`, is evidence for the
-//! whole file. One that has two, such as `1,234` or `01/02/2024`, needs such evidence, or an option.
+//! Each value is read both ways. One that has only one reading, such as `12,5` or `31/01/2024`, is evidence for its
+//! column. One that has two, such as `1,234` or `01/02/2024`, needs such evidence, or an option.
 
 use crate::options::{DateOrder, DecimalMark, ReadOptions};
 use crate::{dates, file_error, numbers, quoted};
@@ -11,6 +11,8 @@ use std::borrow::Cow;
 pub const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
 pub const ORDERS: [DateOrder; 2] = [DateOrder::Dmy, DateOrder::Mdy];
 
+/// The beginning of the reason for a value that has two readings.
+pub const AMBIGUOUS: &str = "is ambiguous";
 const MARK_HINT: &str = "give --decimal point or --decimal comma";
 const ORDER_HINT: &str = "give --date-order dmy or --date-order mdy";
 
@@ -42,6 +44,27 @@ pub struct Evidence {
     /// For each reading, the first value that has only that one.
     only: [Option<Sample>; 2],
     ambiguous: Option<Sample>,
+    /// The first value that is presumed to have the first reading, because of the kind of its file.
+    presumed: Option<Sample>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ColumnEvidence {
+    pub marks: Evidence,
+    pub orders: Evidence,
+}
+
+impl ColumnEvidence {
+    pub fn is_needed(&self) -> bool {
+        self.marks.is_needed() || self.orders.is_needed()
+    }
+}
+
+/// A decimal comma in one column does not decide another, but no decimal point can be presumed beside it.
+pub fn withdraw_presumptions(columns: &mut [ColumnEvidence]) {
+    if columns.iter().any(|column| column.marks.only[1].is_some()) {
+        columns.iter_mut().filter(|it| it.marks.only[1].is_none()).for_each(|column| column.marks.presumed = None);
+    }
 }
 
 impl Evidence {
@@ -58,39 +81,33 @@ impl Evidence {
     /// Like `observe`. In a file that `prefers_point`, `1.234` has a decimal point unless other values contradict that.
     pub fn observe_number(&mut self, readings: &Readings<'_>, line: u64, text: &str, prefers_point: bool) {
         self.observe(readings, line, text);
-        if prefers_point && self.only[0].is_none() && readings[0].is_some() && text.contains('.') {
-            self.only[0] = Some(Sample::new(line, text));
-        }
-    }
-
-    pub fn merge(&mut self, other: &Self) {
-        let ([first, second], ambiguous) = (&mut self.only, &mut self.ambiguous);
-        for (own, others) in [(first, &other.only[0]), (second, &other.only[1]), (ambiguous, &other.ambiguous)] {
-            *own = own.take().or_else(|| others.clone());
+        if prefers_point && self.presumed.is_none() && readings[0].is_some() && text.contains('.') {
+            self.presumed = Some(Sample::new(line, text));
         }
     }
 
     /// Whether a value has two readings, and no other has decided between them.
-    pub fn is_needed(&self) -> bool {
-        self.ambiguous.is_some() && self.only.iter().all(Option::is_none)
+    fn is_needed(&self) -> bool {
+        self.ambiguous.is_some() && self.presumed.is_none() && self.only.iter().all(Option::is_none)
     }
 
-    /// Returns the reading of the file; None if no value has needed one.
+    /// Returns the reading of the column; None if no value has needed one.
     fn decide<T: Copy>(&self, choices: [T; 2], question: &str, hint: &str) -> Result<Option<T>> {
-        let message = match (&self.only, &self.ambiguous) {
+        let only = [self.only[0].as_ref().or(self.presumed.as_ref()), self.only[1].as_ref()];
+        let message = match (only, &self.ambiguous) {
             ([Some(_), None], _) => return Ok(Some(choices[0])),
             ([None, Some(_)], _) => return Ok(Some(choices[1])),
             (_, None) => return Ok(None),
             ([Some(one), Some(other)], Some(value)) => {
-                format!("{value} is ambiguous: {question}? The file has both {one} and {other}")
+                format!("{value} is ambiguous: {question}? Its column has both {one} and {other}")
             }
-            (_, Some(value)) => format!("{value} is ambiguous: {question}? No other value shows it"),
+            (_, Some(value)) => format!("{value} is ambiguous: {question}? No other value of its column shows it"),
         };
         Err(file_error(message).with_hint(hint))
     }
 }
 
-/// How a file writes numbers and dates. With None, each value must have only one reading.
+/// How a column writes numbers and dates. With None, each value must have only one reading.
 #[derive(Clone, Copy, Debug)]
 pub struct Conventions {
     pub mark: Option<DecimalMark>,
@@ -100,7 +117,8 @@ pub struct Conventions {
 
 impl Conventions {
     /// Errors: `Argument` for an ambiguous value that neither the options nor the evidence decide.
-    pub fn new(options: &ReadOptions, marks: &Evidence, orders: &Evidence, prefers_point: bool) -> Result<Self> {
+    pub fn new(options: &ReadOptions, evidence: &ColumnEvidence, prefers_point: bool) -> Result<Self> {
+        let ColumnEvidence { marks, orders } = evidence;
         let mark = || marks.decide(MARKS, "is that a decimal mark, or a separator of thousands", MARK_HINT);
         let order = || orders.decide(ORDERS, "does the day come first, or the month", ORDER_HINT);
         Ok(Self {
@@ -116,7 +134,7 @@ impl Conventions {
             (Some(_), number) => number,
             (None, Some(number)) if self.prefers_point && text.contains('.') => Some(number),
             (None, number) => match (number, numbers::respell(text, DecimalMark::Comma)) {
-                (Some(one), Some(other)) if one != other => return Err(format!("is ambiguous; {MARK_HINT}")),
+                (Some(one), Some(other)) if one != other => return Err(format!("{AMBIGUOUS}; {MARK_HINT}")),
                 (one, other) => one.or(other),
             },
         };
@@ -132,7 +150,7 @@ impl Conventions {
         match (self.order, dates::respell(text, self.order.unwrap_or(DateOrder::Dmy), options)) {
             (Some(_), date) | (None, date @ Ok(Cow::Borrowed(_))) => date.map_err(str::to_owned),
             (None, date) => match (date, dates::respell(text, DateOrder::Mdy, options)) {
-                (Ok(one), Ok(other)) if one != other => Err(format!("is ambiguous; {ORDER_HINT}")),
+                (Ok(one), Ok(other)) if one != other => Err(format!("{AMBIGUOUS}; {ORDER_HINT}")),
                 (one, other) => one.or(other).map_err(str::to_owned),
             },
         }

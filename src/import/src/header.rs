@@ -8,7 +8,7 @@ use crate::csv::Dialect;
 use crate::export::unescape_formula;
 use crate::input::Input;
 use crate::names::ColumnNames;
-use crate::options::{DecimalMark, ReadOptions, parse_delimiter};
+use crate::options::{ReadOptions, parse_delimiter};
 use crate::rows::{Row, check_encoding};
 use crate::{file_error, numbers, quoted};
 use model::{Result, temporal};
@@ -147,8 +147,7 @@ fn by_shape(candidates: &[Candidate], is_first_row: bool) -> Option<(u8, u64)> {
 }
 
 fn looks_like_data(text: &str) -> bool {
-    [DecimalMark::Point, DecimalMark::Comma].into_iter().any(|mark| numbers::respell(text.trim(), mark).is_some())
-        || temporal::parse_date(text).is_ok()
+    numbers::is_number(text.trim()) || temporal::parse_date(text).is_ok()
 }
 
 fn read_header<R: Read + Seek>(

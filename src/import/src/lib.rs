@@ -4,7 +4,7 @@
 //!
 //! 1. `input` decodes the file to UTF-8, and `rows` splits it into cells, with `csv` or `json_lines`.
 //! 2. `header` finds the delimiter and the column names, and `names` matches them with the columns of a table.
-//! 3. `conventions` finds out how the file writes `numbers` and `dates`. `inference` proposes a table for it.
+//! 3. `conventions` finds out how each column writes `numbers` and `dates`. `inference` proposes a table.
 //! 4. `batches` rewrites the cells in SQL's spelling. The cluster converts and checks them as it does for INSERT.
 //!
 //! `export` is the inverse. `plan` is for the instance that receives a batch: it divides the rows into parts, which are

@@ -16,6 +16,11 @@ pub fn is_special(text: &str) -> bool {
     ["nan", "inf", "infinity"].iter().any(|special| word.eq_ignore_ascii_case(special))
 }
 
+/// Whether a text is a number with either decimal mark.
+pub fn is_number(text: &str) -> bool {
+    [DecimalMark::Point, DecimalMark::Comma].into_iter().any(|mark| respell(text, mark).is_some())
+}
+
 /// Returns a number with a decimal point, a leading sign and no separators; None if the text is not a number.
 pub fn respell(text: &str, mark: DecimalMark) -> Option<Cow<'_, str>> {
     if is_plain(text, mark) {

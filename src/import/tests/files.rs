@@ -231,3 +231,40 @@ fn an_inferred_type_keeps_every_value() {
     assert_eq!(inferred(lines).unwrap(), "a decimal(18,1), b text, a_b json, d date");
     assert_eq!(inferred(",Cost $,Cost %\nx,1,2\n").unwrap(), "column_1 text, Cost $ bigint, Cost % bigint");
 }
+
+#[test]
+fn one_column_does_not_decide_the_format_of_another() {
+    for file in ["ip\tload\n192.168.100.200\t1.250\n", "a,b\n\"3,4\",\"1,250\"\n", "a,b\n31/01/2024,01/02/2024\n"] {
+        let error = inferred(file).unwrap_err().to_text(1000);
+        assert!(error.contains("is ambiguous") && error.contains("=text"), "{error}");
+    }
+    assert_eq!(inferred("ip,load\n192.168.100.200,1.250\n").unwrap(), "ip text, load decimal(18,3)");
+    for file in ["id;unit_price\n1.000.000;1.250\n", "id,unit_price\n1.000,\"2,5\"\n"] {
+        assert!(error_of(file).contains("is ambiguous"), "{file}");
+    }
+    let file = "id;unit_price\n1.000.000;1.250\n2.000;0.5\n";
+    assert_eq!(read(file, ReadOptions::default()).unwrap(), ["1000000 1.25", "2000 0.50"]);
+}
+
+#[test]
+fn a_column_that_begins_late_is_decided_by_its_later_values() {
+    let file = format!("id,born\n{}2,01/02/2024\n3,01/31/2024\n", "1,\n".repeat(10_000));
+    assert_eq!(read(file, ReadOptions::default()).unwrap()[9_999..], ["1 NULL", "2 2024-01-02", "3 2024-01-31"]);
+}
+
+#[test]
+fn options_choose_the_types_of_doubtful_columns() {
+    let types = |options: ReadOptions| {
+        let file = "IP;Net Sum;load\n192.168.100.200;1.234.567;1,250\n";
+        infer_columns(Cursor::new(file), &options).map(|it| it.columns.into_iter().map(|it| it.ty).collect::<Vec<_>>())
+    };
+    let given = |types: [(&str, &str); 2]| ReadOptions {
+        types: types.map(|(name, ty)| (name.to_owned(), ty.to_owned())).into(),
+        ..Default::default()
+    };
+    let comma = ReadOptions { decimal: Some(DecimalMark::Comma), ..Default::default() };
+    assert_eq!(types(comma).unwrap(), ["text", "bigint", "decimal(18,3)"]);
+    assert_eq!(types(given([("Net Sum", "int"), ("load", "text")])).unwrap(), ["text", "int", "text"]);
+    assert!(types(given([("ip", "inet"), ("lode", "text")])).unwrap_err().message.contains("no such column"));
+    assert!(types(given([("ip", "inet"), ("IP", "text")])).unwrap_err().message.contains("twice"));
+}

@@ -130,6 +130,18 @@ def test_a_file_that_cannot_be_read_changes_nothing(db, files, content, words):
     assert not files.journals()
 
 
+def test_a_created_table_keeps_codes_and_takes_given_types(db, files):
+    text = "ip\tversion\tload\tzip\n192.168.100.200\t1.1\t1.250\t12345\n10.100.100.101\t1.10\t2.500\t54321\n"
+    words = ("import", "hosts", files.write("h.tsv", text), "--create")
+    assert '"1.250" on line 2 is ambiguous' in files.error(*words)
+    assert "--decimal" in files.error(*words, "--type", "load=decimal(6,3)")
+    assert files.run(*words, "--type", "zip")[0] == 2
+    status, _, err = files.run(*words, "--decimal", "point", "--type", "ZIP=varchar(5)")
+    assert status == 0 and 'column "version" is text because "1.10" on line 3' in err, err
+    assert rows(db, "SELECT min(zip) FROM hosts") == [["12345"]]
+    assert sorted(files.run("export", "hosts", "--delimiter", "tab")[1].splitlines()) == sorted(text.splitlines())
+
+
 def test_skipped_lines_and_an_existing_table_are_named(files):
     status, _, err = files.run("import", "sparse", files.write("s.csv", "v\n1\n\n2\n\n"), "--create")
     assert status == 0 and "such as line 3, are skipped" in err

@@ -1,0 +1,223 @@
+//! Proposes a table for a file. A column gets a type other than text only if that loses no information, and only its
+//! own values count. If the type changes the spelling of a value, or a value prevents a type, a remark says so.
+
+mod moments;
+mod numeric;
+
+use crate::conventions::{ColumnEvidence, Conventions, Readings, Sample, date_readings, number_readings};
+use crate::names::{self, ColumnNames};
+use crate::options::{DateOrder, DecimalMark, ReadOptions};
+use crate::rows::{CellKind, Row, Rows};
+use crate::{file_error, numbers, quoted};
+use model::table::COLUMNS_MAX;
+use model::{ColumnType, Result, temporal, value};
+use moments::Moments;
+use numeric::Numbers;
+use serde::Serialize;
+use std::io::{Read, Seek};
+
+#[derive(Debug, Serialize)]
+pub struct Inferred {
+    pub columns: Vec<InferredColumn>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct InferredColumn {
+    pub name: String,
+    pub name_in_file: String,
+    /// As SQL writes it.
+    #[serde(rename = "type")]
+    pub ty: String,
+}
+
+/// The type of a column, with the words that follow it in a remark.
+struct Decision {
+    ty: ColumnType,
+    remark: Option<String>,
+}
+
+impl Decision {
+    /// `change` says how a value will differ from its text in the file.
+    fn of(ty: ColumnType, change: Option<String>) -> Self {
+        Self { ty, remark: change.map(|change| format!(": {change}")) }
+    }
+
+    fn text(reason: String) -> Self {
+        Self { ty: ColumnType::Text, remark: Some(format!(" because {reason}")) }
+    }
+}
+
+/// The types that all values of a column have had so far.
+#[derive(Default)]
+struct Column {
+    values: u64,
+    /// BOOLEAN, TIME or UUID, and the first value whose spelling that changes.
+    simple: Option<ColumnType>,
+    respelled: Option<String>,
+    /// For each reading of numbers, and of dates.
+    numbers: [Option<Numbers>; 2],
+    dates: [Option<Moments>; 2],
+    evidence: ColumnEvidence,
+    has_json_structure: bool,
+    /// The value that made the column text, unless it is the first and resembles no other type.
+    outlier: Option<Sample>,
+}
+
+/// Returns the type of a value that has only one reading, and its spelling in that type.
+fn simple_type(text: &str, kind: CellKind) -> Option<(ColumnType, String)> {
+    if kind != CellKind::JsonString && (text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false")) {
+        return Some((ColumnType::Boolean, text.to_ascii_lowercase()));
+    }
+    if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && value::parse_uuid(text).is_ok() {
+        return Some((ColumnType::Uuid, text.to_ascii_lowercase()));
+    }
+    moments::exact_time(text).map(|micros| (ColumnType::Time, temporal::format_time(micros)))
+}
+
+/// Adds each reading of a value to its summary, and drops the summaries that the value does not fit.
+fn add_readings<T>(summaries: &mut [Option<T>; 2], readings: &Readings<'_>, add: impl Fn(&mut T, &str) -> bool) {
+    for (summary, reading) in summaries.iter_mut().zip(readings) {
+        summary.take_if(|summary| !reading.as_ref().is_some_and(|reading| add(summary, reading)));
+    }
+}
+
+impl Column {
+    fn new() -> Self {
+        let (numbers, dates) = (Some(Numbers::default()), Some(Moments::default()));
+        Self { numbers: [numbers.clone(), numbers], dates: [dates.clone(), dates], ..Self::default() }
+    }
+
+    fn is_numeric(&self) -> bool {
+        self.numbers.iter().any(Option::is_some)
+    }
+
+    fn is_temporal(&self) -> bool {
+        self.dates.iter().any(Option::is_some)
+    }
+
+    fn is_text(&self) -> bool {
+        self.simple.is_none() && !self.is_numeric() && !self.is_temporal()
+    }
+
+    fn observe(&mut self, text: &str, kind: CellKind, line: u64, (options, prefers_point): (&ReadOptions, bool)) {
+        self.has_json_structure |= kind == CellKind::Json && text.starts_with(['{', '[']);
+        if self.is_text() {
+            return;
+        }
+        if self.values == 0 || self.simple.is_some() {
+            let simple = simple_type(text, kind).filter(|(ty, _)| self.values == 0 || self.simple == Some(*ty));
+            self.simple = simple.as_ref().map(|(ty, _)| *ty);
+            if let Some((_, stored)) = simple.filter(|(_, stored)| stored != text) {
+                self.respelled.get_or_insert_with(|| format!("{} is read as {stored}", Sample::new(line, text)));
+            }
+        }
+        if numbers::is_special(text) {
+            self.numbers.iter_mut().flatten().for_each(Numbers::add_special);
+        } else if self.is_numeric() {
+            let readings: Readings<'_> = match kind {
+                CellKind::Json => [(); 2].map(|()| numbers::respell(text, DecimalMark::Point)),
+                // A plus sign begins a telephone number.
+                _ if kind == CellKind::JsonString || text.starts_with('+') => [None, None],
+                _ => number_readings(text, options),
+            };
+            if kind != CellKind::Json {
+                self.evidence.marks.observe_number(&readings, line, text, prefers_point);
+            }
+            add_readings(&mut self.numbers, &readings, |numbers, number| {
+                numbers.add(number, text, kind, line, options)
+            });
+        }
+        if self.is_temporal() {
+            let readings = date_readings(text, options);
+            self.evidence.orders.observe(&readings, line, text);
+            add_readings(&mut self.dates, &readings, |moments, moment| moments.add(moment, text, line));
+        }
+        let looks_typed = || numbers::is_number(text) || temporal::parse_time(text).is_ok();
+        self.outlier = (self.is_text() && (self.values > 0 || looks_typed())).then(|| Sample::new(line, text));
+        self.values += 1;
+    }
+
+    /// Errors: `Argument` if the values have two readings, and one of them gives a type.
+    fn decide(&self, options: &ReadOptions, prefers_point: bool) -> Result<Decision> {
+        if self.has_json_structure {
+            return Ok(Decision::of(ColumnType::Json, None));
+        }
+        if self.values == 0 {
+            return Ok(Decision::text("it has no values".to_owned()));
+        }
+        if let Some(ty) = self.simple {
+            return Ok(Decision::of(ty, self.respelled.clone()));
+        }
+        let mut decisions = match self.is_numeric() {
+            true => self.numbers.each_ref().map(|numbers| numbers.as_ref().map(Numbers::decide)),
+            false => self.dates.each_ref().map(|moments| moments.as_ref().map(Moments::decide)),
+        };
+        if decisions.iter().flatten().any(|decision| decision.ty != ColumnType::Text) {
+            let conventions = Conventions::new(options, &self.evidence, prefers_point)?;
+            let takes_second = match self.is_numeric() {
+                true => conventions.mark == Some(DecimalMark::Comma),
+                false => conventions.order == Some(DateOrder::Mdy),
+            };
+            if takes_second {
+                decisions.reverse();
+            }
+        }
+        let outlier = self.outlier.as_ref().map(|value| Decision::text(format!("of {value}")));
+        Ok(decisions.into_iter().flatten().next().or(outlier).unwrap_or(Decision::of(ColumnType::Text, None)))
+    }
+}
+
+/// Returns the type that the user has given for each column, if any.
+fn given_types(names: &[String], options: &ReadOptions) -> Result<Vec<Option<String>>> {
+    let columns = ColumnNames::new(&names.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut types = vec![None; names.len()];
+    for (name, ty) in &options.types {
+        let unknown = || file_error(format!("--type names {}, but the file has no such column", quoted(name)));
+        if types[columns.find(name).ok_or_else(unknown)?].replace(ty.clone()).is_some() {
+            return Err(file_error(format!("--type names column {} twice", quoted(name))));
+        }
+    }
+    Ok(types)
+}
+
+/// Reads a whole file, and returns the columns of a table for it.
+///
+/// Errors: `Argument` for a file that cannot be read, or is ambiguous.
+pub fn infer_columns(source: impl Read + Seek, options: &ReadOptions) -> Result<Inferred> {
+    let (mut rows, mut row, mut columns) = (Rows::open(source, options, None)?, Row::default(), Vec::new());
+    while rows.read_checked(&mut row, options)? {
+        columns.resize_with(rows.names.len(), Column::new);
+        for cell in &row.cells {
+            // Any type that is not a string gives the value without the spaces around it.
+            if let Some(text) = row.value(cell, ColumnType::BigInt, options) {
+                columns[cell.name].observe(&text, cell.kind, row.line, (options, rows.prefers_point()));
+            }
+        }
+    }
+    columns.resize_with(rows.names.len(), Column::new);
+    if !(1..=COLUMNS_MAX).contains(&columns.len()) {
+        return Err(file_error(format!("the file has {} columns; a table has 1 to {COLUMNS_MAX}", columns.len())));
+    }
+    let names = names::new_columns(&rows.names);
+    let mut inferred = Inferred { columns: Vec::new(), notes: Vec::new() };
+    for (at, (given, name)) in given_types(&names, options)?.into_iter().zip(names).enumerate() {
+        let ty = match given {
+            Some(ty) => ty,
+            None => {
+                let Decision { ty, remark } = columns[at].decide(options, rows.prefers_point()).map_err(|error| {
+                    let hint = error.hint.as_deref().unwrap_or_default();
+                    let hint = format!("{hint}; --type {name}=text keeps the values as they are");
+                    error.with_hint(hint)
+                })?;
+                inferred.notes.extend(remark.map(|remark| format!("column {} is {ty}{remark}", quoted(&name))));
+                ty.to_string()
+            }
+        };
+        inferred.columns.push(InferredColumn { name, name_in_file: rows.names[at].clone(), ty });
+    }
+    if !inferred.notes.is_empty() {
+        inferred.notes.push("--type NAME=TYPE gives a column another type".to_owned());
+    }
+    Ok(inferred)
+}

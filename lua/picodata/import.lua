@@ -204,12 +204,16 @@ local function send_batches(args, sender, input, journal)
         local batch = read(input, 'next_batch')
         return batch ~= nil and batch or nil
     end
-    local has_blank_lines = false
+    local has_blank_lines, is_shown = false, {}
     sender:send_all(next_batch, function(batch, result)
         if batch.first_blank_line ~= nil and not has_blank_lines then
             has_blank_lines = true
             note(('lines without values, such as line %.0f, are skipped; for a row of NULLs write \\N'):format(
                 batch.first_blank_line))
+        end
+        for _, warning in ipairs(result.warnings or {}) do
+            if not is_shown[warning] then note('warning: ' .. warning) end
+            is_shown[warning] = true
         end
         rejects:add(rejected_rows(batch, result.errors))
         state.batches, state.digest, state.imported = state.batches + 1, batch.digest, state.imported + result.row_count

@@ -8,7 +8,7 @@
 //! 4. `batches` rewrites the cells in SQL's spelling. The cluster converts and checks them as it does for INSERT.
 //!
 //! `export` is the inverse. `plan` is for the instance that receives a batch: it divides the rows into parts, which are
-//! each written once.
+//! each written once. `sequences` tells it how far their ids move a sequence.
 
 mod batches;
 mod conventions;
@@ -24,6 +24,7 @@ mod numbers;
 mod options;
 pub mod plan;
 mod rows;
+pub mod sequences;
 
 pub use batches::{Batch, BatchReader, Rejected, batch_rows_max};
 pub use inference::{Inferred, InferredColumn, infer_columns};

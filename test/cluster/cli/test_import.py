@@ -142,6 +142,43 @@ def test_a_created_table_keeps_codes_and_takes_given_types(db, files):
     assert sorted(files.run("export", "hosts", "--delimiter", "tab")[1].splitlines()) == sorted(text.splitlines())
 
 
+@pytest.mark.parametrize(
+    ("column", "ids", "following"),
+    [
+        ("SERIAL", [3, 1, 9, 4, 2], 10),
+        ("BIGSERIAL", [2**60, 5], 2**60 + 1),
+        ("INT GENERATED ALWAYS AS IDENTITY (INCREMENT -10)", [-25, 7], -31),
+    ],
+)
+def test_a_sequence_continues_after_the_imported_ids(db, files, column, ids, following):
+    db.sql(f"DROP TABLE IF EXISTS numbered; CREATE TABLE numbered (id {column} PRIMARY KEY, v INT CHECK (v > 0))")
+    files.write("n.csv", "id,v\n" + "".join(f"{id},1\n" for id in ids) + "5000,0\n")
+    assert files.load("numbered", "n.csv", "--overriding-system-value", "--batch-rows", "2") == (len(ids), 1)
+    assert rows(db, "INSERT INTO numbered (v) VALUES (1) RETURNING id") == [[following]]
+
+
+def test_no_instance_keeps_a_lease_of_imported_ids(cluster, db, files):
+    db.sql("CREATE TABLE leased (id SERIAL PRIMARY KEY, v INT)")
+    insert = "INSERT INTO leased (v) VALUES (1) RETURNING id"
+    for first in (1, 201):
+        assert rows(cluster[1], insert) + rows(db, insert) == [[first], [first + 100]]
+        assert files.load("leased", "-", text=f"id\n{first + 1}\n") == (1, 0)
+    assert rows(cluster[1], insert) == [[401]]
+
+
+def test_moving_a_sequence_needs_the_privilege_of_setval(db, files):
+    db.sql("CREATE TABLE guarded (id SERIAL PRIMARY KEY, v INT)")
+    db.sql(f"CREATE USER clerk PASSWORD '{users.PASSWORD}'")
+    db.sql("GRANT INSERT ON guarded TO clerk")
+    login, insert = f"clerk:{users.PASSWORD}@{db.address}", "INSERT INTO guarded (v) VALUES (1) RETURNING id"
+    status, _, err = files.run("import", "guarded", "-", "--batch-rows", "1", text="id\n7\n8\n", login=login)
+    assert status == 0 and err.count("may repeat imported values") == 1, err
+    assert rows(db, insert) == [[1]]
+    db.sql("GRANT UPDATE ON SEQUENCE guarded_id_seq TO clerk")
+    assert files.load("guarded", "-", text="id\n2\n500\n", login=login) == (2, 0)
+    assert rows(db, insert) == [[501]]
+
+
 def test_skipped_lines_and_an_existing_table_are_named(files):
     status, _, err = files.run("import", "sparse", files.write("s.csv", "v\n1\n\n2\n\n"), "--create")
     assert status == 0 and "such as line 3, are skipped" in err

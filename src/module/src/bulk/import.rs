@@ -3,7 +3,9 @@
 //! A worker thread converts the rows, fills in their defaults and encodes them. Then the router writes them. A client
 //! can send the next batch meanwhile: with the option `after`, it is converted at once but written in its turn.
 
+use super::sequences::GivenIds;
 use super::{bytes_of, chosen_columns, deadline_of, table_route};
+use crate::access;
 use crate::bridge;
 use crate::host::{Call, Deadline, Event, random};
 use crate::node;
@@ -74,6 +76,7 @@ struct PreparedRows {
     /// The position in the call of each of `changes`.
     positions: Vec<usize>,
     failures: Vec<FailedRow>,
+    ids: Vec<GivenIds>,
     digest: u64,
 }
 
@@ -84,11 +87,12 @@ fn batch_id(key: &str, user: u32, route: &TableRoute) -> Result<BatchId> {
     Ok(BatchId(xxh3_64(format!("{user} {table} {truncation} {key}").as_bytes())))
 }
 
-/// `picodata.import_rows(table, rows[, opts])`: returns `{row_count=, errors=, metadata=}`.
+/// `picodata.import_rows(table, rows[, opts])`: returns `{row_count=, errors=, metadata=[, warnings=]}`.
 pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_route(session, args.text("the name of a table")?, Rights::INSERT)?;
+    let role = access::role(session)?;
     let rows = args.required("the rows")?;
     let options = Options::read(args.optional()?, &[OPTIONS])?;
     args.end()?;
@@ -108,7 +112,7 @@ pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     {
         running.await_turn(after, deadline)?;
     }
-    let PreparedRows { changes, positions, mut failures, digest } = prepare(&route, rows, &options, deadline)?;
+    let PreparedRows { changes, positions, mut failures, ids, digest } = prepare(&route, rows, &options, deadline)?;
     let batch = ImportBatch { id, route: Rc::clone(&route), changes, deadline };
     let plan = router.plan_import(&batch, digest)?;
     running.await_turn(after, deadline)?;
@@ -116,7 +120,10 @@ pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let row_count = positions.len() - refused.len();
     failures.extend(refused.into_iter().map(|it| FailedRow { position: positions[it.position], ..it }));
     failures.sort_by_key(|failure| failure.position);
-    call.reply(&encode_result(layout, row_count, &failures))
+    let is_written = |position| failures.binary_search_by_key(&position, |failure| failure.position).is_err();
+    let warnings = ids.iter().filter_map(|ids| ids.advance(&layout.table, is_written, role, deadline).transpose());
+    let warnings = warnings.collect::<Result<Vec<_>>>().map_err(as_unknown)?;
+    call.reply(&encode_result(layout, row_count, &failures, &warnings))
 }
 
 /// Converts the rows on a worker thread. They are an array, or a string with its MessagePack: a client in Lua can pass
@@ -128,8 +135,10 @@ fn prepare(route: &TableRoute, rows: &[u8], options: &Options<'_>, deadline: Dea
     bridge::run(deadline, async move {
         let digest = xxh3_64_with_seed(format!("{columns:?}").as_bytes(), xxh3_64(&rows));
         let given = GivenRows { rows: read_rows(&rows, &layout, &columns)?, columns, overrides };
+        let mut ids = GivenIds::find(&layout.table, &given);
         let complete = bulk::complete(&query::value_source(), &layout.table, given, until).await?;
-        Ok(encode_rows(RowWriter::new(&layout, bucket_count), complete, digest))
+        ids.iter_mut().for_each(|ids| ids.read_values(&complete));
+        Ok(PreparedRows { ids, ..encode_rows(RowWriter::new(&layout, bucket_count), complete, digest) })
     })
 }
 
@@ -193,9 +202,14 @@ fn encode_rows(writer: RowWriter<'_>, rows: Vec<Result<Vec<Value>>>, digest: u64
     prepared
 }
 
-fn encode_result(layout: &Layout, row_count: usize, failures: &[FailedRow]) -> Vec<u8> {
+fn encode_result(layout: &Layout, row_count: usize, failures: &[FailedRow], warnings: &[String]) -> Vec<u8> {
     let mut out = Vec::new();
-    write_map_len(&mut out, 3);
+    write_map_len(&mut out, 3 + usize::from(!warnings.is_empty()));
+    if !warnings.is_empty() {
+        write_str(&mut out, "warnings");
+        write_array_len(&mut out, warnings.len());
+        warnings.iter().for_each(|warning| write_str(&mut out, warning));
+    }
     write_str(&mut out, "metadata");
     out.extend_from_slice(&layout.metadata);
     write_str(&mut out, "row_count");

@@ -6,6 +6,7 @@
 pub mod export;
 pub mod files;
 pub mod import;
+mod sequences;
 
 use crate::access;
 use crate::host::{Deadline, Session};

@@ -224,7 +224,11 @@ impl<R: Read + Seek> BatchReader<R> {
             notes.push(format!("ignored, because the table has no such column: {extra_names}"));
         }
         if !missing.is_empty() && !self.targets.is_empty() {
-            notes.push(format!("not in the file, and so given their defaults: {}", list(missing.into_iter())));
+            let remark = match self.rows.header.is_some() || self.has_examined_all {
+                true => "not in the file, and so given their defaults",
+                false => "not in the first rows, and given their defaults wherever they are missing",
+            };
+            notes.push(format!("{remark}: {}", list(missing.into_iter())));
         }
         self.rows.notes.append(&mut notes);
         Ok(())

@@ -24,6 +24,7 @@ pub type Refusal = &'static str;
 
 const NOT_A_DATE: Refusal = "is not a date";
 const SERIAL_NUMBER: Refusal = "is not a date; if it is a spreadsheet's day number, format the column as dates there";
+const UNIX_TIME: Refusal = "is not a date; if it is a Unix time, write it as ISO 8601, or import it into a BIGINT";
 const SHORT_YEAR: Refusal = "has a year of two digits; give --date-order and --first-year";
 
 /// Returns a date, possibly with a time, in the order of ISO 8601. One that has this order already is not checked.
@@ -34,7 +35,7 @@ pub fn respell<'t>(text: &'t str, order: DateOrder, options: &ReadOptions) -> Re
         return Ok(text.into());
     }
     if digits > 0 && text.replacen(',', ".", 1).parse::<f64>().is_ok() {
-        return Err(SERIAL_NUMBER);
+        return Err(if digits > 8 { UNIX_TIME } else { SERIAL_NUMBER });
     }
     let (date, time) = split_time(text);
     let (year, month, day) = read_date(date, order, options)?;
@@ -45,6 +46,7 @@ pub fn respell<'t>(text: &'t str, order: DateOrder, options: &ReadOptions) -> Re
 
 /// Returns a time of day with 24 hours, and with `Z` for a trailing `UTC`. Any other text is returned as it is.
 pub fn respell_time(text: &str) -> Cow<'_, str> {
+    let (text, is_utc) = text.strip_suffix(" UTC").map_or((text, false), |time| (time, true));
     let with_24_hours = || {
         let (time, suffix) = text.split_at_checked(text.len().checked_sub(2)?)?;
         let offset = ["am", "pm"].iter().position(|it| suffix.eq_ignore_ascii_case(it))? * 12;
@@ -52,7 +54,8 @@ pub fn respell_time(text: &str) -> Cow<'_, str> {
         let hours: usize = hours.parse().ok().filter(|hours| (1..=12).contains(hours))?;
         Some(format!("{:02}:{rest}", hours % 12 + offset))
     };
-    with_24_hours().or_else(|| Some(format!("{}Z", text.strip_suffix(" UTC")?))).map_or(text.into(), Cow::Owned)
+    let time = with_24_hours().map_or(text.into(), Cow::Owned);
+    if is_utc { time + "Z" } else { time }
 }
 
 /// Splits a text before the digits that precede its first colon.
@@ -115,6 +118,8 @@ mod tests {
             ("July 4, 1999, 1:30 pm", same("1999-07-04 13:30")),
             ("2024-Mar-03", same("2024-03-03")),
             ("2024-01-31 05:00:00 UTC", same("2024-01-31 05:00:00Z")),
+            ("Jan 31, 2024 10:00 PM UTC", same("2024-01-31 22:00Z")),
+            ("1706659200000", (Err(UNIX_TIME), Err(UNIX_TIME))),
             ("45322", (Err(SERIAL_NUMBER), Err(SERIAL_NUMBER))),
             ("01/02/24", (Err(SHORT_YEAR), Err(SHORT_YEAR))),
             ("é:", (Err(NOT_A_DATE), Err(NOT_A_DATE))),

@@ -35,3 +35,11 @@ pub fn has_lone_surrogate(string: &str) -> bool {
     }
     needs_low
 }
+
+/// Returns the reason why a line is not a row.
+pub fn fault_of(line: &str) -> &'static str {
+    match !json::is_json(line) && json::is_json(&line.replace("NaN", "0").replace("Infinity", "0")) {
+        true => "NaN and Infinity are not JSON; write null, or put them in quotes",
+        false => "the line is not a JSON object",
+    }
+}

@@ -254,7 +254,10 @@ impl<R: Read + Seek> Rows<R> {
             let kind = if value.starts_with('"') { CellKind::JsonString } else { CellKind::Json };
             cells.push(Cell { name, kind, range: start..start + value.len() });
         };
-        json::is_json(line).then(|| json::members(line, &mut add)).flatten().ok_or("the line is not a JSON object")?;
+        json::is_json(line)
+            .then(|| json::members(line, &mut add))
+            .flatten()
+            .ok_or_else(|| json_lines::fault_of(line))?;
         if has_too_many { Err("there are too many different keys") } else { Ok(()) }
     }
 }
@@ -268,7 +271,26 @@ pub fn check_encoding(row: &Row, options: &ReadOptions) -> Result<()> {
     Err(error.with_hint("name the encoding, such as --encoding windows-1252; --encoding utf-8 rejects only such rows"))
 }
 
+fn is_object(line: &str) -> bool {
+    line.starts_with('{') && json::is_json(line)
+}
+
+/// Whether a text begins with an object that continues on the next line.
+fn has_object_of_several_lines(head: &str) -> bool {
+    let mut lines = head.trim_start().lines();
+    let (first, second) = (lines.next().unwrap_or_default().trim_end(), lines.next().unwrap_or_default().trim());
+    let continues = first.ends_with(['{', '[']) || second.starts_with(['"', '}', ',']);
+    first.starts_with('{') && continues && !is_object(first)
+}
+
+/// Returns the number of lines of comment above JSON Lines; None for any other text.
+fn comments_above_json(head: &str) -> Option<usize> {
+    let is_comment = |line: &str| line.trim().is_empty() || ["#", "//", "--"].iter().any(|it| line.starts_with(it));
+    head.lines().enumerate().find(|(_, line)| !is_comment(line)).filter(|(_, line)| is_object(line)).map(|(at, _)| at)
+}
+
 fn detect_format(head: &[u8], options: &ReadOptions) -> Result<FileFormat> {
+    let text = String::from_utf8_lossy(head);
     let head = head.trim_ascii_start();
     let first_line = head.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default().trim_ascii_end();
     let refuse = |what: &str| Err(file_error(format!("the file is not CSV or JSON Lines, but {what}")));
@@ -278,10 +300,16 @@ fn detect_format(head: &[u8], options: &ReadOptions) -> Result<FileFormat> {
         _ if first_line.iter().any(|byte| matches!(byte, 0..=8 | 14..=26)) => refuse("binary data"),
         Some(FileFormat::Csv) => Ok(FileFormat::Csv),
         _ if is_array => refuse("a JSON array: convert it with jq -c '.[]'"),
-        _ if first_line == b"{" => refuse("JSON with several lines for an object: convert it with jq -c ."),
+        _ if first_line == b"{" || options.columns.is_none() && has_object_of_several_lines(&text) => {
+            refuse("JSON with several lines for an object: convert it with jq -c .")
+        }
         _ if ["<?xml", "<!doctype", "<html", "<table"].into_iter().any(begins_with) => refuse("XML or HTML"),
         Some(format) => Ok(format),
         None if head.starts_with(b"{") && options.columns.is_none() => Ok(FileFormat::JsonLines),
-        None => Ok(FileFormat::Csv),
+        None => match comments_above_json(&text).filter(|_| options.columns.is_none()) {
+            Some(lines) => Err(file_error("the file is JSON Lines below a comment")
+                .with_hint(format!("give --skip {}", options.skip.unwrap_or(0) + lines as u64))),
+            None => Ok(FileFormat::Csv),
+        },
     }
 }

@@ -268,3 +268,17 @@ fn options_choose_the_types_of_doubtful_columns() {
     assert!(types(given([("ip", "inet"), ("lode", "text")])).unwrap_err().message.contains("no such column"));
     assert!(types(given([("ip", "inet"), ("IP", "text")])).unwrap_err().message.contains("twice"));
 }
+
+#[test]
+fn messages_about_json_name_the_cause() {
+    let not_a_number = "{\"id\": 1, \"unit_price\": NaN}\n";
+    assert!(first_batch(not_a_number).rejected[0].reason.contains("NaN"));
+    assert!(inferred(not_a_number).unwrap_err().message.contains("line 1: NaN"));
+    assert!(error_of("# people\n\n{\"id\": 1}\n").contains("--skip 2"));
+    assert!(error_of("{\"id\": 1,\n \"name\": \"a\"}\n").contains("several lines"));
+    assert_eq!(first_batch("{\"id\": 1,\n{\"id\": 2}\n").rejected.len(), 1);
+
+    let late_key = "{\"id\": 1}\n".repeat(10_000) + "{\"name\": \"a\"}\n";
+    let reader = BatchReader::open(Cursor::new(late_key), columns(), ReadOptions::default()).unwrap();
+    assert!(reader.notes()[0].starts_with("not in the first rows"));
+}

@@ -196,6 +196,9 @@ pub fn infer_columns(source: impl Read + Seek, options: &ReadOptions) -> Result<
         }
     }
     columns.resize_with(rows.names.len(), Column::new);
+    if let Some(problem) = row.problem.filter(|_| columns.is_empty()) {
+        return Err(file_error(format!("no row can be read; line {}: {problem}", row.line)));
+    }
     if !(1..=COLUMNS_MAX).contains(&columns.len()) {
         return Err(file_error(format!("the file has {} columns; a table has 1 to {COLUMNS_MAX}", columns.len())));
     }

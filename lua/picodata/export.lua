@@ -6,6 +6,7 @@ local client = require('picodata.client')
 local files = require('picodata.files')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
+local sql_names = require('picodata.sql_names')
 local text = require('picodata.text')
 
 local export = {}
@@ -39,20 +40,32 @@ local function options_of(args)
     end
     return {
         format = format, delimiter = args.delimiter or format == 'csv' and extension == 'tsv' and 'tab' or nil,
-        columns = args.columns and args.columns:split(','), escape_formulas = args.escape_formulas,
-        rows_max = args.batch_rows,
+        escape_formulas = args.escape_formulas, rows_max = args.batch_rows,
     }
+end
+
+-- Returns the columns that --columns names. As for tables, one whose name is exactly the word comes first.
+local function resolve_columns(connection, table_name, list)
+    local query = 'SELECT 1 FROM _pico_column WHERE table_name = $1 AND name = $2'
+    local function exists(name) return #connection:call('picodata.sql', {query, {table_name, name}}).rows > 0 end
+    local names = list:split(',')
+    for i, word in ipairs(names) do
+        names[i] = word ~= word:strip() and exists(word) and word or sql_names.resolve(word:strip(), exists)
+    end
+    return names
 end
 
 -- Passes the text of each page to `write`, and returns the number of rows.
 local function read_pages(args, options, write)
     local connection, bar, count = client.connect(args.address), progress.new({label = args.table}), 0
     local begin = 'BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY'
+    local name = sql_names.resolve_table(connection, args.table)
     options = table.copy(options)
+    options.columns = args.columns and resolve_columns(connection, name, args.columns)
     options.transaction = connection:call('picodata.sql', {begin, {}, {idle_timeout = IDLE_TIMEOUT_S}}).transaction
     local is_read, err = pcall(function()
         repeat
-            local page = connection:call('picodata.export_rows', {args.table, options})
+            local page = connection:call('picodata.export_rows', {name, options})
             write(args.bom and options.cursor == nil and BOM .. page.text or page.text)
             count, options.cursor = count + page.row_count, page.cursor
             bar:update(count)

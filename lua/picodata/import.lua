@@ -14,6 +14,7 @@ local Rejects = require('picodata.import_rejects')
 local Sender = require('picodata.import_sender')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
+local sql_names = require('picodata.sql_names')
 local text = require('picodata.text')
 
 local import = {}
@@ -56,12 +57,6 @@ import.FLAGS = {
     {'--batch-rows', value = 'COUNT', type = 'count', help = 'the most rows in one request; 8192 by default'},
     {'--timeout', value = 'TIME', type = 'duration', help = 'how long a batch is tried; 60 seconds by default'},
 }
-
-local function split_names(list)
-    local names = list:split(',')
-    for i, name in ipairs(names) do names[i] = name:strip() end
-    return names
-end
 
 -- Returns a pair of a name and a type for each --type.
 local function given_types(args)
@@ -132,7 +127,7 @@ end
 local function read_options(args)
     return setmetatable({
         file_format = args.file_format, encoding = args.encoding, delimiter = args.delimiter, skip = args.skip,
-        columns = args.columns and split_names(args.columns), nulls = args.nulls, trim = args.trim,
+        columns = args.columns and sql_names.split(args.columns), nulls = args.nulls, trim = args.trim,
         decimal = args.decimal, date_order = args.date_order, first_year = args.first_year,
         ignore_extra_columns = args.ignore_extra_columns, unescape_formulas = args.unescape_formulas,
         batch_rows = args.batch_rows, types = given_types(args),
@@ -146,10 +141,6 @@ end
 
 -- The table -----------------------------------------------------------------------------------------------------------
 
-local function sql_name(name)
-    return '"' .. name:gsub('"', '""') .. '"'
-end
-
 local function create_table(args, connection, input)
     local inferred, parts = read(input, 'infer_columns', {path = input.path, options = read_options(args)}), {}
     -- A file that cannot be read into these columns must leave no table behind.
@@ -157,14 +148,15 @@ local function create_table(args, connection, input)
     -- The key can name a column as the file does, or as the table will.
     local renamed = {}
     for i, column in ipairs(inferred.columns) do
-        parts[i], renamed[column.name_in_file:strip()] = sql_name(column.name) .. ' ' .. column.type, column.name
+        parts[i] = sql_names.quote(column.name) .. ' ' .. column.type
+        renamed[column.name_in_file:strip()] = column.name
     end
     if args.primary_key then
-        local names = split_names(args.primary_key)
-        for i, name in ipairs(names) do names[i] = sql_name(renamed[name] or name) end
+        local names = sql_names.split(args.primary_key)
+        for i, name in ipairs(names) do names[i] = sql_names.quote(renamed[name] or sql_names.parse(name)) end
         table.insert(parts, ('PRIMARY KEY (%s)'):format(table.concat(names, ', ')))
     end
-    local statement = ('CREATE TABLE %s (%s)'):format(sql_name(args.table), table.concat(parts, ', '))
+    local statement = ('CREATE TABLE %s (%s)'):format(sql_names.quote(args.table), table.concat(parts, ', '))
     note(statement)
     for _, line in ipairs(inferred.notes) do note(line) end
     connection:call('picodata.sql', {statement})
@@ -266,6 +258,8 @@ end
 --- a user who is not told of the end runs the command again, and that must not import the file once more.
 function import.load(args, report)
     local connection = client.connect(args.address)
+    args = table.copy(args)
+    args.table = sql_names.resolve_table(connection, args.table)
     local input = open_input(args.file)
     local cluster = connection:call('picodata.status').cluster_id
     local journal_path = args.journal or Journal.default_path(cluster, args.table, input.identity)
@@ -286,7 +280,7 @@ end
 
 local function show_result(args, result, started)
     local summary = ('%.0f %s imported into %s in %.1f s'):format(result.imported,
-        result.imported == 1 and 'row' or 'rows', text.printable(args.table), clock.monotonic() - started)
+        result.imported == 1 and 'row' or 'rows', text.printable(result.table), clock.monotonic() - started)
     if result.rejected > 0 then
         summary = ('%s; %.0f rejected, see %s'):format(summary, result.rejected, text.printable(result.rejects))
     end

@@ -30,6 +30,13 @@ function sql_names.resolve(word, exists)
     return name ~= word and exists(word) and word or name
 end
 
+--- Resolves the name of a table in the cluster of a connection.
+function sql_names.resolve_table(connection, word)
+    return sql_names.resolve(word, function(name)
+        return #connection:call('picodata.sql', {'SELECT 1 FROM _pico_table WHERE name = $1', {name}}).rows > 0
+    end)
+end
+
 --- Splits `NAME,...` into words, without the spaces around them.
 function sql_names.split(list)
     local words = list:split(',')

@@ -179,6 +179,19 @@ def test_moving_a_sequence_needs_the_privilege_of_setval(db, files):
     assert rows(db, insert) == [[501]]
 
 
+def test_names_are_read_as_in_sql_unless_one_matches_exactly(db, files):
+    files.write("n.csv", "id,v\n1,a\n")
+    for name in ("Goods", "public.wares", '"Goods"'):
+        assert files.load(name, "n.csv", "--create", "--primary-key", "ID") == (1, 0)
+        assert rows(db, f"SELECT * FROM {name}") == [[1, "a"]]
+    db.sql('ALTER TABLE "Goods" RENAME COLUMN v TO "V"')
+    assert files.run("export", "Goods", "--columns", "V, ID")[1] == "V,id\na,1\n"
+    assert files.run("export", "public.Goods", "--columns", "V, ID")[1] == "v,id\na,1\n"
+    db.sql(f"CREATE USER seller PASSWORD '{users.PASSWORD}'")
+    db.sql('GRANT INSERT ON "Goods" TO seller')
+    assert files.load("Goods", "-", text="id\n2\n", login=f"seller:{users.PASSWORD}@{db.address}") == (1, 0)
+
+
 def test_skipped_lines_and_an_existing_table_are_named(files):
     status, _, err = files.run("import", "sparse", files.write("s.csv", "v\n1\n\n2\n\n"), "--create")
     assert status == 0 and "such as line 3, are skipped" in err

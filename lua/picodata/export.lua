@@ -13,6 +13,9 @@ local export = {}
 
 local BOM = '\239\187\191'
 local JSON_EXTENSIONS = {json = true, jsonl = true, ndjson = true}
+--- Endings by which other programs would expect a format that an export does not have.
+local FOREIGN_EXTENSIONS = ' 7z arrow avro br bz2 db feather gz htm html lz4 ods orc parquet pdf rar sql sqlite tar '
+    .. 'tgz xls xlsb xlsm xlsx xml xz yaml yml zip zst '
 --- How long a slow reader of the output may keep the snapshot waiting.
 local IDLE_TIMEOUT_S = 3600
 local ATTEMPTS_MAX = 3
@@ -37,6 +40,10 @@ local function options_of(args)
     local format = not args.is_format_given and JSON_EXTENSIONS[extension] and 'json' or args.format
     if format ~= 'csv' and (args.delimiter or args.escape_formulas or args.bom) then
         arguments.usage_error('--delimiter, --escape-formulas and --bom are for CSV')
+    end
+    if FOREIGN_EXTENSIONS:find(' ' .. extension .. ' ', 1, true) then
+        local warning = 'warning: the file will be plain %s, although its name ends in .%s\n'
+        io.stderr:write(warning:format(format == 'csv' and 'CSV' or 'JSON Lines', extension))
     end
     return {
         format = format, delimiter = args.delimiter or format == 'csv' and extension == 'tsv' and 'tab' or nil,

@@ -216,6 +216,13 @@ def test_written_files_expose_no_rows_and_replace_no_other_file(db, files):
     assert (folder / "other").read_text() == "kept"
 
 
+def test_an_export_warns_of_an_ending_that_promises_another_format(db, files):
+    db.sql("CREATE TABLE plain (v INT)")
+    for name, warns in [("p.XLSX", True), ("p.csv.gz", True), ("p.txt", False), ("p", False)]:
+        status, _, err = files.run("export", "plain", name)
+        assert (status, "plain CSV" in err) == (0, warns), name
+
+
 def test_a_short_export_to_a_full_disk_fails(db, files):
     db.sql("CREATE TABLE short (v INT)")
     with open("/dev/full", "w") as full:

@@ -104,6 +104,7 @@ return {
             {'-c', value = 'TEXT', field = 'texts', repeats = true, help = 'run these statements; may be repeated'},
             {'--force', help = 'continue after an error'},
             {'--dry-run', help = 'explain each statement instead of running it'},
+            {'--escape-formulas', help = "in CSV, put ' before strings that a spreadsheet would compute, such as =A1"},
         },
         connects = true, takes_host_alone = true, reads_script = true, run = cluster.sql,
     },

@@ -123,7 +123,11 @@ function Session:execute(item, source)
     local took_ms = (clock.monotonic() - started) * 1000
     if not ok then return self:fail(result, transaction.failed_item, source) end
     if not result then return true end
-    if tag and not self.options.format then output.line(tag) else output.result(result, self.options.format) end
+    if tag and not self.options.format then
+        output.line(tag)
+    else
+        output.result(result, self.options.format, self.options.escape_formulas)
+    end
     if self.timing then print(('%.1f ms'):format(took_ms)) end
     return true
 end
@@ -284,7 +288,7 @@ end
 -- options.reconnect  function() -> whether it replaced a lost connection, or raises; optional
 -- options.force      whether a script continues after an error
 -- options.dry_run    whether statements are only explained
--- options.format     the output format: see output.result
+-- options.format     the output format, with options.escape_formulas: see output.result
 function console.run(options)
     local session = new_session(options)
     if terminal.is_terminal(0) then

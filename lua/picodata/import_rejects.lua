@@ -3,6 +3,7 @@
 local bit = require('bit')
 local fio = require('fio')
 local files = require('picodata.files')
+local is_formula = require('picodata.text').is_formula
 
 local Rejects = {}
 Rejects.__index = Rejects
@@ -12,7 +13,7 @@ local SHOWN_MAX = 5
 
 -- People open this file in spreadsheets, which compute a cell that looks like a formula.
 local function cell(text)
-    return (text:find("^'*%s*[=+@-]") and '"\'' or '"') .. text:gsub('"', '""') .. '"'
+    return (is_formula(text) and '"\'' or '"') .. text:gsub('"', '""') .. '"'
 end
 
 --- `state` is that of the journal. It holds the number of rejected rows, and the path and the length of their file.

@@ -161,15 +161,28 @@ local function csv_field(text)
     return (text == '' or text:find('[",\r\n]')) and '"' .. text:gsub('"', '""') .. '"' or text
 end
 
-local function print_csv(result)
+-- Decimals, intervals and JSON can arrive as strings too, but their minus sign begins no formula.
+local function is_string(value, sql_type)
+    return type(value) == 'string'
+        and not (sql_type:find('^decimal') or sql_type == 'interval' or sql_type:find('^jsonb?$'))
+end
+
+-- A spreadsheet may also split at a semicolon or a tab, and would take the rest of the value for a cell.
+local function spreadsheet_field(text)
+    local prefix = utf8_text.is_formula(text) and "'" or text:find('[;\t]') and ''
+    return prefix and '"' .. prefix .. text:gsub('"', '""') .. '"' or csv_field(text)
+end
+
+local function print_csv(result, escapes_formulas)
     if result.warnings then io.stderr:write(warnings_text(result), '\n') end
     if not result.metadata then return end
-    local fields = {}
-    for i, column in ipairs(result.metadata) do fields[i] = csv_field(column.name) end
+    local fields, string_field = {}, escapes_formulas and spreadsheet_field or csv_field
+    for i, column in ipairs(result.metadata) do fields[i] = string_field(column.name) end
     local lines = {table.concat(fields, ',')}
     for _, row in ipairs(result.rows) do
         for i, column in ipairs(result.metadata) do
-            fields[i] = row[i] == nil and '' or csv_field(format_value(row[i], column.type))
+            local field = escapes_formulas and is_string(row[i], column.type) and string_field or csv_field
+            fields[i] = row[i] == nil and '' or field(format_value(row[i], column.type))
         end
         table.insert(lines, table.concat(fields, ','))
     end
@@ -193,13 +206,13 @@ end
 
 local PRINTERS = {table = print_table, csv = print_csv, json = function(result) output.json(prepare_json(result)) end}
 
---- Prints the result of `picodata.sql` as 'table' (the default), 'csv' or 'json'.
-function output.result(result, format)
+--- Prints the result of `picodata.sql` as 'table' (the default), 'csv' or 'json'. `escapes_formulas` is for CSV.
+function output.result(result, format, escapes_formulas)
     -- Print the rows returned by each statement of a transaction. JSON already includes them in its single line.
     for _, inner in ipairs(format ~= 'json' and result.results or {}) do
-        if inner.metadata then output.result(inner, format) end
+        if inner.metadata then output.result(inner, format, escapes_formulas) end
     end
-    PRINTERS[format or 'table'](result)
+    PRINTERS[format or 'table'](result, escapes_formulas)
 end
 
 -- Results of commands -------------------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
--- Measures, shortens and escapes UTF-8 text for the terminal.
+-- Measures, shortens and escapes UTF-8 text for the terminal and for spreadsheets.
 
 local text = {}
 
@@ -28,6 +28,17 @@ end
 --- Escapes control characters, which would break a line or act on the terminal.
 function text.printable(line)
     return (line:gsub('%c', escape))
+end
+
+local FORMULA_SIGNS = {'=', '+', '-', '@', '＝', '＋', '－', '＠'}
+
+--- Whether a spreadsheet would compute a cell. Leading apostrophes are ignored, so that escaping can be undone.
+function text.is_formula(cell)
+    local start = cell:match("^'*%s*()")
+    for _, sign in ipairs(FORMULA_SIGNS) do
+        if cell:sub(start, start + #sign - 1) == sign then return true end
+    end
+    return cell:find("^'*[\t\r\n]") ~= nil
 end
 
 return text

@@ -243,6 +243,15 @@ def test_formulas_are_escaped_on_request_and_restored(db, files):
     assert texts(db, "restored") == texts(db, "cells")
 
 
+def test_formulas_in_the_result_of_a_query_are_escaped_on_request(files):
+    query = """SELECT '=1+1' AS "@a", 'x;=1' AS b, -1 AS c, -1.5::decimal(3,1) AS d, NULL AS e"""
+    assert files.run("sql", "--csv", "--escape-formulas", "-c", query)[1].splitlines() == [
+        '"\'@a",b,c,d,e',
+        '"\'=1+1","x;=1",-1,-1.5,',
+    ]
+    assert files.run("sql", "--escape-formulas", "-c", query)[0] == 2
+
+
 def test_privileges_are_those_of_insert_and_select(db, files):
     db.sql("CREATE TABLE private (id SERIAL PRIMARY KEY, v INT)")
     db.sql(f"CREATE USER loader PASSWORD '{users.PASSWORD}'")

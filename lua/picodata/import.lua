@@ -39,6 +39,8 @@ import.FLAGS = {
     {'--file-format', value = 'csv|json', choices = {'csv', 'json'}, help = 'CSV or JSON Lines; detected by default'},
     {'--encoding', value = 'NAME', help = 'such as windows-1252; UTF-8 and UTF-16 are detected'},
     {'--delimiter', value = 'CHARACTER|tab', help = 'a comma, a semicolon, a tab and | are detected'},
+    {'--quote', value = 'double|none', choices = {'double', 'none'}, help = 'with none, " is an ordinary character'},
+    {'--backslash-escapes', help = 'decode \\n, \\t and \\\\, as PostgreSQL and MySQL write them'},
     {'--skip', value = 'LINES', type = 'count', help = 'the number of lines above the header; detected by default'},
     {'--columns', value = 'NAME,...', help = 'the columns of a file that has no header'},
     {'--ignore-extra-columns', help = 'leave out the columns that the table lacks'},
@@ -131,6 +133,7 @@ local function read_options(args)
         decimal = args.decimal, date_order = args.date_order, first_year = args.first_year,
         ignore_extra_columns = args.ignore_extra_columns, unescape_formulas = args.unescape_formulas,
         batch_rows = args.batch_rows, types = given_types(args),
+        quote = args.quote, backslash_escapes = args.backslash_escapes,
     }, {__serialize = 'map'})
 end
 
@@ -207,6 +210,7 @@ local function send_batches(args, sender, input, journal)
             if not is_shown[warning] then note('warning: ' .. warning) end
             is_shown[warning] = true
         end
+        for _, line in ipairs(batch.notes) do note(line) end
         rejects:add(rejected_rows(batch, result.errors))
         state.batches, state.digest, state.imported = state.batches + 1, batch.digest, state.imported + result.row_count
         journal:record()

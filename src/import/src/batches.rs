@@ -4,6 +4,7 @@
 //! with the digests.
 
 use crate::conventions::{self, AMBIGUOUS, ColumnEvidence, Conventions, Sample, date_readings, number_readings};
+use crate::doubts::Doubts;
 use crate::export::unescape_formula;
 use crate::names::ColumnNames;
 use crate::options::ReadOptions;
@@ -39,6 +40,8 @@ pub struct Batch {
     /// A MessagePack array with the line number and the text of each of these rows, in turn.
     pub sources: ByteBuf,
     pub rejected: Vec<Rejected>,
+    /// Remarks for the user on how these rows are read.
+    pub notes: Vec<String>,
     /// The first line without values that was skipped.
     pub first_blank_line: Option<u64>,
     /// A digest of the columns, of this batch and of all before it.
@@ -58,6 +61,7 @@ pub struct BatchReader<R> {
     /// For each of `columns`.
     conventions: Vec<Conventions>,
     has_examined_all: bool,
+    doubts: Doubts,
     digest: u64,
 }
 
@@ -93,6 +97,7 @@ impl<R: Read + Seek> BatchReader<R> {
     pub fn open(source: R, columns: Vec<(String, ColumnType)>, options: ReadOptions) -> Result<Self> {
         let names: Vec<&str> = columns.iter().map(|(name, _)| name.as_str()).collect();
         let (rows, names) = (Rows::open(source, &options, Some(&names))?, ColumnNames::new(&names));
+        let doubts = rows.header.as_ref().map(|header| Doubts::new(header.dialect, &options)).unwrap_or_default();
         let mut reader = Self {
             rows,
             options,
@@ -102,6 +107,7 @@ impl<R: Read + Seek> BatchReader<R> {
             sampled_names: 0,
             conventions: Vec::new(),
             has_examined_all: false,
+            doubts,
             digest: 0,
         };
         let conventions = reader.examine_sample();
@@ -239,10 +245,11 @@ impl<R: Read + Seek> BatchReader<R> {
     /// Errors: `Argument` if the file cannot be read.
     pub fn next_batch(&mut self) -> Result<Option<Batch>> {
         let (mut rows, mut sources, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut row, mut count, mut bytes) = (Row::default(), 0, 0);
+        let (mut row, mut count, mut bytes, mut notes) = (Row::default(), 0, 0, Vec::new());
         let rows_max = self.options.batch_rows.unwrap_or(BATCH_ROWS).min(batch_rows_max(self.columns.len()));
         while count + rejected.len() < rows_max && bytes < BATCH_BYTES_MAX && self.rows.read(&mut row)? {
             self.match_new_names();
+            self.doubts.check(&row, &mut notes);
             bytes += row.text.len();
             let start = rows.len();
             if let Some(reason) = row.problem.take().or_else(|| self.write_row(&row, &mut rows).err()) {
@@ -264,6 +271,7 @@ impl<R: Read + Seek> BatchReader<R> {
             rows: array_of(count, &rows),
             sources: array_of(count * 2, &sources),
             rejected,
+            notes,
             first_blank_line: row.first_blank_line,
             digest: format!("{:016x}", self.digest),
             bytes_read: self.rows.input.bytes_read,

@@ -4,6 +4,7 @@
 //! from NULL, and it accepts a quote that is never closed, which merges the following rows into one value.
 
 use crate::input::line_end_len;
+use crate::options::{Quote, ReadOptions};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +12,29 @@ pub struct Dialect {
     pub delimiter: u8,
     /// Whether spaces at the beginning of a cell are ignored, as in `1, "a"`.
     pub skips_spaces: bool,
+    pub has_quotes: bool,
+    /// Whether the character after a backslash is never a delimiter, a quote or a line end.
+    pub has_escapes: bool,
+}
+
+impl Dialect {
+    pub fn new(delimiter: u8, skips_spaces: bool, options: &ReadOptions) -> Self {
+        let has_escapes = options.backslash_escapes;
+        let has_quotes = options.quote.map_or(!has_escapes, |quote| quote == Quote::Double);
+        Self { delimiter, skips_spaces, has_quotes, has_escapes }
+    }
+
+    /// Returns the position of the first wanted byte that is not escaped.
+    fn find(self, text: &[u8], is_wanted: impl Fn(&u8) -> bool) -> Option<usize> {
+        if !self.has_escapes {
+            return text.iter().position(is_wanted);
+        }
+        let mut at = 0;
+        while !is_wanted(text.get(at)?) {
+            at += if text[at] == b'\\' { 1 + line_end_len(&text[at + 1..]).max(1) } else { 1 };
+        }
+        Some(at)
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -33,15 +57,18 @@ pub fn parse_row(text: &[u8], is_last: bool, dialect: Dialect, mut cell: impl Fn
         if dialect.skips_spaces {
             at = after_spaces(at);
         }
-        if text.get(at) == Some(&b'"') {
-            let Some(end) = closing_quote(text, at + 1) else {
+        if dialect.has_quotes && text.get(at) == Some(&b'"') {
+            let Some(end) = closing_quote(text, at + 1, dialect) else {
                 return if is_last { Parsed::BadQuote } else { Parsed::Incomplete };
             };
             lines += count_line_ends(&text[at..end]);
             cell(at + 1..end, true);
             at = after_spaces(end + 1);
         } else {
-            let end = text[at..].iter().position(ends_cell).map_or(text.len(), |len| at + len);
+            let end = dialect.find(&text[at..], ends_cell).map_or(text.len(), |len| at + len);
+            if dialect.has_escapes {
+                lines += count_line_ends(&text[at..end]);
+            }
             cell(at..end, false);
             at = end;
         }
@@ -54,9 +81,9 @@ pub fn parse_row(text: &[u8], is_last: bool, dialect: Dialect, mut cell: impl Fn
     }
 }
 
-fn closing_quote(text: &[u8], mut at: usize) -> Option<usize> {
+fn closing_quote(text: &[u8], mut at: usize, dialect: Dialect) -> Option<usize> {
     loop {
-        at += text[at..].iter().position(|byte| *byte == b'"')?;
+        at += dialect.find(&text[at..], |byte| *byte == b'"')?;
         if text.get(at + 1) != Some(&b'"') {
             return Some(at);
         }
@@ -73,7 +100,7 @@ fn count_line_ends(text: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    const COMMA: Dialect = Dialect { delimiter: b',', skips_spaces: false };
+    const COMMA: Dialect = Dialect { delimiter: b',', skips_spaces: false, has_quotes: true, has_escapes: false };
 
     #[test]
     fn quoted_cells_can_have_delimiters_quotes_and_line_ends() {

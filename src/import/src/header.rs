@@ -38,15 +38,14 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn read<R: Read + Seek>(input: &mut Input<R>, first_line: u64, delimiter: u8) -> Result<Self> {
+    fn read<R: Read + Seek>(input: &mut Input<R>, first_line: u64, dialect: Dialect) -> Result<Self> {
         input.go_to_line(first_line)?;
         let (mut rows, mut row, mut bytes) = (Vec::new(), Row::default(), 0);
-        let dialect = Dialect { delimiter, skips_spaces: true };
         while rows.len() < ROWS_MAX && bytes < BYTES_MAX && row.read_csv(input, dialect)? {
             bytes += row.text.len();
             rows.push(std::mem::take(&mut row));
         }
-        Ok(Self { delimiter, rows })
+        Ok(Self { delimiter: dialect.delimiter, rows })
     }
 
     fn rows_of_width(&self, width: usize) -> impl Iterator<Item = &Row> {
@@ -77,11 +76,11 @@ pub fn find<R: Read + Seek>(
     let declared = take_sep_line(input);
     let given = options.delimiter.as_deref().map(parse_delimiter).transpose()?.or(declared);
     let (first_line, delimiters) = (input.line, given.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref));
-    let read = |delimiter: &u8| Candidate::read(input, first_line, *delimiter);
+    let read = |delimiter: &u8| Candidate::read(input, first_line, Dialect::new(*delimiter, true, options));
     let mut candidates = delimiters.iter().map(read).collect::<Result<Vec<_>>>()?;
     if let Some(names) = &options.columns {
         let best = best_by(candidates.iter(), |candidate| candidate.rows_of_width(names.len()).count());
-        let dialect = Dialect { delimiter: best.map_or(b',', |best| best.delimiter), skips_spaces: options.trim };
+        let dialect = Dialect::new(best.map_or(b',', |best| best.delimiter), options.trim, options);
         return Ok(Header { dialect, names: names.clone(), width: names.len(), first_data_line: first_line });
     }
     let Some(first) = candidates[0].rows.first() else { return Err(file_error("the file is empty")) };
@@ -158,7 +157,7 @@ fn read_header<R: Read + Seek>(
 ) -> Result<Header> {
     let mut row = Row::default();
     let mut read = |skips_spaces, row: &mut Row| {
-        input.go_to_line(line).and_then(|()| row.read_csv(input, Dialect { delimiter, skips_spaces }))
+        input.go_to_line(line).and_then(|()| row.read_csv(input, Dialect::new(delimiter, skips_spaces, options)))
     };
     read(false, &mut row)?;
     let are_padded = row.cells.len() > 1 && row.cells[1..].iter().all(|cell| row.is_padded(cell));
@@ -176,6 +175,6 @@ fn read_header<R: Read + Seek>(
             *name = unescape_formula(name).to_owned();
         }
     }
-    let dialect = Dialect { delimiter, skips_spaces };
+    let dialect = Dialect::new(delimiter, skips_spaces, options);
     Ok(Header { dialect, names, width: row.cells.len(), first_data_line: input.line })
 }

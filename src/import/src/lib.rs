@@ -10,10 +10,13 @@
 //! `export` is the inverse. `plan` is for the instance that receives a batch: it divides the rows into parts, which are
 //! each written once. `sequences` tells it how far their ids move a sequence.
 
+mod bad_quotes;
 mod batches;
 mod conventions;
 mod csv;
 mod dates;
+mod doubts;
+mod escapes;
 pub mod export;
 mod header;
 mod inference;
@@ -28,7 +31,7 @@ pub mod sequences;
 
 pub use batches::{Batch, BatchReader, Rejected, batch_rows_max};
 pub use inference::{Inferred, InferredColumn, infer_columns};
-pub use options::{DateOrder, DecimalMark, FileFormat, ReadOptions};
+pub use options::{DateOrder, DecimalMark, FileFormat, Quote, ReadOptions};
 
 use model::{Code, Error};
 

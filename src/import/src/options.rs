@@ -28,6 +28,14 @@ pub enum DateOrder {
     Ymd,
 }
 
+/// The character that can enclose a value of CSV.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Quote {
+    Double,
+    None,
+}
+
 /// An option that is None is detected from the file.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -36,6 +44,9 @@ pub struct ReadOptions {
     /// A label of the WHATWG Encoding Standard, such as `windows-1252`.
     pub encoding: Option<String>,
     pub delimiter: Option<String>,
+    /// By default a file has double quotes, unless it has `backslash_escapes`.
+    pub quote: Option<Quote>,
+    pub backslash_escapes: bool,
     /// The number of lines before the header.
     pub skip: Option<u64>,
     /// The names of the columns, for a file without a header.

@@ -4,7 +4,7 @@ use crate::csv::{self, Dialect, Parsed};
 use crate::header::{self, Header};
 use crate::input::{Input, ROW_BYTES_MAX};
 use crate::options::{FileFormat, ReadOptions};
-use crate::{file_error, json_lines, quoted};
+use crate::{bad_quotes, escapes, file_error, json_lines, quoted};
 use model::table::COLUMNS_MAX;
 use model::{ColumnType, Result, json, text};
 use std::borrow::Cow;
@@ -46,6 +46,7 @@ pub struct Row {
     pub has_invalid_bytes: bool,
     /// The first line of CSV without values that was skipped while this or an earlier row was read.
     pub first_blank_line: Option<u64>,
+    has_escapes: bool,
 }
 
 impl Row {
@@ -53,6 +54,9 @@ impl Row {
     pub fn content(&self, cell: &Cell) -> Cow<'_, str> {
         let text = &self.text[cell.range.clone()];
         match cell.kind {
+            kind if self.has_escapes && text.contains('\\') => {
+                escapes::decode(text, kind == CellKind::Quoted).map_or(text.into(), Cow::Owned)
+            }
             CellKind::Quoted if text.contains('"') => text.replace("\"\"", "\"").into(),
             CellKind::JsonString if text.contains('\\') => json::unquote(text).unwrap_or_default().into(),
             CellKind::JsonString => text[1..text.len() - 1].into(),
@@ -64,8 +68,9 @@ impl Row {
     /// quoted.
     pub fn value(&self, cell: &Cell, ty: ColumnType, options: &ReadOptions) -> Option<Cow<'_, str>> {
         let is_named_null = |text: &str| options.nulls.iter().any(|null| null == text);
-        let is_null = |text: &str| text.is_empty() || text == NULL_TEXT || is_named_null(text);
         let source = &self.text[cell.range.clone()];
+        let is_marker = |text: &str| text == NULL_TEXT && (!self.has_escapes || source.trim() == NULL_TEXT);
+        let is_null = |text: &str| text.is_empty() || is_marker(text) || is_named_null(text);
         match cell.kind {
             CellKind::Json => (source != "null").then_some(source.into()),
             CellKind::JsonString if ty.is_json() => Some(json_lines::unwrap(source)),
@@ -87,6 +92,11 @@ impl Row {
     /// Whether a cell begins with a space that is not in quotes.
     pub fn is_padded(&self, cell: &Cell) -> bool {
         cell.kind == CellKind::Unquoted && self.content(cell).starts_with(' ')
+    }
+
+    fn has_unknown_escape(&self) -> bool {
+        let mut sources = self.cells.iter().map(|cell| &self.text[cell.range.clone()]);
+        sources.any(|text| text.contains('\\') && text != NULL_TEXT && escapes::decode(text, false).is_none())
     }
 
     fn is_blank(&self) -> bool {
@@ -112,9 +122,23 @@ impl Row {
         input.consume(len_with_end, lines);
     }
 
-    /// Reads the next row of CSV that is not blank; returns false at the end. After a quote that is not closed, reading
-    /// continues with the next line.
+    /// Takes and rejects all lines of a row whose quotes break the rules.
+    fn take_badly_quoted<R: Read + Seek>(&mut self, input: &mut Input<R>, delimiter: u8) -> Result<()> {
+        input.peek_line()?;
+        while !input.is_at_end && input.text().len() <= bad_quotes::SEARCH_BYTES_MAX {
+            input.extend()?;
+        }
+        let (lengths, lines) = bad_quotes::row_extent(input.text(), delimiter);
+        self.take(input, lengths, lines);
+        let extent = if lines > 1 { format!("; the row has {lines} lines") } else { String::new() };
+        let advice = if delimiter == b'\t' { "; if the file has no quoting, give --quote none" } else { "" };
+        self.reject(format!("a quoted value is not closed, or has a quote that is not doubled{extent}{advice}"));
+        Ok(())
+    }
+
+    /// Reads the next row of CSV that is not blank; returns false at the end.
     pub fn read_csv<R: Read + Seek>(&mut self, input: &mut Input<R>, dialect: Dialect) -> Result<bool> {
+        self.has_escapes = dialect.has_escapes;
         while !(input.is_at_end && input.text().is_empty()) {
             self.cells.clear();
             let parsed = csv::parse_row(input.text(), input.is_at_end, dialect, |range, is_quoted| {
@@ -129,11 +153,10 @@ impl Row {
                     continue;
                 }
                 Parsed::Row { len, len_with_end, lines } => self.take(input, (len, len_with_end), lines),
-                Parsed::Incomplete | Parsed::BadQuote => {
-                    let Some(lengths) = input.peek_line()? else { break };
-                    self.take(input, lengths, 1);
-                    self.reject("a quoted value is not closed, or has a quote that is not doubled");
-                }
+                Parsed::Incomplete | Parsed::BadQuote => self.take_badly_quoted(input, dialect.delimiter)?,
+            }
+            if self.has_escapes && self.has_unknown_escape() {
+                self.reject("a backslash begins no known escape");
             }
             if self.cells.len() > CELLS_MAX {
                 self.reject(format!("the row has more than {CELLS_MAX} values"));
@@ -183,6 +206,8 @@ impl<R: Read + Seek> Rows<R> {
             rows.header = Some(header);
         } else if options.delimiter.is_some() || options.columns.is_some() {
             return Err(file_error("--delimiter and --columns are for CSV, but the file is JSON Lines"));
+        } else if options.quote.is_some() || options.backslash_escapes {
+            return Err(file_error("--quote and --backslash-escapes are for CSV, but the file is JSON Lines"));
         }
         rows.rewind().map(|()| rows)
     }

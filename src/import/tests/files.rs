@@ -1,6 +1,6 @@
 //! Files as people and spreadsheets save them, read for an existing table and for a new one.
 
-use import::{Batch, BatchReader, DateOrder, DecimalMark, ReadOptions, infer_columns};
+use import::{Batch, BatchReader, DateOrder, DecimalMark, Quote, ReadOptions, infer_columns};
 use model::msgpack::Reader;
 use model::{ColumnType, Result, Value, text};
 use std::io::Cursor;
@@ -281,4 +281,31 @@ fn messages_about_json_name_the_cause() {
     let late_key = "{\"id\": 1}\n".repeat(10_000) + "{\"name\": \"a\"}\n";
     let reader = BatchReader::open(Cursor::new(late_key), columns(), ReadOptions::default()).unwrap();
     assert!(reader.notes()[0].starts_with("not in the first rows"));
+}
+
+#[test]
+fn quotes_can_be_ordinary_characters() {
+    let file = "id\tname\n1\t\"Rain\"\n2\t\"Open\n3\t12\"\n";
+    let options = ReadOptions { quote: Some(Quote::None), ..Default::default() };
+    assert_eq!(read(file, options).unwrap(), ["1 '\"Rain\"'", "2 '\"Open'", "3 '12\"'"]);
+    assert!(matches!(&first_batch(file).notes[..], [note] if note.contains("--quote none")));
+}
+
+#[test]
+fn backslash_escapes_are_decoded_on_request() {
+    let file = "id\tname\n1\t\"a\\nb\\\\\n2\t\\N\n3\t\\\\N\n4\ta\\\tb\\\nc\n5\t\\q\n";
+    let options = ReadOptions { backslash_escapes: true, ..Default::default() };
+    let rows = ["1 '\"a\nb\\'", "2 NULL", "3 '\\N'", "4 'a\tb\nc'", "line 7: a backslash begins no known escape"];
+    assert_eq!(read(file, options.clone()).unwrap(), rows);
+    let options = ReadOptions { quote: Some(Quote::Double), ..options };
+    assert_eq!(read("id,name\n1,\"a\\\",\"\"b\"\n", options).unwrap(), ["1 'a\",\"b'"]);
+    assert!(matches!(&first_batch(file).notes[..], [note] if note.contains("--backslash-escapes")));
+    assert!(first_batch("id\tname\n1\t\\N\n2\tC:\\Users\n").notes.is_empty());
+}
+
+#[test]
+fn all_lines_of_a_value_with_a_bad_quote_are_rejected() {
+    let row = "1,\"Dear \"Al\" and all\n2,Ann\nend\"";
+    let rejected = first_batch(&format!("id,name\n{row}\n3,fine\n4\n")).rejected;
+    assert_eq!(rejected.iter().map(|row| (row.line, &*row.text)).collect::<Vec<_>>(), [(2, row), (6, "4")]);
 }

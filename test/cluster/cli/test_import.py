@@ -192,6 +192,14 @@ def test_names_are_read_as_in_sql_unless_one_matches_exactly(db, files):
     assert files.load("Goods", "-", text="id\n2\n", login=f"seller:{users.PASSWORD}@{db.address}") == (1, 0)
 
 
+def test_quotes_and_backslashes_are_read_as_the_options_say(db, files):
+    db.sql("CREATE TABLE dialects (id INT, v TEXT)")
+    _, _, err = files.run("import", "dialects", "-", "--quote", "none", text='id\tv\n1\t"a\\tb"\n')
+    assert "--backslash-escapes" in err
+    assert files.load("dialects", "-", "--backslash-escapes", text='id\tv\n2\t"a\\tb"\n') == (1, 0)
+    assert rows(db, "SELECT v FROM dialects ORDER BY id") == [['"a\\tb"'], ['"a\tb"']]
+
+
 def test_skipped_lines_and_an_existing_table_are_named(files):
     status, _, err = files.run("import", "sparse", files.write("s.csv", "v\n1\n\n2\n\n"), "--create")
     assert status == 0 and "such as line 3, are skipped" in err

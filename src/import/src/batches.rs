@@ -129,8 +129,12 @@ impl<R: Read + Seek> BatchReader<R> {
     }
 
     fn match_new_names(&mut self) {
-        let new = &self.rows.names[self.targets.len()..];
-        self.targets.extend(new.iter().map(|name| self.names.find(name)));
+        let known = self.targets.len();
+        self.targets.extend(self.rows.names[known..].iter().map(|name| self.names.find(name)));
+        for (at, name) in self.rows.names.iter().enumerate().skip(known) {
+            let loose = || self.names.find_loosely(name).filter(|column| !self.targets.contains(&Some(*column)));
+            self.targets[at] = self.targets[at].or_else(loose);
+        }
     }
 
     /// Adds the numbers and dates of a row to the evidence of their columns.

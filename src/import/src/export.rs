@@ -69,8 +69,14 @@ fn write_json_string(text: &str, out: &mut String) {
 impl Exporter {
     /// Appends the line with the names of the columns, if the format has one.
     pub fn write_header(&self, out: &mut String) {
-        if self.format == FileFormat::Csv {
-            self.write_line(self.columns.iter().map(|(name, _)| Some((name.into(), true))), out);
+        if self.format != FileFormat::Csv {
+            return;
+        }
+        let start = out.len();
+        self.write_line(self.columns.iter().map(|(name, _)| Some((name.into(), true))), out);
+        // Without quotes, the file could be taken for HTML or PDF.
+        if let Some((name, _)) = self.columns.first().filter(|_| out[start..].starts_with(['<', '%'])) {
+            out.replace_range(start..start + name.len(), &format!("\"{name}\""));
         }
     }
 

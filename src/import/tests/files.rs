@@ -1,6 +1,7 @@
 //! Files as people and spreadsheets save them, read for an existing table and for a new one.
 
-use import::{Batch, BatchReader, DateOrder, DecimalMark, Quote, ReadOptions, infer_columns};
+use import::export::Exporter;
+use import::{Batch, BatchReader, DateOrder, DecimalMark, FileFormat, Quote, ReadOptions, infer_columns};
 use model::msgpack::Reader;
 use model::{ColumnType, Result, Value, text};
 use std::io::Cursor;
@@ -187,9 +188,7 @@ fn a_file_that_is_not_for_the_table_is_refused() {
 #[test]
 fn rows_are_not_taken_for_a_title_or_a_header() {
     assert_eq!(inferred("name\nAnn\nBob;Eve\n").unwrap(), "name text");
-    for file in
-        ["1,Ann\n2,Bob\n", "name\nLee, Ann\nRay, Bob\n", "a,b\nc,d\ne,f,g\nh,i,j\nk,l,m\n", "a,,b\n1,2,3\n4,5,6\n"]
-    {
+    for file in ["1,Ann\n2,Bob\n", "name\nLee, Ann\nRay, Bob\n", "a,b\nc,d\ne,f,g\nh,i,j\nk,l,m\n"] {
         assert!(inferred(file).unwrap_err().to_text(1000).contains("--skip"), "{file}");
     }
 }
@@ -308,4 +307,64 @@ fn all_lines_of_a_value_with_a_bad_quote_are_rejected() {
     let row = "1,\"Dear \"Al\" and all\n2,Ann\nend\"";
     let rejected = first_batch(&format!("id,name\n{row}\n3,fine\n4\n")).rejected;
     assert_eq!(rejected.iter().map(|row| (row.line, &*row.text)).collect::<Vec<_>>(), [(2, row), (6, "4")]);
+}
+
+#[test]
+fn a_later_row_is_not_the_header_without_proof() {
+    for file in [
+        "address\nMain Street\nMill Lane\nHigh Street, London\nBaker Street, 221\n",
+        "address\nHigh Street, London\nBaker Street, 221\nMill Lane, 5\n",
+        "tags\nred\nblue\nred,green\nblue,5\n",
+        "tags\nred,green\nblue,5\nred\n",
+        "name,city,\nann,Rome,\nbob,Oslo,late\neve,Bern,5\n",
+        "name,age,\nann,5,\nbob,unknown,late\neve,7,\n",
+        "# people, cities\nname,city\nann,Rome\n",
+    ] {
+        assert!(inferred(file).is_err_and(|error| error.to_text(1000).contains("--skip")), "{file}");
+    }
+}
+
+/// Returns the number of rows of a file for a table with these columns, which must take them all.
+fn count_rows(file: &str, names: &[&str]) -> usize {
+    let columns = names.iter().map(|name| ((*name).to_owned(), ColumnType::Text)).collect();
+    let mut reader = BatchReader::open(Cursor::new(file), columns, ReadOptions::default()).unwrap();
+    assert_eq!(reader.columns().unwrap(), names, "{file}");
+    let batch = reader.next_batch().unwrap().unwrap();
+    assert!(batch.rejected.is_empty(), "{file}");
+    Reader::new(&batch.rows).array_len().unwrap()
+}
+
+#[test]
+fn a_file_with_an_untidy_header_fits_the_table_that_is_created_for_it() {
+    for (file, names) in [
+        ("a,,b\n1,2,3\n4,5,6\n", "a column_2 b"),
+        ("Report\n\na,,b\n1,2,3\n4,5,6\n", "a column_2 b"),
+        ("name,city,\nann,Rome,\nbob,Oslo,late\n", "name city column_3"),
+        ("id,name\n1,ann,\n2,bob,\n", "id name"),
+        ("Sum,Sum,sum_2\n1,2,3\n4,5,6\n", "sum sum_3 sum_2"),
+        ("İl,उम्र\nVan,1\nMuş,2\n", "i\u{307}l उम्र"),
+        ("# id, name\nid,name\n1,ann\n2,bob\n", "id name"),
+        ("# id,name\n1,ann\n2,bob\n", "id name"),
+        ("Report\nAuthor,Ann\nname,city,age\nann,Rome,1\nbob,Oslo,2\n", "name city age"),
+        ("price\n1,5\n2,25\n", "price"),
+    ] {
+        let table = infer_columns(Cursor::new(file), &ReadOptions::default()).expect(file).columns;
+        let table: Vec<&str> = table.iter().map(|column| column.name.as_str()).collect();
+        assert_eq!((table.join(" ").as_str(), count_rows(file, &table)), (names, 2), "{file}");
+    }
+}
+
+#[test]
+fn names_match_however_their_words_are_divided() {
+    assert_eq!(count_rows("firstName,उम्र\nann,1\n", &["first_name", "उम_र"]), 1);
+    assert_eq!(count_rows("username,user_name\na,b\n", &["user_name"]), 1);
+}
+
+#[test]
+fn an_exported_header_is_not_taken_for_anything_else() {
+    for name in ["sep=;", "<table", "%PDF-"] {
+        let (columns, mut file) = (vec![(name.to_owned(), ColumnType::Text)], String::new());
+        Exporter { format: FileFormat::Csv, delimiter: b',', escapes_formulas: false, columns }.write_header(&mut file);
+        assert_eq!(count_rows(&(file + "x\n"), &[name]), 1);
+    }
 }

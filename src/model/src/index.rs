@@ -19,7 +19,7 @@ use crate::value::Value;
 use serde::{Deserialize, Serialize};
 
 /// The name of a key column is this prefix and its position.
-const KEY_COLUMN_PREFIX: &str = "_pico_key_";
+pub(crate) const KEY_COLUMN_PREFIX: &str = "_pico_key_";
 
 /// An access method. Only a B-tree is built; the others are just recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -137,7 +137,7 @@ impl Column {
 
     /// Returns the hidden placeholder that keeps the position of a dropped column.
     pub fn dropped(&self, position: usize) -> Self {
-        let name = if self.is_key_column() { self.name.clone() } else { format!("_pico_dropped_{position}") };
+        let name = if self.is_key_column() { self.name.clone() } else { format!("{DROPPED_PREFIX}{position}") };
         let bare = Column::new(name, self.ty.with_enum_as_text(), true);
         Self { hidden: true, added: self.added.clone(), ..bare }
     }
@@ -268,6 +268,13 @@ pub struct Table {
 
 /// The hidden primary key column of a table that was created without one.
 pub const ROW_ID: &str = "_pico_row_id";
+/// The name of a dropped column is this prefix and its position.
+const DROPPED_PREFIX: &str = "_pico_dropped_";
+
+/// Whether a name is one that hidden columns get.
+pub fn is_hidden_name(name: &str) -> bool {
+    name == ROW_ID || name.starts_with(DROPPED_PREFIX) || name.starts_with(crate::index::KEY_COLUMN_PREFIX)
+}
 
 /// The sharded table in which picodata keeps tasks, and the view through which users read and submit them.
 pub const TASK_TABLE_NAME: &str = "_pico_task_row";

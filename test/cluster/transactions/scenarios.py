@@ -103,8 +103,27 @@ WRITES = {
 }
 _TRY_EACH_MODE = "; ".join(f"b: SELECT id FROM users WHERE id = #2 FOR {mode} NOWAIT; b: ROLLBACK" for mode in MODES)
 
+# Each waits for a transaction that changes both its rows and what its subquery or join would find.
+RECHECKED = {
+    "a scalar subquery": "b: UPDATE t SET v = v + 100 WHERE id = (SELECT max(id) FROM t) RETURNING *",
+    "a statement by itself": "x: UPDATE t SET v = v + (SELECT sum(v) + 1 FROM jobs) WHERE id = #2",
+    "a correlated subquery": "b: UPDATE t SET v = v + (SELECT v FROM jobs WHERE id = t.id) WHERE v < 21",
+    "FROM": "b: UPDATE t SET v = t.v + jobs.v + 1 FROM jobs WHERE jobs.id = t.id AND jobs.v = 0",
+    "LIMIT": "b: DELETE FROM t WHERE id IN (SELECT id FROM t ORDER BY v LIMIT 2) RETURNING v % 10",
+    "WITH": "b: WITH w AS (SELECT id FROM t ORDER BY v LIMIT 1) UPDATE t SET v = -v FROM w WHERE w.id = t.id",
+    "a locking query": "b: SELECT * FROM t WHERE id = (SELECT max(id) FROM t) FOR UPDATE",
+    "a locking join": "b: SELECT * FROM t JOIN jobs USING (id) WHERE jobs.v = 0 FOR UPDATE OF t",
+    "two locked tables": "b: SELECT * FROM t JOIN jobs USING (id) WHERE t.v < 21 FOR UPDATE",
+    "the next row": "b: SELECT * FROM t JOIN jobs USING (id) WHERE t.v <> 11 ORDER BY id LIMIT 1 FOR UPDATE OF t",
+}
+
 # These run at READ COMMITTED.
 LOCKS = {
+    **{
+        f"a recheck with {name}": f"""a: UPDATE t SET v = v + 1; a: INSERT INTO t VALUES (#3, 0)
+            a: UPDATE jobs SET v = 5; {step}; a: COMMIT; b: COMMIT"""
+        for name, step in RECHECKED.items()
+    },
     **{
         f"FOR {mode} against each mode": f"a: SELECT id FROM users FOR {mode}; {_TRY_EACH_MODE}; a: COMMIT"
         for mode in MODES

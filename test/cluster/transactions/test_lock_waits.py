@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.transactions import values
+from harness.transactions import values, wait_blocked
 from harness.waiting import wait_until
 
 
@@ -21,3 +21,48 @@ def test_an_upsert_waits_for_any_number_of_inserts_of_its_keys(db, connect, acti
         other.sql("COMMIT")
     assert upsert() == count
     assert db.sql("SELECT count(*), sum(v) FROM labels") == [[7, count - 1]]
+
+
+def after_wait(db, connect, change, statement):
+    """Returns the outcome of a statement that waits for a change."""
+    holder, waiter = connect().begin(), connect()
+    holder.sql(change)
+    outcome = waiter.start(waiter.sql, statement)
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    return outcome()
+
+
+def test_rows_that_were_picked_at_random_stay_picked(db, keys, connect):
+    db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
+    update = "UPDATE t SET v = v + 10 WHERE id IN (SELECT id FROM t ORDER BY random() LIMIT 5) RETURNING v"
+    assert after_wait(db, connect, "UPDATE t SET v = 1", update) == [[11]] * 5
+
+
+def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
+    samples = {
+        "UNSIGNED": "7",
+        "REAL": "0.1",
+        "DOUBLE PRECISION": "1e-300",
+        "DECIMAL(10,3)": "1.5",
+        "CHAR(4)": "'a'",
+        "TEXT": r"""'{"NULL", \ ''}'""",
+        "BYTEA": r"'\x00ff'::bytea",
+        "UUID": "gen_random_uuid()",
+        "TIME": "'01:02:03.456789'",
+        "TIMESTAMPTZ": "now()",
+        "INTERVAL": "'1 month 2 seconds'",
+        "JSON": """'{"b": [1, null], "a": "x"}'""",
+        "JSONB": """'"text"'""",
+        "TEXT[]": "ARRAY['a b', NULL]",
+        "DATE": "NULL",
+    }
+    db.sql(f"CREATE TABLE samples (n INT, {', '.join(f'c{at} {ty}' for at, ty in enumerate(samples))})")
+    db.sql(f"INSERT INTO samples VALUES (0, {', '.join(samples.values())})")
+    [[_, *stored]] = db.sql("SELECT * FROM samples")
+    change, condition = "UPDATE samples SET n = n + 1", "n < (SELECT max(v) FROM t)"
+    query = f"SELECT *, to_jsonb(samples) FROM samples WHERE {condition}"
+    assert after_wait(db, connect, change, f"{query} FOR UPDATE") == db.sql(query)
+    copies = ", ".join(f"c{at} = c{at}" for at in range(len(samples)))
+    assert after_wait(db, connect, change, f"{change}, {copies} WHERE {condition}") == 1
+    assert db.sql("SELECT * FROM samples") == [[3, *stored]]

@@ -6,9 +6,9 @@
 
 use super::{STATEMENT_BYTES_MAX, STATEMENTS_MAX, Sql, schema};
 use crate::host::{Deadline, Session};
+use crate::router::coordinator::Statement;
 use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
-use sql::cluster::{LockRequest, RowLock};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{LockingText, Step, may_have_locks};
 use sql::front::prepared::is_dml_or_query;
@@ -25,16 +25,17 @@ thread_local! {
 
 /// Runs a locking query. `run` executes a plain query with MessagePack parameters, and checks its privileges. Returns
 /// None if the text has no locking clause, or needs a worker thread; rows that were locked by then stay locked.
+/// `run_on_threads` takes over a query that must keep its snapshot while it waits.
 ///
-/// Errors: those of `run` and `lock`.
+/// Errors: those of the query and of its locks.
 pub fn execute(
     sql: &'static Sql,
-    session: &Session,
+    (session, statement): (&Session, &Statement),
     text: &str,
     params: &[u8],
     deadline: Deadline,
     run: &dyn Fn(&str, &[u8]) -> Result<StatementResult>,
-    lock: &dyn Fn(LockRequest) -> Result<Vec<RowLock>>,
+    run_on_threads: &dyn Fn() -> Result<StatementResult>,
 ) -> Result<Option<StatementResult>> {
     if text.len() > TEXT_BYTES_MAX
         || !may_have_locks(text)
@@ -50,6 +51,10 @@ pub fn execute(
     }
     let Some(params) = query.split_params(params) else { return Ok(None) };
     let Some((mut locking, mut step)) = query.start(&params) else { return Ok(None) };
+    let waits = !query.needs_recheck || statement.transaction.has_snapshot();
+    if !waits {
+        locking.use_rechecks();
+    }
     loop {
         let next = match step {
             Step::Query(limit) => {
@@ -58,7 +63,11 @@ pub fn execute(
                     _ => Err(Error::internal("a query returned no rows")),
                 })
             }
-            Step::Lock(request) => lock(request).and_then(|locks| locking.on_locks(locks)),
+            Step::Lock(request) => match statement.with_lock_waits(waits).lock_rows(&request, deadline) {
+                Err(error) if !waits && error.code == Code::LockNotAvailable => return run_on_threads().map(Some),
+                locks => locks.and_then(|locks| locking.on_locks(locks)),
+            },
+            Step::Recheck(_) => return run_on_threads().map(Some),
             Step::Done(set) => return Ok(Some(StatementResult::Rows(set))),
         };
         step = match next {

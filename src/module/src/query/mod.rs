@@ -223,16 +223,17 @@ fn run_statement(
     deadline: Deadline,
 ) -> Result<StatementResult> {
     activity::attach(session, statement)?;
-    let run = |text: Text<'_>, params: &[u8], channel: Channel<'_>| {
-        if let Some(result) = run_on_fiber(sql, (session, statement), text, params, deadline)? {
-            return Ok(result);
-        }
+    let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
         let cluster = ClusterAdapter::for_session(session, statement)?;
-        run_on_threads(sql, session, text.0, params, cluster, channel, deadline)
+        run_on_threads(sql, session, text, params, cluster, channel, deadline)
+    };
+    let run = |text: Text<'_>, params: &[u8], channel: Channel<'_>| {
+        let result = run_on_fiber(sql, (session, statement), text, params, deadline)?;
+        result.map_or_else(|| on_threads(text.0, params, channel), Ok)
     };
     let run_rewritten = |text: &str, params: &[u8]| run((text, &NormalizedText::new(text)), params, None);
-    let lock = |request| statement.lock_rows(&request, deadline);
-    match locking::execute(sql, session, text.0, params, deadline, &run_rewritten, &lock)? {
+    let run_contended = || on_threads(text.0, params, channel);
+    match locking::execute(sql, (session, statement), text.0, params, deadline, &run_rewritten, &run_contended)? {
         Some(result) => Ok(result),
         None => run(text, params, channel),
     }
@@ -264,6 +265,7 @@ fn run_on_fiber(
     };
     match attempt {
         Attempt::Done(result) => Ok(Some(result)),
+        Attempt::Contended => Ok(None),
         Attempt::Declined(reason) if executor == ExecutorChoice::Light => Err(refusal(reason)),
         // Operations on keys also work on vinyl, on rows of any size, and on instances that are not upgraded yet.
         Attempt::Declined(_) => run_as_point((session, statement), text, params, deadline),

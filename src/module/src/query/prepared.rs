@@ -44,6 +44,8 @@ pub enum Attempt {
     Done(StatementResult),
     /// The statement had no effect, for this reason.
     Declined(Error),
+    /// The statement had no effect, and must wait for a lock on a worker thread, whichever executor was asked for.
+    Contended,
 }
 
 /// Whether the text has been compiled for the current schema.
@@ -149,16 +151,20 @@ impl Invocation<'_> {
             },
             write_deadline: self.deadline,
         };
+        let waits = !prepared.needs_recheck() || self.statement.transaction.has_snapshot();
         let host = StatementHost {
             router: router::get().map_err(refused)?,
             snapshot,
             options,
             targets: RefCell::default(),
-            statement: self.statement,
+            statement: &self.statement.with_lock_waits(waits),
             client: self.session.client_session().map(Arc::as_ref),
             reads: Reads::at(None).into(),
         };
-        self.run(&prepared, &host)
+        match self.run(&prepared, &host) {
+            Err(failure) if !waits && failure.error().code == Code::LockNotAvailable => Ok(Attempt::Contended),
+            result => result,
+        }
     }
 
     fn run(&self, prepared: &Prepared, host: &StatementHost<'_>) -> Result<Attempt, AttemptFailure> {

@@ -35,6 +35,10 @@ pub trait DataWriter: Send + Sync {
     /// Errors: `LockNotAvailable`, `Deadlock`; `Conflict` when a row has changed since the transaction's snapshot.
     async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>>;
 
+    /// While this is set, `write` and `lock_rows` fail with `LockNotAvailable` where they would wait, and the call may
+    /// go on after that.
+    fn avoid_lock_waits(&self, _avoids: bool) {}
+
     /// Makes all further reads and writes of this call one transaction, which commits when the call has succeeded.
     /// Without this, a `write` may commit by itself. In a client's open transaction it changes nothing.
     ///

@@ -48,6 +48,7 @@ pub struct ClusterAdapter {
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
     /// Set while several queries share `snapshot`: the tables that they may read.
     shared_tables: Mutex<Option<Vec<TableId>>>,
+    avoids_lock_waits: AtomicBool,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
     last_timeout: LastTimeout,
@@ -130,8 +131,11 @@ impl ClusterAdapter {
         work: impl FnOnce(&Statement) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (key, last_timeout) = (self.statement_key()?, self.last_timeout());
-        crate::bridge::on_tx_fiber(move || work(&key.statement()?).inspect_err(|error| last_timeout.record(error)))
-            .await
+        let waits = !self.avoids_lock_waits.load(Ordering::Relaxed);
+        crate::bridge::on_tx_fiber(move || {
+            work(&key.statement()?.with_lock_waits(waits)).inspect_err(|error| last_timeout.record(error))
+        })
+        .await
     }
 
     fn role(&self) -> RoleId {

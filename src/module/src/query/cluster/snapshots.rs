@@ -83,6 +83,11 @@ impl ClusterAdapter {
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
+    pub(super) fn has_shared_snapshot(&self) -> bool {
+        self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+            && self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
     pub(super) async fn pin_snapshot(&self, mut reads: QueryReads, deadline: Instant) -> Result<()> {
         let shared = self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_shared = shared.is_some();

@@ -21,9 +21,13 @@ impl DataWriter for ClusterAdapter {
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, WRITES)?;
         let has_generated_values = self.has_generated_values.load(Ordering::Relaxed);
-        let (table, once) = (Arc::clone(table), self.once.clone());
+        let (table, once, keeps_snapshot) = (Arc::clone(table), self.once.clone(), self.has_shared_snapshot());
         self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
+            // A write that commits by itself ends the statement's snapshot on its master, even if it fails.
+            if keeps_snapshot && !table.is_global() {
+                statement.open(deadline)?;
+            }
             if once.is_some() && has_generated_values && !crate::host::logical_clock::is_shared() {
                 check_repeatable(&table, &changes)?;
             }
@@ -58,6 +62,10 @@ impl DataWriter for ClusterAdapter {
     async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>> {
         self.admission.check(request.table.id, Rights::ALL)?;
         self.in_statement(move |statement| statement.lock_rows(&request, shortly_before(deadline))).await
+    }
+
+    fn avoid_lock_waits(&self, avoids: bool) {
+        self.avoids_lock_waits.store(avoids, Ordering::Relaxed);
     }
 
     async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()> {

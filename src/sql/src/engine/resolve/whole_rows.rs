@@ -57,7 +57,8 @@ fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
     };
     let (mut pieces, mut required) = (Vec::new(), None);
     for (at, Column { name, expr }) in relation.columns.iter().enumerate() {
-        if stored.get(at).is_some_and(|column| column.hidden) {
+        // In a recheck, a subquery stands for that table.
+        if stored.get(at).map_or_else(|| model::table::is_hidden_name(name), |column| column.hidden) {
             continue;
         }
         if required.is_none() && stored.get(at).is_some_and(|column| !column.nullable) {

@@ -9,6 +9,8 @@
 //! 3. The change arrives with the old value 10, so the write only locks the row, and returns `Conflict`.
 //! 4. The statement runs again for the same rows (`attempts`), reads 20 and writes 21.
 //!
+//! In a statement that also reads other rows, `exec::recheck` takes the place of step 4.
+//!
 //! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
 //! computed before the write, so an error in it changes nothing.
 
@@ -35,7 +37,7 @@ pub(super) use insert::{InsertRows, arbiters, plain_change};
 pub(super) use parts::PendingWrites;
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
-pub(super) use select::{keep_first_of_each, query_of};
+pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 
 use crate::cluster::{Cluster, RowChange};
 use crate::front::expand::{nextval, views};

@@ -4,15 +4,17 @@ use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::rekey;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{Attempts, DmlExecution, PendingWrites, WritePlan, default_expression};
+use crate::front::dml::{Attempts, DmlExecution, PendingWrites, WritePlan, coerce_to_column, default_expression};
 use crate::front::expand::views;
+use crate::front::locking::table_references;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::parse::template::parse_query_template;
+use crate::front::queries::QueryEngine;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::syntax::Name;
 use crate::syntax::fold_case;
-use crate::syntax::parts::quoted;
+use crate::syntax::parts::{self, quoted};
 use crate::syntax::position::error_at;
 use crate::syntax::time_zone::assigned;
 use crate::syntax::whole_rows::takes_row_as_json;
@@ -25,6 +27,9 @@ use sqlparser::ast::{
 };
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+
+/// The number of rows that are looked up by key at once.
+const LOOKUP_ROWS: usize = 1_000;
 
 /// The query of an UPDATE or DELETE, and the layout of its result rows.
 pub(in crate::front) struct TargetRowsQuery {
@@ -92,15 +97,62 @@ impl DmlExecution<'_> {
     ) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let selected = self.target_rows_query(statement, &*schema)?;
+        let mut rows = self.target_rows(&selected, selected.query.clone(), earlier).await?;
+        attempts.restrict(&selected.table, &mut rows);
+        self.plan_changes(&selected, rows).await
+    }
+
+    /// Runs a query with the columns of `selected`, and returns one row for each row to change.
+    pub(in crate::front) async fn target_rows(
+        &self,
+        selected: &TargetRowsQuery,
+        query: Box<Query>,
+        earlier: Option<&PendingWrites>,
+    ) -> Result<Vec<Vec<Value>>> {
         self.catch_up(&selected.table).await?;
-        let mut rows = self.rows(selected.query.clone(), selected.width()).await?;
+        let mut rows = self.rows(query, selected.width()).await?;
         if let Some(earlier) = earlier {
             rows = earlier.unchanged_rows(&selected.table, rows)?;
         }
         if selected.is_joined {
             keep_first_of_each(&selected.table, &mut rows);
         }
-        attempts.restrict(&selected.table, &mut rows);
+        Ok(rows)
+    }
+
+    /// Removes the target rows that were deleted or changed since they were read. Returns the newest versions of the
+    /// changed ones, with all columns.
+    pub(in crate::front) async fn take_changed_rows(
+        &self,
+        TargetRowsQuery { table, columns, .. }: &TargetRowsQuery,
+        rows: &mut Vec<Vec<Value>>,
+    ) -> Result<Vec<Vec<Value>>> {
+        let stored = |positions: &[usize], values: &[Value]| -> Result<Vec<Value>> {
+            positions.iter().zip(values).map(|(at, value)| coerce_to_column(table, *at, value.clone())).collect()
+        };
+        let mut changed = Vec::new();
+        self.catch_up(table).await?;
+        for chunk in std::mem::take(rows).chunks_mut(LOOKUP_ROWS) {
+            let keys = chunk.iter().map(|row| stored(&table.primary_key, row)).collect::<Result<_>>()?;
+            let found = self.cluster.rows(table, keys, self.deadline).await?;
+            for (row, newest) in chunk.iter_mut().zip(found) {
+                let Some(newest) = newest else { continue };
+                let read = stored(&columns.read, &row[table.primary_key.len()..])?;
+                match columns.read.iter().map(|at| &newest[*at]).eq(&read) {
+                    true => rows.push(std::mem::take(row)),
+                    false => changed.push(newest),
+                }
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Turns target rows into changes, and computes RETURNING.
+    pub(in crate::front) async fn plan_changes(
+        &self,
+        selected: &TargetRowsQuery,
+        mut rows: Vec<Vec<Value>>,
+    ) -> Result<WritePlan> {
         for &place in &selected.defaults {
             let Some(column) = selected.columns.set.as_ref().and_then(|set| set.get(place)) else { continue };
             let values = self.defaults(&selected.table, *column, rows.len()).await?;
@@ -119,7 +171,7 @@ impl DmlExecution<'_> {
             Some(returning) => Some(self.compute_returning(returning, &after).await?),
             None => None,
         };
-        Ok(WritePlan { table: selected.table, changes, returned, looked_for_keys: false })
+        Ok(WritePlan { table: Arc::clone(&selected.table), changes, returned, looked_for_keys: false })
     }
 
     /// Builds the query that finds the rows that an UPDATE or a DELETE changes.
@@ -183,6 +235,18 @@ impl DmlExecution<'_> {
 }
 
 impl TargetRowsQuery {
+    /// Whether the query cannot just run again after a wait: it reads other rows, or picks at random. Subqueries of SET
+    /// on the table itself do not count, so that `SET n = (SELECT max(n) FROM t) + 1` builds on the newest rows.
+    pub fn needs_recheck(&self, engine: &dyn QueryEngine) -> Result<bool> {
+        let (tables, condition) =
+            (table_references(&self.query)?, parts::select(Vec::new(), Vec::new(), self.selection.clone()));
+        let chooses_by_other_rows = self.is_joined || !table_references(&condition)?.is_empty();
+        if tables.windows(2).any(|pair| chooses_by_other_rows || pair[0] != pair[1]) {
+            return Ok(true);
+        }
+        Ok(self.selection.is_some() && engine.is_nondeterministic(&condition)?)
+    }
+
     fn width(&self) -> usize {
         self.columns.width(&self.table)
     }

@@ -114,13 +114,18 @@ impl Execution<'_> {
         Ok(result)
     }
 
-    fn is_nondeterministic(&self, query: &Query) -> Result<bool> {
+    pub(super) fn is_nondeterministic(&self, query: &Query) -> Result<bool> {
         self.executor.engine.is_nondeterministic(&*self.bind_for_explain(query, &*self.cluster.schema())?)
     }
 
     /// Runs a query, and returns one with the same columns that has its rows, or those of `returned`, as literals.
     /// Adds their size to `bytes`.
-    async fn materialize(&self, query: &Query, returned: Option<RowSet>, bytes: &mut usize) -> Result<Box<Query>> {
+    pub(super) async fn materialize(
+        &self,
+        query: &Query,
+        returned: Option<RowSet>,
+        bytes: &mut usize,
+    ) -> Result<Box<Query>> {
         let (engine, query) = (&self.executor.engine, self.bind_query(query).await?);
         let rows_max = self.executor.limits.change.rows_max;
         let request = QueryRequest { rows_max, ..self.query_request(query.clone()) };
@@ -169,7 +174,7 @@ impl Execution<'_> {
 }
 
 /// Returns the tables that a statement uses, also through views and functions.
-fn tables_of(statement: &Statement, schema: &dyn Schema) -> Result<Vec<TableId>> {
+pub(super) fn tables_of(statement: &Statement, schema: &dyn Schema) -> Result<Vec<TableId>> {
     let mut left: Vec<PrivilegeTarget> = required_rights(statement, schema)?.into_iter().map(|need| need.on).collect();
     let (mut relations, mut routines, mut tables) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     while let Some(target) = left.pop() {

@@ -1,5 +1,6 @@
 //! Runs locking clauses on a worker thread: in a query, in its subqueries, and those that a transaction implies.
 
+use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor};
 use crate::cluster::{LockRequest, Schema};
 use crate::front::expand::shadowing;
@@ -17,6 +18,14 @@ use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::{Code, Error, LockMode, LockWait, Result, Value, text};
 use sqlparser::ast::{Expr, Query};
+
+/// What a locking query does about rows that have changed since it read them.
+#[derive(Clone, Copy, PartialEq)]
+enum OnChange {
+    RunAgain,
+    Fail,
+    Recheck,
+}
 
 impl Executor {
     /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
@@ -78,23 +87,56 @@ impl Execution<'_> {
 
     /// Runs a query that has locking clauses, and none in its subqueries.
     pub(super) async fn run_locking_query(&self, query: &Query) -> Result<RowSet> {
-        let query = self.locking_query(query)?;
+        let rewritten = self.locking_query(query)?;
+        if rewritten.needs_recheck {
+            let statement = Statement::Query(Box::new(query.clone()));
+            let without_waits = Box::pin(self.drive_locking(&rewritten, OnChange::Fail));
+            let in_snapshot = Box::pin(async {
+                let mut rewritten = self.locking_query(query)?;
+                self.materialize_subqueries(&mut rewritten.query).await?;
+                self.drive_locking(&rewritten, OnChange::Recheck).await
+            });
+            if let Some(set) = self.with_snapshot_if_contended(&statement, without_waits, in_snapshot).await? {
+                return Ok(set);
+            }
+        }
+        self.drive_locking(&rewritten, OnChange::RunAgain).await
+    }
+
+    async fn drive_locking(&self, query: &LockingQuery, on_change: OnChange) -> Result<RowSet> {
         let (limit, offset) =
             (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
         let (mut locking, mut step) =
             Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
+        if on_change != OnChange::RunAgain {
+            locking.use_rechecks();
+        }
         loop {
             step = match step {
                 Step::Query(limit) => {
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
-                    match self.execute_query(self.bind_query(&query.with_limit(limit)).await?).await? {
-                        StatementResult::Rows(set) => locking.on_rows(set)?,
-                        _ => return Err(Error::internal("a query returned no rows")),
+                    locking.on_rows(self.rows_of(&query.with_limit(limit)).await?)?
+                }
+                Step::Recheck(_) if on_change == OnChange::Fail => {
+                    return Err(Error::new(Code::Conflict, "a row changed before it was locked"));
+                }
+                Step::Recheck(rows) => {
+                    let mut recheck = query.with_limit(None);
+                    for (target, rows) in query.targets.iter().zip(&rows) {
+                        replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;
                     }
+                    locking.on_rechecked(&self.rows_of(&recheck).await?)?
                 }
                 Step::Lock(request) => locking.on_locks(self.cluster.lock_rows(request, self.deadline).await?)?,
                 Step::Done(set) => return Ok(set),
             };
+        }
+    }
+
+    async fn rows_of(&self, query: &Query) -> Result<RowSet> {
+        match self.execute_query(self.bind_query(query).await?).await? {
+            StatementResult::Rows(set) => Ok(set),
+            _ => Err(Error::internal("a query returned no rows")),
         }
     }
 

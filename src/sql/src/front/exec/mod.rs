@@ -10,6 +10,7 @@ mod locking;
 mod no_effect;
 mod placement;
 mod prepare;
+mod recheck;
 mod routine;
 mod row_arrays;
 pub(crate) mod schema;
@@ -305,8 +306,7 @@ impl Execution<'_> {
                     .ok_or_else(|| Error::internal("a statement has no result"))
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-                let DmlResult { count, returned } =
-                    self.dml_execution(statement).run(statement, &self.context.began_writing, check).await?;
+                let DmlResult { count, returned } = self.run_change(statement, check).await?;
                 Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
             }
             Statement::Compound(compound) => Box::pin(self.run_compound(statement, compound, check)).await,

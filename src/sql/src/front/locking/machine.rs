@@ -1,8 +1,10 @@
 //! The steps of a locking query: reads candidates, and locks them in order until enough rows are held.
 //!
 //! A row may change between the read and the lock. The query then runs again, and sees the held rows as they will stay.
-//! Those that still match keep their places, as in PostgreSQL.
+//! Those that still match keep their places, as in PostgreSQL. A query that keeps its snapshot runs again only for the
+//! changed rows (`rechecks`).
 
+use super::rechecks::{Rechecks, RowId, TargetRows};
 use super::targets::Target;
 use crate::cluster::{LockRequest, RowLock};
 use crate::result::{ResultColumns, RowSet};
@@ -24,16 +26,15 @@ pub enum Step {
     Query(Option<usize>),
     /// Lock the rows, and call `on_locks`.
     Lock(LockRequest),
+    /// Run the rewritten query without LIMIT on these rows in place of its targets, and call `on_rechecked`.
+    Recheck(TargetRows),
     Done(RowSet),
 }
 
-/// The index of a target, and the encoded primary key of one of its rows.
-type RowId = (usize, Vec<u8>);
-
 /// A row of the query.
 struct Candidate {
-    /// Its place in the order in which rows were first seen.
-    rank: usize,
+    /// The keys of its rows, and the number of earlier candidates with the same keys.
+    identity: (Vec<u8>, usize),
     /// The bytes of the user's columns.
     output: Range<usize>,
     /// For each target, its row and the values of `Target::columns`.
@@ -53,7 +54,7 @@ pub struct Locking {
     columns: ResultColumns,
     bytes: Vec<u8>,
     candidates: Vec<Candidate>,
-    /// The ranks of candidates, by their keys and the number of earlier candidates with the same keys.
+    /// The places of candidates in the order in which they were first seen, by their identities.
     ranks: HashMap<(Vec<u8>, usize), usize>,
     /// Whether a result had all matching rows. Rows that match only later are then no candidates.
     is_complete: bool,
@@ -61,6 +62,7 @@ pub struct Locking {
     is_held: HashMap<RowId, bool>,
     /// Whether a held row differs from what the last query read.
     is_stale: bool,
+    rechecks: Option<Rechecks>,
     /// The target and the candidates of the request in progress.
     requested: (usize, Vec<usize>),
 }
@@ -83,6 +85,7 @@ impl Locking {
             is_complete: false,
             is_held: HashMap::default(),
             is_stale: false,
+            rechecks: None,
             requested: (0, Vec::new()),
         };
         let step = locking.query();
@@ -93,12 +96,17 @@ impl Locking {
         Step::Query(self.window.map(|window| window.min(i64::MAX as usize)))
     }
 
-    /// Errors: `Internal` for rows that are not those of the rewritten query.
-    pub fn on_rows(&mut self, set: RowSet) -> Result<Step> {
+    /// Makes changed rows lead to `Step::Recheck` instead of another `Step::Query`.
+    pub fn use_rechecks(&mut self) {
+        self.rechecks = Some(Rechecks::default());
+    }
+
+    /// Returns the rows of the rewritten query, and the number of the user's columns.
+    fn read_candidates(&self, set: &RowSet) -> Result<(Vec<Candidate>, usize)> {
         let added: usize = self.targets.iter().map(|target| target.columns.len()).sum();
         let width = set.columns.len().checked_sub(added).ok_or_else(|| Error::internal("the query lacks keys"))?;
         let (mut reader, mut repeats) = (Reader::new(&set.rows), HashMap::default());
-        self.candidates.clear();
+        let mut candidates = Vec::with_capacity(set.count);
         for _ in 0..set.count {
             reader.array_len()?;
             let start = set.rows.len() - reader.rest().len();
@@ -108,15 +116,32 @@ impl Locking {
             let rows = rows.collect::<Result<Vec<_>>>()?;
             let keys: Vec<u8> = rows.iter().flat_map(|((_, key), _)| key).copied().collect();
             let repeat = *repeats.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
-            let (identity, next) = ((keys, repeat), self.ranks.len());
-            if !self.is_complete || self.ranks.contains_key(&identity) {
-                self.candidates.push(Candidate { rank: *self.ranks.entry(identity).or_insert(next), output, rows });
-            }
+            candidates.push(Candidate { identity: (keys, repeat), output, rows });
         }
-        self.candidates.sort_by_key(|candidate| candidate.rank);
+        Ok((candidates, width))
+    }
+
+    /// Errors: `Internal` for rows that are not those of the rewritten query.
+    pub fn on_rows(&mut self, set: RowSet) -> Result<Step> {
+        let (mut candidates, width) = self.read_candidates(&set)?;
+        candidates.retain(|candidate| !self.is_complete || self.ranks.contains_key(&candidate.identity));
+        for candidate in &candidates {
+            let next = self.ranks.len();
+            self.ranks.entry(candidate.identity.clone()).or_insert(next);
+        }
+        candidates.sort_by_cached_key(|candidate| self.ranks.get(&candidate.identity).copied());
+        self.candidates = candidates;
         self.is_complete |= self.window.is_none_or(|window| set.count < window);
         self.is_stale = false;
         (self.columns, self.bytes) = (set.columns[..width].iter().cloned().collect(), set.rows);
+        Ok(self.next())
+    }
+
+    /// Errors: as `on_rows`.
+    pub fn on_rechecked(&mut self, set: &RowSet) -> Result<Step> {
+        for Candidate { identity: (keys, _), output, .. } in self.read_candidates(set)?.0 {
+            self.rechecks.get_or_insert_default().on_row(keys, &set.rows[output]);
+        }
         Ok(self.next())
     }
 
@@ -128,23 +153,41 @@ impl Locking {
         let (target, requested) = std::mem::take(&mut self.requested);
         for (at, lock) in requested.into_iter().zip(locks) {
             let (id, read) = &self.candidates[at].rows[target];
-            if let RowLock::Locked(row) = &lock {
+            self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));
+            if let RowLock::Locked(row) = lock {
                 let target = &self.targets[target];
                 let mut columns = target.columns.iter().zip(read).filter(|(column, _)| target.protects(**column));
-                self.is_stale |= columns.any(|(column, value)| row.get(*column) != Some(value));
+                let is_changed = columns.any(|(column, value)| row.get(*column) != Some(value));
+                match &mut self.rechecks {
+                    Some(rechecks) => rechecks.on_lock(id.clone(), row, is_changed),
+                    None => self.is_stale |= is_changed,
+                }
             }
-            self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));
         }
         Ok(self.next())
     }
 
+    /// The user's columns of a candidate; None if it cannot be locked, or no longer matches.
+    fn output(&self, at: usize) -> Option<&[u8]> {
+        let Candidate { identity: (keys, repeat), output, rows } = &self.candidates[at];
+        if rows.iter().any(|(id, _)| self.is_held.get(id) == Some(&false)) {
+            return None;
+        }
+        match self.rechecks.as_ref().and_then(|rechecks| rechecks.outputs(keys)) {
+            Some(outputs) => outputs.get(*repeat).map(Vec::as_slice),
+            None => Some(&self.bytes[output.clone()]),
+        }
+    }
+
     fn next(&mut self) -> Step {
-        let is_available =
-            |at: &usize| self.candidates[*at].rows.iter().all(|(id, _)| self.is_held.get(id) != Some(&false));
-        let available: Vec<usize> = (0..self.candidates.len()).filter(is_available).collect();
+        let available: Vec<usize> = (0..self.candidates.len()).filter(|at| self.output(*at).is_some()).collect();
         let (wanted, spare) = available.split_at(self.needed.min(available.len()));
         if let Some(request) = (0..self.targets.len()).find_map(|target| self.request(target, wanted, spare)) {
             return Step::Lock(request);
+        }
+        let held = wanted.iter().map(|at| &self.candidates[*at]).map(|it| (&it.identity.0, &it.rows[..]));
+        if let Some(rows) = self.rechecks.as_mut().and_then(|rechecks| rechecks.begin(held, self.targets.len())) {
+            return Step::Recheck(rows);
         }
         if self.is_stale {
             // The number of candidates is known to be small, but rows that have come to match must not displace them.
@@ -157,9 +200,9 @@ impl Locking {
             return self.query();
         }
         let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
-        for at in wanted.iter().skip(self.offset) {
+        for output in wanted.iter().skip(self.offset).filter_map(|at| self.output(*at)) {
             write_array_len(&mut set.rows, set.columns.len());
-            set.rows.extend_from_slice(&self.bytes[self.candidates[*at].output.clone()]);
+            set.rows.extend_from_slice(output);
             set.count += 1;
         }
         Step::Done(set)

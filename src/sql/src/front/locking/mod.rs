@@ -6,6 +6,7 @@
 
 mod keys;
 mod machine;
+mod rechecks;
 mod rewrite;
 mod subquery;
 mod targets;
@@ -14,7 +15,7 @@ mod text;
 pub use crate::syntax::locks::may_have_locks;
 pub(super) use keys::fixed_keys;
 pub use machine::{Locking, Step};
-pub(super) use rewrite::{LockingQuery, row_count};
+pub(super) use rewrite::{LockingQuery, row_count, table_references};
 pub(super) use subquery::{FirstLocking, ReplaceWithRows, StripLocks};
 pub use targets::Target;
 pub(super) use targets::locked_tables;

@@ -2,13 +2,14 @@
 
 use super::targets::{Target, locked_tables};
 use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
+use crate::front::expand::views::walk_tables;
 use crate::front::names::NameResolver;
 use crate::front::queries::QueryEngine;
 use crate::syntax::locks::Lock;
 use crate::syntax::parts::{self, quoted};
 use crate::syntax::{fold_case, has_only_body};
 use generics::walk::{self, ReadingVisitor};
-use model::{Code, ColumnType, Error, Result, Value, text};
+use model::{Code, ColumnType, Error, LockWait, Result, Value, text};
 use sqlparser::ast::{
     Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, LimitClause, ObjectName, Query,
     Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, TableWithJoins,
@@ -18,8 +19,10 @@ use std::sync::Arc;
 
 pub(in crate::front) struct LockingQuery {
     /// The query without locking clauses, LIMIT and OFFSET. Its last columns are those of the targets.
-    query: Box<Query>,
+    pub query: Box<Query>,
     pub targets: Arc<[Target]>,
+    /// Whether it may wait, and reads other rows, which must stay as they were before the wait.
+    pub needs_recheck: bool,
     pub limit: Option<Expr>,
     pub offset: Option<Expr>,
 }
@@ -33,7 +36,8 @@ impl LockingQuery {
         {
             query.body = inner.body.clone();
         }
-        let mut usage = Usage { engine, depth: 0, names: BTreeSet::new(), reads_all: false, refused: None };
+        let mut usage =
+            Usage { engine, depth: 0, has_subquery: false, names: BTreeSet::new(), reads_all: false, refused: None };
         walk::read(&query, &mut usage)?;
         if let (Some(what), Some(clause)) = (refused_clause(&query).or(usage.refused), query.locks.first()) {
             let message = format!("{} is not allowed with {what}", Lock::new(clause)?.title());
@@ -42,6 +46,9 @@ impl LockingQuery {
         let mut targets = locked_tables(&query, names)?;
         query.locks.clear();
         let (limit, offset) = take_limit(&mut query);
+        // Both sides of a plain self-join see the newest rows.
+        let needs_recheck = targets.iter().any(|target| target.wait == LockWait::Wait)
+            && table_references(&query)?.windows(2).any(|pair| usage.has_subquery || pair[0] != pair[1]);
         let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("expected a SELECT")) };
         let mut added = Vec::new();
         for Target { table, qualifier, columns, .. } in &mut targets {
@@ -53,7 +60,7 @@ impl LockingQuery {
         targets.iter().filter(|target| target.has_hidden_key()).try_for_each(|target| reveal_key(select, target))?;
         let item = |(at, expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("pico$lock{at}")) };
         select.projection.extend(added.into_iter().enumerate().map(item));
-        Ok(Self { query, targets: targets.into(), limit, offset })
+        Ok(Self { query, targets: targets.into(), needs_recheck, limit, offset })
     }
 
     pub fn is_ordered(&self) -> bool {
@@ -71,6 +78,16 @@ impl Target {
     pub(super) fn has_hidden_key(&self) -> bool {
         self.table.primary_key.iter().any(|at| self.table.columns[*at].hidden)
     }
+}
+
+/// The tables and views of a query, once for each time that it names them.
+pub(in crate::front) fn table_references(query: &Query) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    walk_tables(&mut query.clone(), |_, name| {
+        names.push(name);
+        Ok(())
+    })?;
+    Ok(names)
 }
 
 /// Converts the value of LIMIT or OFFSET; None for NULL.
@@ -114,6 +131,7 @@ fn refused_clause(query: &Query) -> Option<&'static str> {
 struct Usage<'e> {
     engine: &'e dyn QueryEngine,
     depth: usize,
+    has_subquery: bool,
     names: BTreeSet<String>,
     /// Whether it may read columns without naming them in an expression, as `*` and joins with USING do.
     reads_all: bool,
@@ -122,6 +140,7 @@ struct Usage<'e> {
 
 impl ReadingVisitor for Usage<'_> {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
+        self.has_subquery |= self.depth > 0;
         self.depth += 1;
         Ok(())
     }

@@ -22,6 +22,8 @@ pub struct LockingText {
     /// The rewritten query. If the statement has a LIMIT, this has one too, as its last parameter.
     pub text: String,
     pub targets: Arc<[Target]>,
+    /// Whether only a worker thread can wait for its locks, because it must keep its snapshot meanwhile.
+    pub needs_recheck: bool,
     is_ordered: bool,
     params_count: usize,
     /// For each other parameter of `text`, its position among those of the statement.
@@ -71,6 +73,7 @@ impl LockingText {
         Some(Self {
             text,
             targets: Arc::clone(&query.targets),
+            needs_recheck: query.needs_recheck,
             is_ordered: query.is_ordered(),
             params_count,
             positions: renumber.0,

@@ -149,8 +149,16 @@ impl Compiler<'_> {
         let returning = target.returning.as_ref().map(|returning| self.returning(returning)).transpose()?;
         // An error in RETURNING must leave the rows unchanged, so the router computes it before they are written.
         let is_one_step = !target.is_joined && returning.as_ref().is_none_or(|returning| returning.computed.is_none());
+        let needs_recheck = target.needs_recheck(self.dml.engine)?;
         let (plan, _) = self.plan(target.query, is_one_step.then(|| (target.table.id, target.columns.clone())))?;
-        Ok(Change { table: target.table, plan, columns: target.columns, is_joined: target.is_joined, returning })
+        Ok(Change {
+            table: target.table,
+            plan,
+            columns: target.columns,
+            is_joined: target.is_joined,
+            needs_recheck,
+            returning,
+        })
     }
 
     fn returning(&self, returning: &dml::Returning) -> Result<Returning> {

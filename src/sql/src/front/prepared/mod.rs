@@ -65,6 +65,7 @@ struct Change {
     columns: ChangeColumns,
     /// Whether a join with other tables may return the same row more than once.
     is_joined: bool,
+    needs_recheck: bool,
     returning: Option<Returning>,
 }
 
@@ -103,6 +104,11 @@ impl Prepared {
             Action::Change(change) => Some(&change.table),
             Action::Insert(insert) => Some(&insert.table),
         }
+    }
+
+    /// Whether only DataFusion can wait for the statement's locks, because it must keep its snapshot meanwhile.
+    pub fn needs_recheck(&self) -> bool {
+        matches!(&self.action, Action::Change(change) if change.needs_recheck)
     }
 
     /// The tables that the statement reads.

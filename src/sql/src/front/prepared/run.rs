@@ -84,7 +84,8 @@ impl Change {
         if self.is_joined {
             keep_first_of_each(&self.table, &mut rows);
         }
-        if handled == Changes::NotApplied {
+        // A statement that would need a recheck never waits here, so each of its passes can count as the first.
+        if handled == Changes::NotApplied && !self.needs_recheck {
             attempts.restrict(&self.table, &mut rows);
         }
         let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::of_assignment));

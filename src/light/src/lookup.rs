@@ -35,6 +35,7 @@ impl KeyLookup {
             uncorrelated: Vec::new(),
             relation: rows.filter(Expr::all(columns.iter().enumerate().map(equality).collect())),
             outputs: all.map(slot_of).collect(),
+            output_types: table.columns.iter().map(|column| Some(column.ty)).collect(),
             changes: None,
         })?;
         Ok(Self { table: Arc::clone(table), columns: columns.to_vec(), plan })

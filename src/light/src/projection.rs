@@ -1,13 +1,15 @@
 //! Expressions over one row that is already in memory, such as those of RETURNING and ON CONFLICT DO UPDATE.
 
 use crate::{Budget, Expr, Outcome};
-use model::Value;
+use model::{ColumnType, Value};
 
 /// A condition and a list of expressions. Their frame has the statement's arguments, followed by the row.
 #[derive(Debug)]
 pub struct Projection {
     pub condition: Expr,
     pub values: Vec<Expr>,
+    /// For each value, the type of a column that can store it, if there is one.
+    pub types: Vec<Option<ColumnType>>,
 }
 
 impl Projection {

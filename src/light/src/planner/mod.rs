@@ -16,7 +16,7 @@ use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, Sort};
 use crate::relation::{JoinKind, RowRange, SortKey};
 use crate::{Expr, Relation, Slot};
 use crud::change::ChangeColumns;
-use model::{Code, Error, Result, Table, TableId, Value};
+use model::{Code, ColumnType, Error, Result, Table, TableId, Value};
 use std::sync::Arc;
 
 /// The maximum number of operators that are planned, counting each alternative.
@@ -34,6 +34,8 @@ pub struct Query {
     pub uncorrelated: Vec<(Relation, JoinKind)>,
     pub relation: Relation,
     pub outputs: Vec<Slot>,
+    /// For each output, the type of a column that can store it, if there is one.
+    pub output_types: Vec<Option<ColumnType>>,
     /// Set if a storage may apply the rows as changes to this table.
     pub changes: Option<(TableId, ChangeColumns)>,
 }

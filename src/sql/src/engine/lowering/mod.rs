@@ -15,13 +15,14 @@ pub mod standalone;
 pub use kernel::load as load_kernel;
 
 use crate::engine::errors::from_datafusion_error;
+use crate::engine::types::stored_type;
 use crate::syntax::parameter::Parameters;
 use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::LogicalPlan;
 use light::planner::{Query, unsupported};
 use light::relation::JoinKind;
 use light::{Expr, Projection, Relation, Slot};
-use model::Result;
+use model::{ColumnType, Result};
 
 /// The columns that expressions can read, and their slots.
 #[derive(Clone)]
@@ -65,7 +66,8 @@ pub fn query(plan: &LogicalPlan, parameters: &Parameters) -> Result<Query> {
     let (relation, scope) = lowering.relation(plan, true)?;
     let Lowering { slot_count, uncorrelated, expr_bytes, .. } = lowering;
     let argument_count = parameters.types.len();
-    Ok(Query { argument_count, slot_count, expr_bytes, uncorrelated, relation, outputs: scope.slots, changes: None })
+    let (outputs, output_types) = (scope.slots, stored_types(plan));
+    Ok(Query { argument_count, slot_count, expr_bytes, uncorrelated, relation, outputs, output_types, changes: None })
 }
 
 /// Lowers the select list and the WHERE clause of a query. The columns of its FROM clause stand for the input row.
@@ -87,7 +89,11 @@ pub fn projection(plan: &LogicalPlan, parameters: &Parameters) -> Result<Project
     if !lowering.pending.is_empty() || !lowering.uncorrelated.is_empty() {
         return Err(unsupported("it has a subquery in RETURNING or ON CONFLICT"));
     }
-    Ok(Projection { condition, values })
+    Ok(Projection { condition, values, types: stored_types(plan) })
+}
+
+fn stored_types(plan: &LogicalPlan) -> Vec<Option<ColumnType>> {
+    plan.schema().fields().iter().map(|field| stored_type(field)).collect()
 }
 
 impl Scope {

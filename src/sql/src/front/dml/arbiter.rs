@@ -152,8 +152,8 @@ impl DmlExecution<'_> {
         for chunk in rows.chunks(CHUNK_ROWS) {
             let first = found.len();
             found.resize(first + chunk.len(), None);
-            let width = table.columns.len() + 1;
-            for mut row in self.rows(lookup(table, arbiter, chunk)?, width).await? {
+            let unassigned = vec![None; table.columns.len() + 1];
+            for mut row in self.rows(lookup(table, arbiter, chunk)?, &unassigned).await? {
                 let values = row.split_off(1);
                 let old = values.into_iter().enumerate().map(|(at, value)| coerce_to_column(table, at, value));
                 let Some(Value::Integer(number)) = row.first() else {

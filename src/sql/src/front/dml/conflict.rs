@@ -8,7 +8,7 @@ use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{columns_read, computed_defaults, query_of, reject_primary_key_assignment};
-use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation};
+use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::Assignment;
@@ -124,7 +124,7 @@ impl DmlExecution<'_> {
             }
         }
         for chunk in pairs.chunks(CHUNK_ROWS) {
-            let mut new = self.new_values(table, qualifier, &update.values, update.selection.as_ref(), chunk).await?;
+            let mut new = self.new_values(table, qualifier, update, chunk).await?;
             for &place in &update.defaults {
                 let defaults = self.defaults(table, update.set[place], new.len()).await?;
                 new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
@@ -142,8 +142,7 @@ impl DmlExecution<'_> {
         &self,
         table: &Table,
         qualifier: &str,
-        values: &[Expr],
-        selection: Option<&Expr>,
+        ConflictUpdate { set, values, selection, .. }: &ConflictUpdate,
         pairs: &[Pair],
     ) -> Result<Vec<(usize, Vec<Value>)>> {
         let old = literal_rows::relation(table, qualifier, pairs.iter().map(|pair| &pair.old[..]))?;
@@ -156,13 +155,12 @@ impl DmlExecution<'_> {
             condition = both(condition, BinaryOperator::And, selection);
         }
         let items: Vec<Expr> = std::iter::once(number(qualifier)).chain(values.iter().cloned()).collect();
-        let width = items.len();
         let query = query_of(items, vec![old, excluded], Some(condition))?;
         let split = |mut row: Vec<Value>| match row.remove(0) {
             Value::Integer(number) => Ok((number as usize, row)),
             other => Err(Error::internal(format!("the row number {other} is not an integer"))),
         };
-        self.rows(query, width).await?.into_iter().map(split).collect()
+        self.rows(query, &target_types(table, 1, set)).await?.into_iter().map(split).collect()
     }
 }
 

@@ -4,7 +4,7 @@ use crate::cluster::{RowChange, Schema};
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::returning::Returning;
 use crate::front::dml::values::{GivenRow, ValuesLayout};
-use crate::front::dml::{ConflictUpdate, DmlExecution, WritePlan, apply_time_zone};
+use crate::front::dml::{ConflictUpdate, DmlExecution, WritePlan, apply_time_zone, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
@@ -38,7 +38,7 @@ impl DmlExecution<'_> {
         let qualifier = insert.alias.as_ref().unwrap_or(&insert.table).text.clone();
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
-        let mut given = self.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        let mut given = self.evaluate_rows(insert, &table, &inserted.columns, inserted.rows).await?;
         apply_time_zone(&table, &inserted.columns, &mut given, self.zone)?;
         let rows = self.fill_defaults(&table, &inserted.columns, given).await?;
         let arbiters = arbiters(insert, &table, &NameResolver { schema: &*schema, text: self.text })?;
@@ -68,22 +68,24 @@ impl DmlExecution<'_> {
         Ok(WritePlan { table, changes, returned, looked_for_keys: looks_for_keys })
     }
 
-    /// Evaluates the rows that the statement supplies, for `width` columns.
+    /// Evaluates the rows that the statement supplies, for these columns.
     pub(in crate::front) async fn evaluate_rows(
         &self,
         insert: &Insert,
-        width: usize,
+        table: &Table,
+        columns: &[usize],
         rows: InsertRows,
     ) -> Result<Vec<GivenRow>> {
+        let targets = target_types(table, 0, columns);
         Ok(match rows {
             InsertRows::Constant(rows) => rows,
             InsertRows::Query { query, layout: Some(layout) } => {
-                layout.given_rows(self.rows(query, layout.width).await?)
+                layout.given_rows(self.rows(query, &layout.target_types(&targets)).await?)
             }
             InsertRows::Query { query, layout: None } => {
                 // Without a column list, the values of trailing columns may be omitted.
-                let least = if insert.columns.is_some() { width } else { 1 };
-                let rows = self.rows_of_widths(query, least..=width).await?;
+                let least = if insert.columns.is_some() { columns.len() } else { 1 };
+                let rows = self.rows_of_widths(query, least, &targets).await?;
                 let given = |(at, value): (usize, Value)| (!insert.default_positions.contains(&at)).then_some(value);
                 rows.into_iter().map(|row| row.into_iter().enumerate().map(given).collect()).collect()
             }

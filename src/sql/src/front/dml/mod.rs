@@ -17,6 +17,7 @@
 mod arbiter;
 mod attempts;
 pub mod bulk;
+mod casts;
 mod conflict;
 mod copy;
 mod defaults;
@@ -31,6 +32,7 @@ mod values;
 
 pub(super) use arbiter::Arbiter;
 pub use attempts::Attempts;
+pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, updated};
 pub(super) use defaults::{DefaultInputs, apply_time_zone, complete_rows, missing_defaults, sequence_of};
 pub(super) use insert::{InsertRows, arbiters, plain_change};
@@ -49,7 +51,6 @@ use crate::syntax::literal;
 pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
 use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -174,23 +175,30 @@ impl DmlExecution<'_> {
         }
     }
 
-    /// All rows of a query of `width` columns.
-    async fn rows(&self, query: Box<Query>, width: usize) -> Result<Vec<Vec<Value>>> {
-        self.rows_of_widths(query, width..=width).await
+    /// All rows of a query that has a column for each target.
+    async fn rows(&self, query: Box<Query>, targets: &TargetTypes) -> Result<Vec<Vec<Value>>> {
+        self.rows_of_widths(query, targets.len(), targets).await
     }
 
-    /// All rows of a query whose number of columns is in `widths`.
-    async fn rows_of_widths(&self, mut query: Box<Query>, widths: RangeInclusive<usize>) -> Result<Vec<Vec<Value>>> {
+    /// All rows of a query that has columns for at least `width_min` of the targets.
+    async fn rows_of_widths(
+        &self,
+        mut query: Box<Query>,
+        width_min: usize,
+        targets: &TargetTypes,
+    ) -> Result<Vec<Vec<Value>>> {
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema)?;
         nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
         let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
-        if !widths.contains(&found) {
-            return Err(wrong_width_error(found, *widths.end()));
+        if !(width_min..=targets.len()).contains(&found) {
+            return Err(wrong_width_error(found, targets.len()));
         }
         let (columns, mut rows) = (stream.columns().to_vec(), Vec::new());
+        let casts = SourceCasts::new(&stream.stored_types(), targets);
         while let Some(mut batch) = stream.next_values().await? {
+            batch.iter_mut().try_for_each(|row| casts.apply(row))?;
             batch.iter_mut().try_for_each(|row| restore_instants(row, &columns, self.zone))?;
             rows.extend(batch);
             self.check_row_count(rows.len())?;

@@ -4,7 +4,9 @@ use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::rekey;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{Attempts, DmlExecution, PendingWrites, WritePlan, coerce_to_column, default_expression};
+use crate::front::dml::{
+    Attempts, DmlExecution, PendingWrites, TargetTypes, WritePlan, coerce_to_column, default_expression, target_types,
+};
 use crate::front::expand::views;
 use crate::front::locking::table_references;
 use crate::front::names::NameResolver;
@@ -110,7 +112,7 @@ impl DmlExecution<'_> {
         earlier: Option<&PendingWrites>,
     ) -> Result<Vec<Vec<Value>>> {
         self.catch_up(&selected.table).await?;
-        let mut rows = self.rows(query, selected.width()).await?;
+        let mut rows = self.rows(query, &selected.target_types()).await?;
         if let Some(earlier) = earlier {
             rows = earlier.unchanged_rows(&selected.table, rows)?;
         }
@@ -247,8 +249,9 @@ impl TargetRowsQuery {
         Ok(self.selection.is_some() && engine.is_nondeterministic(&condition)?)
     }
 
-    fn width(&self) -> usize {
-        self.columns.width(&self.table)
+    pub fn target_types(&self) -> TargetTypes {
+        let set = self.columns.set.as_deref().unwrap_or_default();
+        target_types(&self.table, self.columns.width(&self.table) - set.len(), set)
     }
 }
 

@@ -4,6 +4,7 @@
 //! there. So each type of literal gets a column of its own, and so do all computed cells together:
 //! `(1), (2.5::float8), (3)` is evaluated as `(1, NULL), (NULL, 2.5::float8), (3, NULL)`.
 
+use crate::front::dml::TargetTypes;
 use crate::front::parse::template::parse_query_template;
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
@@ -17,7 +18,7 @@ pub(in crate::front) type GivenRow = Vec<Option<Value>>;
 /// The column of the query that has each value of each row; None for DEFAULT.
 pub(in crate::front) struct ValuesLayout {
     positions: Vec<Vec<Option<usize>>>,
-    pub(super) width: usize,
+    width: usize,
 }
 
 /// What the text of a cell says about its type.
@@ -81,6 +82,17 @@ impl ValuesLayout {
             values.rows.push(parens);
         }
         Ok(query)
+    }
+
+    /// The targets of the query's columns, given those of the INSERT.
+    pub(super) fn target_types(&self, of_insert: &TargetTypes) -> TargetTypes {
+        let mut targets = vec![None; self.width];
+        for (at, ty) in self.positions.iter().flat_map(|row| row.iter().zip(of_insert)) {
+            if let Some(at) = at {
+                targets[*at] = *ty;
+            }
+        }
+        targets
     }
 
     /// Converts the rows that the query has returned to those of the INSERT.

@@ -59,7 +59,7 @@ impl Execution<'_> {
             insert,
             &NameResolver { schema: &*schema, text: self.text },
         )?;
-        let mut rows = changer.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
+        let mut rows = changer.evaluate_rows(insert, &inserted.table, &inserted.columns, inserted.rows).await?;
         crate::front::dml::apply_time_zone(&inserted.table, &inserted.columns, &mut rows, changer.zone)?;
         let count = rows.len();
         if tasks.len() + count > TASKS_MAX {

@@ -4,11 +4,11 @@
 
 use super::cache::write_key;
 use super::index_values::IndexedExpressions;
-use super::insert::{self, Cell, Conflicts, Source, Update};
+use super::insert::{self, Cell, Conflicts, Source, Update, ValuesQuery};
 use super::parameterize::parameterize;
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
 use crate::cluster::Schema;
-use crate::front::dml::{self, ConflictUpdate, DmlExecution, query_of};
+use crate::front::dml::{self, ConflictUpdate, DmlExecution, SourceCasts, query_of, target_types};
 use crate::front::expand::shadowing;
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
@@ -111,12 +111,12 @@ impl Compiler<'_> {
             Statement::Query(query) => {
                 let mut query = query.clone();
                 substitute(&mut query, self.dml.params);
-                let (plan, columns) = self.plan(query, None)?;
-                Ok(Action::Query { plan, columns: columns.into_iter().collect() })
+                let (plan, columns, _) = self.plan(query, &[], None)?;
+                Ok(Action::Query { plan: Box::new(plan), columns: columns.into_iter().collect() })
             }
             Statement::Insert(insert) if is_task_insert(insert, &**self.schema) => Err(unsupported("it submits tasks")),
             Statement::Insert(insert) => self.insert(insert).map(|insert| Action::Insert(Box::new(insert))),
-            Statement::Update(_) | Statement::Delete(_) => self.change(statement).map(Action::Change),
+            Statement::Update(_) | Statement::Delete(_) => self.change(statement).map(Box::new).map(Action::Change),
             other => Err(unsupported(format!("it is {}", other.kind()))),
         }
     }
@@ -124,15 +124,19 @@ impl Compiler<'_> {
     fn plan(
         &self,
         mut query: Box<Query>,
+        targets: &[Option<ColumnType>],
         changes: Option<(TableId, ChangeColumns)>,
-    ) -> Result<(Plan, Vec<ResultColumn>)> {
+    ) -> Result<(Plan, Vec<ResultColumn>, SourceCasts)> {
         reject_locks(&query).map_err(|_| unsupported("it locks rows"))?;
         views::expand(&mut query, &**self.schema)?;
         if nextval::has_nextval(&query)? {
             return Err(unsupported("it calls nextval elsewhere than as a value of INSERT, or currval or lastval"));
         }
         let (query, columns) = self.dml.engine.lower_query(self.schema, &query, &self.parameters)?;
-        Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns))
+        let casts = SourceCasts::new(&query.output_types, targets);
+        // A storage does not know the types of the values.
+        let changes = changes.filter(|_| casts.is_empty());
+        Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns, casts))
     }
 
     fn projection(&self, mut query: Box<Query>) -> Result<(Projection, Vec<ResultColumn>)> {
@@ -150,10 +154,13 @@ impl Compiler<'_> {
         // An error in RETURNING must leave the rows unchanged, so the router computes it before they are written.
         let is_one_step = !target.is_joined && returning.as_ref().is_none_or(|returning| returning.computed.is_none());
         let needs_recheck = target.needs_recheck(self.dml.engine)?;
-        let (plan, _) = self.plan(target.query, is_one_step.then(|| (target.table.id, target.columns.clone())))?;
+        let (targets, changes) =
+            (target.target_types(), is_one_step.then(|| (target.table.id, target.columns.clone())));
+        let (plan, _, casts) = self.plan(target.query, &targets, changes)?;
         Ok(Change {
             table: target.table,
             plan,
+            casts,
             columns: target.columns,
             is_joined: target.is_joined,
             needs_recheck,
@@ -174,16 +181,17 @@ impl Compiler<'_> {
         let resolved = self.dml.resolve_insert(insert, &**self.schema)?;
         let (table, columns) = (resolved.table, resolved.columns);
         check_target(&table)?;
+        let targets = target_types(&table, 0, &columns);
         let source = match (&insert.source, resolved.rows) {
-            (InsertSource::Values(rows), _) => self.values(rows)?,
+            (InsertSource::Values(rows), _) => self.values(rows, &targets)?,
             (InsertSource::Query(_), dml::InsertRows::Query { query, .. }) => {
-                let (plan, found) = self.plan(query, None)?;
+                let (plan, found, casts) = self.plan(query, &targets, None)?;
                 if found.len() > columns.len() || found.len() < columns.len() && insert.columns.is_some() {
                     return Err(dml::wrong_width_error(found.len(), columns.len()));
                 }
-                Source::Query(plan)
+                Source::Query(ValuesQuery { plan, casts })
             }
-            _ => self.values(&[Vec::new()])?,
+            _ => self.values(&[Vec::new()], &targets)?,
         };
         let qualifier = &insert.alias.as_ref().unwrap_or(&insert.table).text;
         let returning =
@@ -202,9 +210,9 @@ impl Compiler<'_> {
         })
     }
 
-    fn values(&self, rows: &[Vec<Option<Expr>>]) -> Result<Source> {
-        let mut computed = Vec::new();
-        let mut cell = |expr: &Option<Expr>| -> Result<Cell> {
+    fn values(&self, rows: &[Vec<Option<Expr>>], targets: &[Option<ColumnType>]) -> Result<Source> {
+        let (mut computed, mut computed_targets) = (Vec::new(), Vec::new());
+        let mut cell = |(expr, target): (&Option<Expr>, &Option<ColumnType>)| -> Result<Cell> {
             let Some(mut expr) = expr.clone() else { return Ok(Cell::Default) };
             // Privileges on a sequence are known only if the text names it.
             if let Some(sequence) = nextval_of(&expr).and_then(|name| self.schema.sequence(&name)) {
@@ -219,13 +227,15 @@ impl Compiler<'_> {
             }
             literal::constant(&expr).map(|value| value.map(Cell::Constant)).unwrap_or_else(|| {
                 computed.push(expr);
+                computed_targets.push(*target);
                 Ok(Cell::Computed(computed.len() - 1))
             })
         };
-        let rows = rows.iter().map(|row| row.iter().map(&mut cell).collect()).collect::<Result<_>>()?;
-        let computed =
-            (!computed.is_empty()).then(|| self.plan(query_of(computed, Vec::new(), None)?, None)).transpose()?;
-        Ok(Source::Values { rows, computed: computed.map(|(plan, _)| plan) })
+        let rows = rows.iter().map(|row| row.iter().zip(targets).map(&mut cell).collect()).collect::<Result<_>>()?;
+        let computed = (!computed.is_empty())
+            .then(|| self.plan(query_of(computed, Vec::new(), None)?, &computed_targets, None))
+            .transpose()?;
+        Ok(Source::Values { rows, computed: computed.map(|(plan, _, casts)| ValuesQuery { plan, casts }) })
     }
 
     fn conflicts(
@@ -250,6 +260,7 @@ impl Compiler<'_> {
                 Conflicts::Update(Box::new(Update {
                     arbiter: arbiter.clone(),
                     lookup,
+                    casts: SourceCasts::new(&values.types, &target_types(table, 0, &update.set)),
                     set: update.set,
                     read: update.read,
                     values,

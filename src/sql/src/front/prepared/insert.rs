@@ -3,7 +3,7 @@
 
 use super::run::{RowFrame, write};
 use super::{Host, Returning};
-use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs};
+use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::front::statement::OnConflict;
 use crate::result::StatementResult;
 use crud::report::PARTLY_APPLIED_PREFIX;
@@ -30,9 +30,16 @@ pub(super) enum Source {
     /// `computed` is a query of one row, with the values that are expressions.
     Values {
         rows: Vec<Vec<Cell>>,
-        computed: Option<Plan>,
+        computed: Option<ValuesQuery>,
     },
-    Query(Plan),
+    Query(ValuesQuery),
+}
+
+/// A query whose values are assigned to columns.
+#[derive(Debug)]
+pub(super) struct ValuesQuery {
+    pub plan: Plan,
+    pub casts: SourceCasts,
 }
 
 /// A value of VALUES.
@@ -68,20 +75,21 @@ pub(super) struct Update {
     pub read: Vec<usize>,
     /// The new values, over the existing and the proposed row.
     pub values: Projection,
+    pub casts: SourceCasts,
 }
 
 impl Insert {
     pub fn plans(&self) -> Vec<&Plan> {
         let source = match &self.source {
             Source::Values { computed, .. } => computed.as_ref(),
-            Source::Query(plan) => Some(plan),
+            Source::Query(query) => Some(query),
         };
         let lookups = match &self.conflicts {
             Conflicts::LeaveToStorage(_) => &[],
             Conflicts::LookUpAndSkip { lookups, .. } => &lookups[..],
             Conflicts::Update(update) => std::slice::from_ref(&update.lookup),
         };
-        source.into_iter().chain(lookups.iter().map(|lookup| &lookup.plan)).collect()
+        source.map(|query| &query.plan).into_iter().chain(lookups.iter().map(|lookup| &lookup.plan)).collect()
     }
 
     /// The expressions of ON CONFLICT DO UPDATE.
@@ -146,16 +154,18 @@ impl Insert {
 
     /// The values that the statement gives for each row; None stands for DEFAULT.
     fn given_rows(&self, arguments: &[Value], host: &dyn Host) -> Outcome<Vec<Vec<Option<Value>>>> {
-        let rows_of = |plan: &Plan| {
+        let rows_of = |ValuesQuery { plan, casts }: &ValuesQuery| {
             let mut rows = Vec::new();
             plan.execute(arguments, host, &mut |row| {
-                rows.push(row.values().cloned().map(Some).collect::<Vec<_>>());
+                let mut values: Vec<Value> = row.values().cloned().collect();
+                casts.apply(&mut values)?;
+                rows.push(values.into_iter().map(Some).collect::<Vec<_>>());
                 Ok(())
             })?;
             Ok(rows)
         };
         let (rows, mut computed) = match &self.source {
-            Source::Query(plan) => return rows_of(plan),
+            Source::Query(query) => return rows_of(query),
             Source::Values { rows, computed } => {
                 (rows, computed.as_ref().map(rows_of).transpose()?.unwrap_or_default().concat())
             }
@@ -216,9 +226,10 @@ impl Update {
             match old {
                 None => changed.push((dml::insertion(std::slice::from_ref(&self.arbiter), row.clone()), row)),
                 Some(old) => {
-                    let Some(new) = self.values.evaluate(frame.with(&[&old, &row]), &budget)? else {
+                    let Some(mut new) = self.values.evaluate(frame.with(&[&old, &row]), &budget)? else {
                         continue;
                     };
+                    self.casts.apply(&mut new)?;
                     changed.push(dml::updated(table, &old, &self.set, &self.read, new).map_err(Abort::of_assignment)?);
                 }
             }

@@ -21,6 +21,7 @@ pub(super) use parameterize::literal_locations;
 pub use run::Host;
 pub use text::{NormalizedText, is_dml_or_query};
 
+use crate::front::dml::SourceCasts;
 use crate::result::ResultColumns;
 use crud::change::ChangeColumns;
 use light::{Plan, Projection};
@@ -51,8 +52,8 @@ pub struct Authorization {
 
 #[derive(Debug)]
 enum Action {
-    Query { plan: Plan, columns: ResultColumns },
-    Change(Change),
+    Query { plan: Box<Plan>, columns: ResultColumns },
+    Change(Box<Change>),
     Insert(Box<insert::Insert>),
 }
 
@@ -62,6 +63,7 @@ struct Change {
     table: Arc<Table>,
     /// The query that finds the rows.
     plan: Plan,
+    casts: SourceCasts,
     columns: ChangeColumns,
     /// Whether a join with other tables may return the same row more than once.
     is_joined: bool,
@@ -81,7 +83,8 @@ struct Returning {
 impl Prepared {
     fn plans(&self) -> Vec<&Plan> {
         match &self.action {
-            Action::Query { plan, .. } | Action::Change(Change { plan, .. }) => vec![plan],
+            Action::Query { plan, .. } => vec![plan],
+            Action::Change(change) => vec![&change.plan],
             Action::Insert(insert) => insert.plans(),
         }
     }

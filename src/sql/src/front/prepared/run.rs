@@ -88,6 +88,7 @@ impl Change {
         if handled == Changes::NotApplied && !self.needs_recheck {
             attempts.restrict(&self.table, &mut rows);
         }
+        rows.iter_mut().try_for_each(|row| self.casts.apply(row))?;
         let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::of_assignment));
         let changes = changes.collect::<Outcome<Vec<_>>>()?;
         let returned = self.returning.as_ref().map(|returning| {

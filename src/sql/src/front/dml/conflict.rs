@@ -7,7 +7,7 @@ use crate::cluster::RowChange;
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
-use crate::front::dml::select::{columns_read, computed_defaults, query_of, reject_primary_key_assignment};
+use crate::front::dml::select::{columns_read, computed_defaults, query_of};
 use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -15,7 +15,7 @@ use crate::front::statement::Assignment;
 use crate::syntax::Name;
 use crate::syntax::parts::quoted;
 use crate::syntax::time_zone;
-use model::{Error, Result, Table, Value};
+use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{BinaryOperator, Expr, Query};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -58,7 +58,6 @@ impl ConflictUpdate {
     ) -> Result<Self> {
         let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
         let set = names.columns(table, &targets)?;
-        reject_primary_key_assignment(table, &set, &targets, names.text)?;
         let written = assignments.iter().zip(&set);
         check_assigned(table, written.filter(|((_, value), _)| value.is_some()).map(|(_, column)| *column))?;
         let bound = |expr: &Expr| {
@@ -194,6 +193,8 @@ pub(in crate::front) fn insertion(arbiters: &[Arbiter], row: Vec<Value>) -> RowC
 }
 
 /// Builds the update of an existing row, on the condition that the columns in `read` are unchanged.
+///
+/// Errors: `Unsupported` if the primary key changes; those of the assignments.
 pub(in crate::front) fn updated(
     table: &Table,
     old: &[Value],
@@ -208,8 +209,14 @@ pub(in crate::front) fn updated(
         if value.is_null() && !table.columns[*column].accepts_null() {
             return Err(null_violation(table, *column));
         }
-        row[*column] = value.clone();
-        assigned.push((*column, value));
+        if !table.primary_key.contains(column) {
+            row[*column] = value.clone();
+            assigned.push((*column, value));
+        } else if value != old[*column] {
+            let name = &table.columns[*column].name;
+            let message = format!("changing column \"{name}\" of the primary key is not supported in DO UPDATE");
+            return Err(Error::new(Code::Unsupported, message).with_hint("change the key with UPDATE"));
+        }
     }
     if table.generated_columns().next().is_some() {
         table.complete_row(&mut row)?;

@@ -17,12 +17,11 @@ use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::syntax::Name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{self, quoted};
-use crate::syntax::position::error_at;
 use crate::syntax::time_zone::assigned;
 use crate::syntax::whole_rows::takes_row_as_json;
 use crud::change::ChangeColumns;
 use generics::walk;
-use model::{Code, Error, Result, Table, Value};
+use model::{Error, Result, Table, Value};
 use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr,
     TableAlias, TableFactor, TableWithJoins, With,
@@ -269,14 +268,6 @@ pub(in crate::front) fn keep_first_of_each(table: &Table, rows: &mut Vec<Vec<Val
 pub(super) fn computed_defaults(table: &Table, assignments: &[Assignment], set: &[usize]) -> Vec<usize> {
     let is_computed = |place: &usize| assignments[*place].1.is_none() && table.columns[set[*place]].generated.is_some();
     (0..set.len()).filter(is_computed).collect()
-}
-
-/// Rejects an assignment to a primary key column, where the row can only be updated in place.
-pub(super) fn reject_primary_key_assignment(table: &Table, set: &[usize], targets: &[Name], text: &str) -> Result<()> {
-    let Some(at) = set.iter().position(|column| table.primary_key.contains(column)) else { return Ok(()) };
-    let what = format!("changing column \"{}\" of the primary key is not supported", targets[at].text);
-    let error = error_at(Code::Unsupported, what, text, targets[at].at);
-    Err(error.with_hint("delete the row and insert it again"))
 }
 
 /// The columns outside the primary key that the expressions name. A name in a subquery may belong to another table;

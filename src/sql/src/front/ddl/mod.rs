@@ -9,6 +9,7 @@ pub(super) mod draft;
 mod extensions;
 pub(super) mod format_10;
 mod generated_columns;
+mod if_exists;
 mod indexes;
 mod new_column;
 mod older_formats;

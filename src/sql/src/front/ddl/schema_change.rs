@@ -4,8 +4,8 @@ use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::new_column::FillInputs;
 use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
 use crate::front::ddl::{
-    comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, indexes, new_column,
-    older_formats, sequences, user_types,
+    comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
+    new_column, older_formats, sequences, user_types,
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
@@ -49,45 +49,13 @@ pub(in crate::front) async fn run(
         check_session_zone(action, &change, names)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
-    let result = match checked {
-        Ok(change) => cluster.change_schema(change.clone(), deadline).await.map(|()| Some(change)),
-        Err(error) => Err(error),
+    let change = match checked {
+        Err(error) if if_exists::skips(action, error.code, &*schema) => return Ok(None),
+        checked => checked?,
     };
-    match result {
-        Err(error) if ignored_errors(action).contains(&error.code) => Ok(None),
-        result => result,
-    }
-}
-
-/// The error codes that the action's IF EXISTS or IF NOT EXISTS suppresses.
-fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
-    use SchemaAction as A;
-    match action {
-        A::CreateTable { if_not_exists: true, .. }
-        | A::CreateExtension { if_not_exists: true, .. }
-        | A::CreateIndex { if_not_exists: true, .. }
-        | A::CreateSequence { if_not_exists: true, .. } => &[Code::AlreadyExists],
-        A::DropTable { if_exists: true, .. }
-        | A::Truncate { if_exists: true, .. }
-        | A::DropView { if_exists: true, .. }
-        | A::AlterSequence { if_exists: true, .. }
-        | A::Type { if_exists: true, .. }
-        | A::RestartSequences { if_exists: true, .. }
-        | A::DropSequence { if_exists: true, .. } => &[Code::NoSuchTable],
-        A::DropRoutine { if_exists: true, .. } | A::DropExtension { if_exists: true, .. } => &[Code::NoSuchFunction],
-        A::RenameIndex { if_exists: true, .. } => &[Code::NoSuchIndex],
-        A::DropIndex { if_exists: true, .. } => &[Code::NoSuchTable, Code::NoSuchIndex],
-        A::AlterTable { if_exists, alteration, .. } => match (if_exists, &**alteration) {
-            (true, AlterDraft::AddColumn { if_not_exists: true, .. }) => &[Code::NoSuchTable, Code::AlreadyExists],
-            (true, AlterDraft::DropColumn { if_exists: true, .. }) => &[Code::NoSuchTable, Code::NoSuchColumn],
-            (true, AlterDraft::DropConstraint { if_exists: true, .. }) => &[Code::NoSuchTable, Code::NoSuchIndex],
-            (_, AlterDraft::AddColumn { if_not_exists: true, .. }) => &[Code::AlreadyExists],
-            (_, AlterDraft::DropColumn { if_exists: true, .. }) => &[Code::NoSuchColumn],
-            (_, AlterDraft::DropConstraint { if_exists: true, .. }) => &[Code::NoSuchIndex],
-            (true, _) => &[Code::NoSuchTable],
-            _ => &[],
-        },
-        _ => &[],
+    match cluster.change_schema(change.clone(), deadline).await {
+        Err(error) if if_exists::skips_refused(action, &change, error.code, &*schema) => Ok(None),
+        result => result.map(|()| Some(change)),
     }
 }
 

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
 use model::routine::{Language, Returns, Routine};
-use model::{Code, ColumnType, Error, Result, TransactionModes, Value, text};
+use model::{Code, ColumnType, Error, Result, TransactionModes, Value, sqlstate, text};
 use postgres::local_time::for_assignment;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
@@ -348,7 +348,7 @@ impl Interpreter<'_> {
         let has_result = has_returning(statement) && (is_last || !matches!(statement.main(), Statement::Query(_)));
         let is_result = self.routine.language == Language::Sql && into.is_none() && has_result;
         let check = |set: &RowSet| match into {
-            Some(into) => self.row_for(into, set).map(|_| ()),
+            Some(into) => self.row_for(into, set).and_then(|_| check_one_changed_row(statement, set)),
             None if is_result => self.declared_rows(set, &mut Vec::new()),
             None => Ok(()),
         };
@@ -448,6 +448,16 @@ impl Interpreter<'_> {
         }
         Ok(())
     }
+}
+
+/// As in PL/pgSQL, INTO takes the first row of a query, but the only row of a RETURNING.
+fn check_one_changed_row(statement: &Statement, set: &RowSet) -> Result<()> {
+    if set.count <= 1 || matches!(statement.main(), Statement::Query(_)) {
+        return Ok(());
+    }
+    let message = format!("RETURNING ... INTO takes at most one row, and there are {}", set.count);
+    Err(Error::precise(Code::Procedure, sqlstate::TOO_MANY_ROWS, message)
+        .with_hint("change one row, or put the statement in WITH and select from it"))
 }
 
 /// Whether the condition of an IF holds. As in PL/pgSQL, a non-boolean value is formatted and parsed as a boolean.

@@ -86,6 +86,17 @@ def test_setval_needs_a_transaction_that_may_write(conn):
     assert value(conn, "SELECT nextval('untouched')") == 1
 
 
+def test_nextval_needs_a_transaction_that_may_write_only_on_the_port(pg_cluster, conn):
+    conn.execute("CREATE SEQUENCE unread")
+    conn.execute("BEGIN READ ONLY")
+    with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+        conn.execute("SELECT nextval('unread')")
+    conn.execute("ROLLBACK")
+    options = {"transaction": pg_cluster[0].call("sql", "BEGIN READ ONLY")["transaction"]}
+    assert pg_cluster[0].call("sql", "SELECT nextval('unread')", [], options)["rows"] == [[1]]
+    pg_cluster[0].call("sql", "COMMIT", [], options)
+
+
 def test_the_sequence_of_a_column_has_its_own_privileges_and_the_owner_of_its_table(pg_cluster, conn):
     conn.execute(f"CREATE USER clerk PASSWORD '{PASSWORD}'")
     conn.execute("CREATE TABLE guarded (id SERIAL PRIMARY KEY)")

@@ -106,8 +106,13 @@ impl DataWriter for ClusterAdapter {
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
         self.has_generated_values.store(true, Ordering::Relaxed);
         let (sequence, client) = (sequence.clone(), self.client_session.clone());
-        bridge::on_tx_fiber(move || sequences::next_values(&sequence, count, client.as_deref(), Deadline::at(deadline)))
-            .await
+        // Programs on other protocols may rely on `nextval` in a read-only transaction.
+        let statement = self.statement.filter(|_| client.is_some());
+        bridge::on_tx_fiber(move || {
+            statement.map_or(Ok(()), |key| key.statement()?.check_writable())?;
+            sequences::next_values(&sequence, count, client.as_deref(), Deadline::at(deadline))
+        })
+        .await
     }
 
     fn random(&self) -> Result<[u8; 16]> {

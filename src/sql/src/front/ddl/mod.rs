@@ -13,6 +13,7 @@ mod if_exists;
 mod indexes;
 mod new_column;
 mod older_formats;
+pub(super) mod preview;
 pub(super) mod schema_change;
 mod sequences;
 mod signature;

@@ -2,19 +2,22 @@
 //!
 //! The schema change that added the constraint has returned, so all later writes are checked and all earlier ones are
 //! committed. One query looks for a violation. If it finds none, a second schema change marks the constraint valid;
-//! otherwise a new constraint is dropped again.
+//! otherwise a new constraint is dropped again. A batch that could not be undone is also checked beforehand.
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::ddl::constraints::{altered, batch, drop_foreign_key, table_by_id};
+use crate::front::ddl::preview::rows_after;
 use crate::front::exec::schema::query_of;
 use crate::front::exec::{Execution, is_transient};
+use crate::front::expand::views::walk_tables;
 use crate::front::queries::QueryRequest;
 use crate::front::statement::{AlterDraft, SchemaAction};
 use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::parts::{self, quoted_text};
 use model::validation::Validation;
 use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
-use sqlparser::ast::{Query, SetExpr};
+use sqlparser::ast::{Query, SetExpr, TableFactor};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,24 +31,54 @@ struct Probe {
     /// The error message, without the key.
     fault: String,
     constraint: String,
-    /// The names and versions of the tables that it reads.
-    tables: Vec<(String, u64)>,
+    tables: Vec<ProbedTable>,
+}
+
+/// A table that a probe reads.
+struct ProbedTable {
+    table: Table,
+    alias: &'static str,
+    columns: Vec<usize>,
+}
+
+impl ProbedTable {
+    fn new(table: &Table, alias: &'static str, columns: &[usize]) -> Self {
+        Self { table: table.clone(), alias, columns: columns.to_vec() }
+    }
 }
 
 impl Probe {
     /// The key of an index may have hidden columns, whose schema the parser rejects in a text.
     fn query(&self) -> Result<Box<Query>> {
         let mut query = query_of(&self.text)?;
-        if let (SetExpr::Select(select), [(table, _)]) = (&mut *query.body, &self.tables[..]) {
-            select.from = vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, table], "t")];
+        if let (SetExpr::Select(select), [ProbedTable { table, alias, .. }]) = (&mut *query.body, &self.tables[..]) {
+            select.from = vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, &table.name], alias)];
         }
         Ok(query)
+    }
+
+    /// The query for a schema that does not have `batch` yet; None if the rows cannot be known beforehand.
+    fn query_before(&self, batch: &SchemaChange, schema: &dyn Schema) -> Result<Option<Box<Query>>> {
+        let preview = |it: &ProbedTable| Some((it.alias, rows_after(batch, &it.table, &it.columns, schema)?));
+        let Some(mut previews) = self.tables.iter().map(preview).collect::<Option<BTreeMap<_, _>>>() else {
+            return Ok(None);
+        };
+        let mut query = query_of(&self.text)?;
+        walk_tables(&mut query, |factor, _| {
+            if let TableFactor::Table { alias: Some(alias), .. } = factor
+                && let Some(rows) = previews.remove(alias.name.value.as_str())
+            {
+                *factor = parts::derived(rows, alias.clone(), false);
+            }
+            Ok(())
+        })?;
+        Ok(Some(query))
     }
 }
 
 impl Execution<'_> {
-    /// Looks for violations before a batch that could not be undone is applied. Constraints on tables or columns that
-    /// the batch changes otherwise can only be checked afterwards. `after` is the schema with the batch applied.
+    /// Looks for violations before a batch that could not be undone is applied. `after` is the schema with the batch
+    /// applied.
     ///
     /// Errors: `ForeignKeyViolation`, `DuplicateKey`, and those of queries.
     pub(super) async fn check_rows_early(
@@ -54,14 +87,18 @@ impl Execution<'_> {
         after: &dyn Schema,
         deadline: Instant,
     ) -> Result<()> {
-        let truncates = change.parts().iter().any(|part| matches!(part, SchemaChange::Truncate { .. }));
-        if truncates || inverse(change).is_some() {
+        if inverse(change).is_some() {
             return Ok(());
         }
         let schema = self.cluster.schema();
         for validation in change.requested_validations() {
-            if let Ok(Some(probe)) = probe(&validation, after, &*schema) {
-                self.run_probe(probe, deadline).await?;
+            let Ok(Some(probe)) = probe(&validation, after) else { continue };
+            let Some(query) = probe.query_before(change, &*schema)? else { continue };
+            // A conversion reports its own errors, and may use a type that only the batch creates.
+            if let Err(error) = self.run_probe(&probe, query, deadline).await
+                && (error.code == probe.code || is_interruption(error.code))
+            {
+                return Err(error);
             }
         }
         Ok(())
@@ -118,9 +155,9 @@ impl Execution<'_> {
             let name = name.clone().unwrap_or_else(|| format!("{}_pkey", table.name));
             let key = Index { id: 0, name, columns, unique: true, is_standalone: false, definition: None };
             for probe in [nulls(&key, &table), duplicates(&key, &table)] {
-                let code = probe.code;
-                if let Err(error) = self.run_probe(probe, deadline).await {
-                    return (error.code == code).then(|| error.with_table(&table.name).with_constraint(&key.name));
+                if let Err(error) = self.run_probe(&probe, probe.query().ok()?, deadline).await {
+                    return (error.code == probe.code)
+                        .then(|| error.with_table(&table.name).with_constraint(&key.name));
                 }
             }
         }
@@ -133,8 +170,9 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         let (mut changes, mut based_on) = (Vec::new(), Vec::new());
         for validation in validations {
-            let Some(probe) = probe(validation, &*schema, &*schema)? else { continue };
-            based_on.extend(self.run_probe(probe, deadline).await?);
+            let Some(probe) = probe(validation, &*schema)? else { continue };
+            self.run_probe(&probe, probe.query()?, deadline).await?;
+            based_on.extend(probe.tables.into_iter().map(|it| (it.table.name, it.table.version)));
             changes.push(altered(&validation.table, Alteration::MarkValid { name: validation.constraint.clone() }));
         }
         if changes.is_empty() {
@@ -143,21 +181,20 @@ impl Execution<'_> {
         self.cluster.change_schema(SchemaChange::Batch { changes, based_on }, deadline).await
     }
 
-    /// Returns the names and versions of the tables that were read.
-    async fn run_probe(&self, probe: Probe, deadline: Instant) -> Result<Vec<(String, u64)>> {
+    async fn run_probe(&self, probe: &Probe, query: Box<Query>, deadline: Instant) -> Result<()> {
         // The result shows only a key of the user's own table, so the query needs no privilege of the user.
         let cluster = self.cluster.as_role("admin")?.unwrap_or_else(|| Arc::clone(self.cluster));
-        let request = QueryRequest { deadline, ..self.query_request(probe.query()?) };
+        let request = QueryRequest { deadline, ..self.query_request(query) };
         let mut stream = self.executor.engine.query(&cluster, request).await?;
         while let Some(rows) = stream.next_values().await? {
             if let Some(row) = rows.first() {
                 let key: Vec<String> = row.iter().map(Value::to_string).collect();
                 let error = Error::new(probe.code, format!("{}: ({})", probe.fault, key.join(", ")));
-                let error = error.with_table(&probe.tables[0].0).with_constraint(&probe.constraint);
+                let error = error.with_table(&probe.tables[0].table.name).with_constraint(&probe.constraint);
                 return Err(error.with_hint("correct or delete such rows, then run the statement again"));
             }
         }
-        Ok(probe.tables)
+        Ok(())
     }
 
     /// Undoes as much of the change as possible. Returns a description of what remains, if anything does.
@@ -187,6 +224,11 @@ impl Execution<'_> {
     }
 }
 
+/// Whether a query has failed for a reason other than its text and its rows.
+fn is_interruption(code: Code) -> bool {
+    code.is_retryable() || is_transient(code) || matches!(code, Code::Timeout | Code::Cancelled | Code::LimitExceeded)
+}
+
 /// Returns the changes that undo a change; None unless it only adds things to existing tables.
 fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
     let mut changes = Vec::new();
@@ -214,30 +256,21 @@ fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
     Some(changes)
 }
 
-/// Builds the query for a constraint of the schema `defined`, to be run in the schema `read`. Returns None if the
-/// constraint is valid already, or if `read` lacks its tables or columns.
+/// Builds the query for a constraint. Returns None if it is valid already.
 ///
 /// Errors: `NoSuchIndex` if the constraint has been dropped.
-fn probe(validation: &Validation, defined: &dyn Schema, read: &dyn Schema) -> Result<Option<Probe>> {
+fn probe(validation: &Validation, schema: &dyn Schema) -> Result<Option<Probe>> {
     let Validation { table, constraint, .. } = validation;
-    let table = defined.table(table).filter(|table| table.has_constraint(constraint)).ok_or_else(|| {
+    let table = schema.table(table).filter(|table| table.has_constraint(constraint)).ok_or_else(|| {
         let message = format!("constraint \"{constraint}\" of table \"{table}\" was dropped or renamed meanwhile");
         Error::new(Code::NoSuchIndex, message)
     })?;
-    let with_columns = |id, columns: &[usize]| {
-        let is_there = |table: &Table, at: usize| {
-            table.columns.get(at).is_some_and(|column| !column.hidden || column.expression.is_some())
-        };
-        table_by_id(read, id).filter(|table| columns.iter().all(|at| is_there(table, *at)))
-    };
     if let Some(key) = table.foreign_key(constraint).filter(|key| !key.is_valid) {
-        let Some(child) = with_columns(table.id, &key.columns) else { return Ok(None) };
-        // A parent that the batch creates has no rows, but there is nothing to query yet.
-        return Ok(with_columns(key.parent, &key.parent_columns).map(|parent| orphans(key, &child, &parent)));
+        return Ok(table_by_id(schema, key.parent).map(|parent| orphans(key, &table, &parent)));
     }
     let is_invalid = |index: &&Index| table.global_unique(index).is_some_and(|unique| !unique.is_valid);
     let index = table.indexes.iter().filter(is_invalid).find(|index| index.name == *constraint);
-    Ok(index.and_then(|index| Some(duplicates(index, &*with_columns(table.id, &index.columns)?))))
+    Ok(index.map(|index| duplicates(index, &table)))
 }
 
 fn qualified(alias: &str, table: &Table, columns: &[usize]) -> Vec<String> {
@@ -265,7 +298,7 @@ fn orphans(key: &ForeignKey, child: &Table, parent: &Table) -> Probe {
         "a row of table \"{}\" violates the foreign key \"{}\", because table \"{}\" lacks its key",
         child.name, key.name, parent.name
     );
-    let tables = [child, parent].map(|table| (table.name.clone(), table.version)).into();
+    let tables = vec![ProbedTable::new(child, "c", &key.columns), ProbedTable::new(parent, "p", &key.parent_columns)];
     Probe { text, code: Code::ForeignKeyViolation, fault, constraint: key.name.clone(), tables }
 }
 
@@ -279,7 +312,7 @@ fn nulls(key: &Index, table: &Table) -> Probe {
         code: Code::NullViolation,
         fault,
         constraint: table.key_name().unwrap_or_default(),
-        tables: vec![(table.name.clone(), table.version)],
+        tables: vec![ProbedTable::new(table, "t", &key.columns)],
     }
 }
 
@@ -298,6 +331,6 @@ fn duplicates(index: &Index, table: &Table) -> Probe {
         code: Code::DuplicateKey,
         fault,
         constraint: index.name.clone(),
-        tables: vec![(table.name.clone(), table.version)],
+        tables: vec![ProbedTable::new(table, "t", &index.columns)],
     }
 }

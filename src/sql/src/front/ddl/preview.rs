@@ -1,0 +1,105 @@
+//! Builds a query that returns a table's rows as a batch of schema changes will leave them, so that new constraints can
+//! be checked before anything is changed.
+//!
+//! Columns keep their positions, and a conversion appends a column that is computed from earlier ones. So each new
+//! column is one more SELECT around the present table.
+
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
+use crate::front::ddl::constraints::table_by_id;
+use crate::front::expand::function::cast;
+use crate::front::parse::ddl::check_text::parse_program;
+use crate::syntax::literal;
+use crate::syntax::parts::{self, quoted};
+use model::program::Step;
+use model::{Alteration, Generated, Program, SchemaChange, Table, Value};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{CaseWhen, Expr, Query, SelectItem};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The maximum number of new columns in one query, which limits its depth.
+const NEW_COLUMNS_MAX: usize = 8;
+const ALIAS: &str = "t";
+
+/// Returns a query in `schema` that has these columns of `after`, which is a table with `batch` applied. Returns None
+/// if their values cannot be known beforehand, as those of a volatile default cannot.
+pub(in crate::front) fn rows_after(
+    batch: &SchemaChange,
+    after: &Table,
+    columns: &[usize],
+    schema: &dyn Schema,
+) -> Option<Query> {
+    let item = |at: usize, expr| SelectItem::ExprWithAlias { expr, alias: quoted(&after.columns[at].name) };
+    let no_rows = || {
+        let null = |at: &usize| Some(item(*at, cast(literal::expression(&Value::Null), after.columns[*at].ty).ok()?));
+        let never = literal::expression(&Value::Boolean(false));
+        Some(parts::select(columns.iter().map(null).collect::<Option<_>>()?, Vec::new(), Some(never)))
+    };
+    let Some(before) = table_by_id(schema, after.id) else {
+        let creates = |part: &_| matches!(part, SchemaChange::CreateTable { table } if table.name == after.name);
+        return batch.parts().iter().any(creates).then(no_rows)?;
+    };
+    let mut pending = Table::clone(&before);
+    for part in batch.parts() {
+        match part {
+            SchemaChange::Truncate { table } if *table == pending.name => return no_rows(),
+            SchemaChange::AlterTable { table, alteration: Alteration::RenameTable { to } }
+                if *table == pending.name =>
+            {
+                pending.name.clone_from(to)
+            }
+            SchemaChange::AlterTable { table, alteration } if *table == pending.name => {
+                alteration.apply(&mut pending).ok()?
+            }
+            SchemaChange::CreateIndex { table, index } if *table == pending.name => pending.add_index(index.clone()),
+            SchemaChange::DropIndex { table, index } if *table == pending.name => _ = pending.remove_index(index),
+            _ => {}
+        }
+    }
+    let (derived, first_new) = (&pending.rewrites.derived, before.columns.len());
+    let mut needed = BTreeSet::from_iter(columns.iter().copied());
+    for (at, program) in derived.range(first_new..).rev() {
+        if needed.contains(at) {
+            needed.extend(program.columns());
+        }
+    }
+    if pending.columns.len() != after.columns.len() || needed.range(first_new..).count() > NEW_COLUMNS_MAX {
+        return None;
+    }
+    // The key keeps the select list from being empty.
+    needed.extend(&before.primary_key);
+    let stored = needed.range(..first_new).map(|at| item(*at, parts::column(ALIAS, &before.columns[*at].name)));
+    let mut query =
+        parts::select(stored.collect(), vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, &before.name], ALIAS)], None);
+    for &at in needed.range(first_new..) {
+        let value = cast(new_value(after, derived, at)?, after.columns[at].ty).ok()?;
+        let from = parts::without_joins(parts::derived(query, parts::alias(ALIAS), false));
+        query = parts::select(vec![SelectItem::Wildcard(Default::default()), item(at, value)], vec![from], None);
+    }
+    Some(query)
+}
+
+/// The value that the existing rows get in a new column.
+fn new_value(table: &Table, derived: &BTreeMap<usize, Program>, at: usize) -> Option<Expr> {
+    let column = &table.columns[at];
+    match derived.get(&at) {
+        _ if column.is_key_column() => key_value(table, at),
+        _ if matches!(column.generated, Some(Generated::Identity { .. })) => None,
+        // The text of a program does not show these steps.
+        Some(program) if program.steps.iter().any(|step| matches!(step, Step::Seeded(_) | Step::RoundTime(_))) => None,
+        Some(program) => parse_program(program, table),
+        None => column.added.as_ref().map(literal::cast_operand),
+    }
+}
+
+/// The value of a key column, as `model::index` describes it.
+fn key_value(table: &Table, at: usize) -> Option<Expr> {
+    let index = table.indexes.iter().find(|index| index.columns.contains(&at))?;
+    let result = match index.columns_of_keys().iter().position(|column| *column == at) {
+        Some(key) => parse_program(index.definition.as_ref()?.keys.get(key)?.expression()?, table)?,
+        None => literal::expression(&Value::Boolean(true)),
+    };
+    let Some(predicate) = index.predicate() else { return Some(result) };
+    let conditions = vec![CaseWhen { condition: parse_program(predicate, table)?, result }];
+    let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
+    Some(Expr::Case { case_token, end_token, operand: None, conditions, else_result: None })
+}

@@ -1,0 +1,28 @@
+"""Several schema changes in one call whose new constraint is violated. test/sql/failed_batches.slt has single ones."""
+
+import pytest
+
+from harness.errors import expect_error
+
+REFERENCE = "ALTER TABLE member ADD FOREIGN KEY (club) REFERENCES club"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def tables(cluster):
+    cluster[0].sql("CREATE TABLE club (id INT PRIMARY KEY); CREATE TABLE member (name TEXT, club INT)")
+    cluster[0].sql("INSERT INTO club VALUES (1)")
+    cluster[0].sql("INSERT INTO member VALUES ('Ann', 1), ('ann', 1)")
+
+
+@pytest.mark.parametrize(
+    ("code", "batch"),
+    [
+        ("FOREIGN_KEY_VIOLATION", f"DROP TABLE club; CREATE TABLE club (id INT PRIMARY KEY); {REFERENCE}"),
+        ("FOREIGN_KEY_VIOLATION", f"TRUNCATE club; {REFERENCE}"),
+        ("DUPLICATE_KEY", "DROP TABLE club; CREATE UNIQUE INDEX ON member (lower(name)) WHERE club > 0"),
+        ("DUPLICATE_KEY", "TRUNCATE club; ALTER TABLE member RENAME TO m; ALTER TABLE m ADD UNIQUE (club)"),
+    ],
+)
+def test_a_violation_changes_nothing(db, code, batch):
+    expect_error(code, db.sql, batch)
+    assert db.sql("SELECT name FROM member JOIN club ON club.id = member.club ORDER BY name") == [["Ann"], ["ann"]]

@@ -100,6 +100,15 @@ local function find_flag(command, name)
     arguments.usage_error('%s has no option %s; %s', command.name, (name:gsub('^.*@', '')), known)
 end
 
+-- Whether the word after a flag is another flag, and not its value. SQL may be just a comment, such as `--note`.
+local function is_next_flag(command, flag, word)
+    if not flag.takes_sql then return word:find('^%-%-[%w-]+$') ~= nil end
+    for _, other in ipairs(arguments.flags_of(command)) do
+        if other[1] == word then return true end
+    end
+    return word == '--help'
+end
+
 -- Reads the flag at a position, with its value. Returns the position of the next word.
 local function read_flag(command, words, at, parsed)
     local name, value = words[at]:match('^(%-%-[^=]+)=(.*)$')
@@ -114,8 +123,9 @@ local function read_flag(command, words, at, parsed)
         at = at + 1
         value = words[at]
     end
-    -- SQL may begin with a comment, but no other value looks like a flag.
-    if not value or value:find('^%-%-[%w-]+$') then arguments.usage_error('%s needs %s', flag[1], flag.value) end
+    if not value or is_next_flag(command, flag, value) then
+        arguments.usage_error('%s needs %s', flag[1], flag.value)
+    end
     value = typed_value(flag, value)
     if flag.repeats then
         parsed[field] = parsed[field] or {}
@@ -202,7 +212,6 @@ function arguments.parse(command, words)
             if takes_flags and word == '--' then
                 takes_flags = false
             elseif name and command.takes_assignments then
-                if parsed.assignments[name] then arguments.usage_error('%s is given twice', name) end
                 parsed.assignments[name] = value
             else
                 table.insert(positional, word)
@@ -217,10 +226,11 @@ function arguments.parse(command, words)
     return parsed
 end
 
---- Returns the arguments of a call that were written as a JSON array; none if `text` is nil.
+--- Returns the arguments of a call that were written as a JSON array; none for nil, and for `{}` as in Lua.
 function arguments.json_array(text)
-    local is_json, values = pcall(json.decode, text or '[]')
-    if not is_json or not (text or '['):find('^%s*%[') then
+    if text == nil or text:find('^%s*{%s*}%s*$') then text = '[]' end
+    local is_json, values = pcall(json.decode, text)
+    if not is_json or not text:find('^%s*%[') then
         error([[the arguments must be a JSON array, such as '["Ann", 17]']], 0)
     end
     return values

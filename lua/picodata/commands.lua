@@ -6,7 +6,8 @@
 --   flags              {'--name', value = 'AS SHOWN', help =, repeats =, field =}; a flag without `value` is a switch
 --                      An argument or a flag may have `choices`, or a `type`: 'size' (bytes), 'duration' (seconds) or
 --                      'count'. `run` then receives the checked value.
---                      A flag may have `needs = '--other'` and `excludes = {'--other'}`.
+--                      A flag may have `needs = '--other'` and `excludes = {'--other'}`. With `takes_sql`, its value
+--                      may look like an unknown flag.
 --   formats            the values of --format, the default first; table, csv and json if omitted. See output.show
 --   examples           command lines for the help; at least one, and none with a password
 --   takes_assignments  accepts NAME=VALUE words
@@ -101,7 +102,8 @@ return {
             'picodata sql < schema.sql',
         },
         flags = {
-            {'-c', value = 'TEXT', field = 'texts', repeats = true, help = 'run these statements; may be repeated'},
+            {'-c', value = 'TEXT', field = 'texts', repeats = true, takes_sql = true,
+                help = 'run these statements; may be repeated'},
             {'--force', help = 'continue after an error'},
             {'--dry-run', help = 'explain each statement instead of running it'},
             {'--escape-formulas', help = "in CSV, put ' before strings that a spreadsheet would compute, such as =A1"},

@@ -118,16 +118,15 @@ function Session:execute(item, source)
     end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
-    local ok, result, tag = pcall(transaction.run, transaction, item, self.settings)
+    local ok, result, tag, is_gathered = pcall(transaction.run, transaction, item, self.settings)
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
     if not ok then return self:fail(result, transaction.failed_item, source) end
     if not result then return true end
-    if tag and not self.options.format then
-        output.line(tag)
-    else
+    if not tag or is_gathered or self.options.format then
         output.result(result, self.options.format, self.options.escape_formulas)
     end
+    if tag and not self.options.format and terminal.is_terminal(1) then output.line(tag) end
     if self.timing then print(('%.1f ms'):format(took_ms)) end
     return true
 end

@@ -94,7 +94,7 @@ function Transaction:gather(item, kind, options)
     self.state, self.failed_item = nil, self.first
     if self.is_dry_run then error('a transaction has no dry run: pass its statements without BEGIN and COMMIT', 0) end
     if kind == 'ROLLBACK' then return {row_count = 0}, kind end
-    return self.execute(table.concat(self.texts), {}, next(options) and options)
+    return self.execute(table.concat(self.texts), {}, next(options) and options), kind, true
 end
 
 function Transaction:finish(item, kind, options)
@@ -155,6 +155,7 @@ end
 
 --- Runs a statement of a reader, or raises; `failed_item` is then the item from which the error's position counts.
 --- Returns the result, with the name of the statement if it began or ended the transaction; nil if it was only kept.
+--- The third value is true for the result of all gathered statements.
 --- `settings` has the seconds of the session's parameters.
 function Transaction:run(item, settings)
     self.failed_item = item

@@ -26,6 +26,10 @@ local function parse_value(name, text, kind)
     if text == 'default' or text == 'null' then return box.NULL end
     if text == '' or kind == 'string' and not text:find('^(["\']).*%1$') then return text end
     local is_yaml, value = pcall(yaml_file.decode, text, {})
+    if not is_yaml then
+        -- The parser takes "${NAME}" for a mistake. Here the user has kept it from the shell, and so means it.
+        is_yaml, value = pcall(yaml_file.decode, text:gsub('"(%${[%w_]+})"', "'%1'"), {})
+    end
     if is_yaml and value ~= nil then return value end
     if is_yaml or kind == nil or kind == 'string' then return text end
     arguments.usage_error('the value of %s: %s', name, value)

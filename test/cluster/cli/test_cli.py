@@ -232,6 +232,12 @@ def test_a_transaction_in_a_script_is_atomic(shop):
     assert run("sql", address(shop[0]), "--csv", "-c", reading)[:2] == (0, "n\n7\n")
 
 
+def test_piped_output_has_no_lines_for_comments_and_transaction_control(shop):
+    at = address(shop[0])
+    assert run("sql", at, "-c", "--note") == (0, "", "")
+    assert run("sql", at, "-c", "BEGIN; SELECT 1 AS n; COMMIT") == run("sql", at, "-c", "SELECT 1 AS n")
+
+
 def test_semicolons_in_strings_and_comments_do_not_end_a_statement(shop):
     for text, shown in [("$$a;b$$", "a;b"), ("$t$a;$$;b$t$", "a;$$;b"), (r"E'a\';b'", "a';b"), ("'a;' || 'b'", "a;b")]:
         status, out, err = run("sql", address(shop[0]), "-c", f"SELECT {text} AS x; SELECT 1 AS y /* a /* ; */ ; */")

@@ -91,6 +91,14 @@ def test_configuration_is_read_by_the_types_of_its_entries(cluster, tmp_path):
     assert 'line 8: the key "key" is given twice' in role("deploy", folder, at, status=1)
 
 
+def test_the_last_assignment_counts_and_variables_in_it_stay_literal(cluster, tmp_path):
+    at = address(cluster[0])
+    (tmp_path / "role.yaml").write_text(SCHEMA.replace("typed", "literal"))
+    (tmp_path / "init.lua").write_text("return {functions = {config = role_config}}")
+    role("deploy", tmp_path, at, "key=1", "key=2", 'limits={b: "${X}"}')
+    assert json.loads(role("call", "literal.config", "{}", at)) == {"key": "2", "strict": True, "limits": {"b": "${X}"}}
+
+
 def test_rocks_are_deployed_and_ignored_files_are_not(cluster, tmp_path):
     folder = tmp_path / "picky"
     role("new", folder)

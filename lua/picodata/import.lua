@@ -133,7 +133,7 @@ local function read_options(args)
         decimal = args.decimal, date_order = args.date_order, first_year = args.first_year,
         ignore_extra_columns = args.ignore_extra_columns, unescape_formulas = args.unescape_formulas,
         batch_rows = args.batch_rows, types = given_types(args),
-        quote = args.quote, backslash_escapes = args.backslash_escapes,
+        quote = args.quote, backslash_escapes = args.backslash_escapes, create = args.create,
     }, {__serialize = 'map'})
 end
 

@@ -154,7 +154,11 @@ impl<R: Read + Seek> BatchReader<R> {
         }
     }
 
-    fn decide(&self, mut evidence: Vec<ColumnEvidence>) -> Vec<Result<Conventions>> {
+    fn decide(&mut self, mut evidence: Vec<ColumnEvidence>) -> Vec<Result<Conventions>> {
+        if !self.options.create {
+            let (marks, orders) = evidence.iter_mut().map(|column| (&mut column.marks, &mut column.orders)).unzip();
+            self.rows.notes.extend([marks, orders].into_iter().flat_map(conventions::share_evidence));
+        }
         conventions::withdraw_presumptions(&mut evidence);
         evidence.iter().map(|column| Conventions::new(&self.options, column, self.rows.prefers_point())).collect()
     }
@@ -259,7 +263,9 @@ impl<R: Read + Seek> BatchReader<R> {
             if let Some(reason) = row.problem.take().or_else(|| self.write_row(&row, &mut rows).err()) {
                 rows.truncate(start);
                 if !self.has_examined_all && reason.contains(AMBIGUOUS) {
+                    let shown = self.rows.notes.len();
                     self.examine_all(row.line)?;
+                    notes.extend(self.rows.notes.drain(shown..));
                     continue;
                 }
                 self.digest = xxh3_64_with_seed(row.text.as_bytes(), self.digest);

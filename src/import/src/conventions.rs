@@ -2,6 +2,7 @@
 //!
 //! Each value is read both ways. One that has only one reading, such as `12,5` or `31/01/2024`, is evidence for its
 //! column. One that has two, such as `1,234` or `01/02/2024`, needs such evidence, or an option.
+//! Only in an existing table, whose types prove that they hold numbers or dates, can other columns supply it.
 
 use crate::options::{DateOrder, DecimalMark, ReadOptions};
 use crate::{dates, file_error, numbers, quoted};
@@ -60,7 +61,19 @@ impl ColumnEvidence {
     }
 }
 
-/// A decimal comma in one column does not decide another, but no decimal point can be presumed beside it.
+/// Gives the columns that lack evidence the reading on which all others agree. Returns a remark for each.
+pub fn share_evidence(columns: Vec<&mut Evidence>) -> Vec<String> {
+    let first = columns.iter().find_map(|column| column.only[0].clone().or_else(|| column.presumed.clone()));
+    let shared = [first, columns.iter().find_map(|column| column.only[1].clone())];
+    let ([Some(model), None] | [None, Some(model)]) = &shared else { return Vec::new() };
+    let share = |column: &mut Evidence| {
+        column.only.clone_from(&shared);
+        Some(format!("{} is ambiguous, and is read like {model}, in another column", column.ambiguous.as_ref()?))
+    };
+    columns.into_iter().filter(|column| column.is_needed()).filter_map(share).collect()
+}
+
+/// No decimal point can be presumed in a file that has a decimal comma in another column.
 pub fn withdraw_presumptions(columns: &mut [ColumnEvidence]) {
     if columns.iter().any(|column| column.marks.only[1].is_some()) {
         columns.iter_mut().filter(|it| it.marks.only[1].is_none()).for_each(|column| column.marks.presumed = None);

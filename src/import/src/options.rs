@@ -51,6 +51,8 @@ pub struct ReadOptions {
     pub skip: Option<u64>,
     /// The names of the columns, for a file without a header.
     pub columns: Option<Vec<String>>,
+    /// Whether the table is created for this file.
+    pub create: bool,
     /// Names of columns with their SQL types, which a new table gets instead of the inferred ones.
     pub types: Vec<(String, String)>,
     /// Further spellings of NULL.

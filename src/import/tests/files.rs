@@ -232,14 +232,15 @@ fn an_inferred_type_keeps_every_value() {
 }
 
 #[test]
-fn one_column_does_not_decide_the_format_of_another() {
+fn one_column_does_not_decide_the_format_of_another_in_a_new_table() {
     for file in ["ip\tload\n192.168.100.200\t1.250\n", "a,b\n\"3,4\",\"1,250\"\n", "a,b\n31/01/2024,01/02/2024\n"] {
         let error = inferred(file).unwrap_err().to_text(1000);
         assert!(error.contains("is ambiguous") && error.contains("=text"), "{error}");
     }
     assert_eq!(inferred("ip,load\n192.168.100.200,1.250\n").unwrap(), "ip text, load decimal(18,3)");
     for file in ["id;unit_price\n1.000.000;1.250\n", "id,unit_price\n1.000,\"2,5\"\n"] {
-        assert!(error_of(file).contains("is ambiguous"), "{file}");
+        let error = read(file, ReadOptions { create: true, ..Default::default() }).unwrap_err();
+        assert!(error.message.contains("is ambiguous"), "{file}");
     }
     let file = "id;unit_price\n1.000.000;1.250\n2.000;0.5\n";
     assert_eq!(read(file, ReadOptions::default()).unwrap(), ["1000000 1.25", "2000 0.50"]);
@@ -367,4 +368,13 @@ fn an_exported_header_is_not_taken_for_anything_else() {
         Exporter { format: FileFormat::Csv, delimiter: b',', escapes_formulas: false, columns }.write_header(&mut file);
         assert_eq!(count_rows(&(file + "x\n"), &[name]), 1);
     }
+}
+
+#[test]
+fn a_column_of_an_existing_table_follows_the_others_with_a_remark() {
+    let file = "id;unit_price\n1.200;2,5\n";
+    assert_eq!(read(file, ReadOptions::default()).unwrap(), ["1200 2.50"]);
+    let reader = BatchReader::open(Cursor::new(file), columns(), ReadOptions::default()).unwrap();
+    assert!(reader.notes()[0].contains("\"1.200\" on line 2 is ambiguous, and is read like \"2,5\""));
+    assert!(error_of("id,unit_price\n1.200,\"2,5\"\n").contains("--decimal"));
 }

@@ -3,7 +3,6 @@
 use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor};
 use crate::cluster::{LockRequest, Schema};
-use crate::front::expand::shadowing;
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
     FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
@@ -11,6 +10,7 @@ use crate::front::locking::{
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::Parsed;
+use crate::front::parse::shadowing;
 use crate::front::routine::typed::walk_whole_statement;
 use crate::front::statement::{Delete, Part, Statement, Update};
 use crate::result::{RowSet, StatementResult};

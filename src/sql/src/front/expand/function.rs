@@ -7,8 +7,9 @@
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
 use crate::front::expand::arguments::order_arguments;
-use crate::front::expand::{shadowing, strict, variables, views};
+use crate::front::expand::{strict, variables, views};
 use crate::front::parse::body::parse_body;
+use crate::front::parse::shadowing;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
 use crate::functions;

@@ -4,7 +4,6 @@
 pub(super) mod arguments;
 pub(super) mod function;
 pub(super) mod nextval;
-pub(super) mod shadowing;
 mod strict;
 pub(super) mod variables;
 pub(super) mod views;

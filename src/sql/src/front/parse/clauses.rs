@@ -26,7 +26,7 @@ pub struct CallScope {
     is_stored: bool,
     /// Where the user has written a call without a schema.
     unqualified_at: BTreeSet<Location>,
-    /// The names of built-in functions that mean user-defined ones there: see `expand::shadowing`.
+    /// The names of built-in functions that mean user-defined ones there: see `parse::shadowing`.
     pub shadowed: BTreeSet<String>,
 }
 

@@ -17,6 +17,7 @@ mod merge;
 pub mod redact;
 pub mod scan;
 pub mod secrets;
+pub(super) mod shadowing;
 pub(crate) mod syntax_errors;
 mod table_locks;
 pub(crate) mod template;
@@ -24,7 +25,6 @@ pub mod tokens;
 mod type_scope;
 
 use crate::cluster::{PlacementStatement, Schema};
-use crate::front::expand::shadowing;
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;

@@ -5,7 +5,7 @@
 
 use super::StatementParser;
 use crate::cluster::Schema;
-use crate::front::expand::shadowing;
+use crate::front::parse::shadowing;
 use crate::front::statement::DeclaredType;
 use crate::syntax::types::{column_type, column_type_among, element_of, spelling, user_type_name};
 use model::user_type::{TypeChange, UserType};

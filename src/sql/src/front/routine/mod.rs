@@ -14,8 +14,9 @@ pub use script::{Script, ScriptStorage};
 
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
-use crate::front::expand::{shadowing, variables};
+use crate::front::expand::variables;
 use crate::front::parse::body::parse_body;
+use crate::front::parse::shadowing;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
 use crate::syntax::position::error_at;

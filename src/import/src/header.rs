@@ -188,6 +188,11 @@ fn by_shape(candidates: &[Candidate], is_first_row: bool) -> Option<(&Candidate,
     // A comment right above the data is its header.
     let is_skipped = |pair: &&[Row]| is_comment(&pair[0]) && (is_comment(&pair[1]) || !has_data(&pair[1]));
     let comments = best.rows.windows(2).take_while(is_skipped).count();
+    if comments == 1 && first.cells.len() == width && is_list_of_words(first) && !is_comment(&best.rows[1]) {
+        // Below `# name,age`, a row such as `ann,NA` cannot be told from a header.
+        let has_rival = filled(&best.rows[1]) >= filled_max && is_below_titles(&best.rows[1..], 0);
+        return (!has_rival).then_some((best, first.line));
+    }
     let at = comments + best.rows[comments..].iter().position(|row| is_wide(row) && filled(row) >= filled_max)?;
     let header = if at == 0 {
         // Years can be the names of columns, but hardly of the first one.
@@ -226,6 +231,11 @@ fn is_below_titles(rows: &[Row], at: usize) -> bool {
 /// Whether a row begins like a comment. `#` alone and `#id` are names of columns.
 fn is_comment(row: &Row) -> bool {
     ["# ", "##", "//", "-- "].iter().any(|start| row.text.starts_with(start)) || row.text == "#"
+}
+
+/// Whether a comment has neither prose nor data, so that it may be the header, as in `# name,city`.
+fn is_list_of_words(comment: &Row) -> bool {
+    !comment.text.trim_matches(['#', '/', '-', ' ']).contains(' ') && !has_data(comment)
 }
 
 fn is_filled(row: &Row, at: usize) -> bool {

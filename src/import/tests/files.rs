@@ -319,6 +319,7 @@ fn a_later_row_is_not_the_header_without_proof() {
         "tags\nred,green\nblue,5\nred\n",
         "name,city,\nann,Rome,\nbob,Oslo,late\neve,Bern,5\n",
         "name,age,\nann,5,\nbob,unknown,late\neve,7,\n",
+        "# name,age\nann,NA\nbob,31\neve,40\n",
         "# people, cities\nname,city\nann,Rome\n",
     ] {
         assert!(inferred(file).is_err_and(|error| error.to_text(1000).contains("--skip")), "{file}");
@@ -345,6 +346,9 @@ fn a_file_with_an_untidy_header_fits_the_table_that_is_created_for_it() {
         ("Sum,Sum,sum_2\n1,2,3\n4,5,6\n", "sum sum_3 sum_2"),
         ("İl,उम्र\nVan,1\nMuş,2\n", "i\u{307}l उम्र"),
         ("# id, name\nid,name\n1,ann\n2,bob\n", "id name"),
+        ("# name,city\nann,Rome\nbob,Oslo\n", "name city"),
+        ("# name,age\nann,\nbob,31\n", "name age"),
+        ("# host,seen\nweb,31/01/2026\ndb,30/01/2026\n", "host seen"),
         ("# id,name\n1,ann\n2,bob\n", "id name"),
         ("Report\nAuthor,Ann\nname,city,age\nann,Rome,1\nbob,Oslo,2\n", "name city age"),
         ("price\n1,5\n2,25\n", "price"),

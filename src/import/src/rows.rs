@@ -47,6 +47,8 @@ pub struct Row {
     /// The first line of CSV without values that was skipped while this or an earlier row was read.
     pub first_blank_line: Option<u64>,
     has_escapes: bool,
+    /// Whether an empty cell is an empty string: a file with escapes and without quotes has no other way to write one.
+    has_bare_empty_strings: bool,
 }
 
 impl Row {
@@ -65,7 +67,7 @@ impl Row {
     }
 
     /// The value of a cell for a column of a type; None for NULL. A string keeps its spaces, and can be empty if it is
-    /// quoted.
+    /// quoted or `has_bare_empty_strings`.
     pub fn value(&self, cell: &Cell, ty: ColumnType, options: &ReadOptions) -> Option<Cow<'_, str>> {
         let is_named_null = |text: &str| options.nulls.iter().any(|null| null == text);
         let source = &self.text[cell.range.clone()];
@@ -76,8 +78,8 @@ impl Row {
             CellKind::JsonString if ty.is_json() => Some(json_lines::unwrap(source)),
             _ if text::is_text(ty) => {
                 let content = if options.trim { trimmed(self.content(cell)) } else { self.content(cell) };
-                let is_unquoted = cell.kind == CellKind::Unquoted;
-                Some(content).filter(|content| !if is_unquoted { is_null(content) } else { is_named_null(content) })
+                let is_literal = cell.kind != CellKind::Unquoted || self.has_bare_empty_strings && content.is_empty();
+                Some(content).filter(|content| !if is_literal { is_named_null(content) } else { is_null(content) })
             }
             _ if ty.is_json() => Some(self.content(cell)).filter(|content| !is_null(content.trim())),
             _ => Some(trimmed(self.content(cell))).filter(|content| !is_null(content)),
@@ -139,6 +141,7 @@ impl Row {
     /// Reads the next row of CSV that is not blank; returns false at the end.
     pub fn read_csv<R: Read + Seek>(&mut self, input: &mut Input<R>, dialect: Dialect) -> Result<bool> {
         self.has_escapes = dialect.has_escapes;
+        self.has_bare_empty_strings = dialect.has_escapes && !dialect.has_quotes;
         while !(input.is_at_end && input.text().is_empty()) {
             self.cells.clear();
             let parsed = csv::parse_row(input.text(), input.is_at_end, dialect, |range, is_quoted| {

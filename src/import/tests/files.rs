@@ -297,6 +297,7 @@ fn backslash_escapes_are_decoded_on_request() {
     let options = ReadOptions { backslash_escapes: true, ..Default::default() };
     let rows = ["1 '\"a\nb\\'", "2 NULL", "3 '\\N'", "4 'a\tb\nc'", "line 7: a backslash begins no known escape"];
     assert_eq!(read(file, options.clone()).unwrap(), rows);
+    assert_eq!(read("id\tname\tborn\n1\t\t\n", options.clone()).unwrap(), ["1 '' NULL"]);
     let options = ReadOptions { quote: Some(Quote::Double), ..options };
     assert_eq!(read("id,name\n1,\"a\\\",\"\"b\"\n", options).unwrap(), ["1 'a\",\"b'"]);
     assert!(matches!(&first_batch(file).notes[..], [note] if note.contains("--backslash-escapes")));

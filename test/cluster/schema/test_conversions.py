@@ -92,6 +92,17 @@ def test_concurrent_ddl_batches_all_succeed(cluster):
     assert cluster[0].sql("INSERT INTO raced (id, c0, c1, c2, c3) VALUES (1, 0, 1, 2, 3)") == 1
 
 
+@pytest.mark.parametrize("reference", ["", "REFERENCES shelves"])
+def test_if_not_exists_skips_a_table_that_is_being_created(cluster, reference):
+    cluster[0].sql("CREATE TABLE IF NOT EXISTS shelves (id INT PRIMARY KEY)")
+    create = f"CREATE TABLE IF NOT EXISTS boxes (id INT PRIMARY KEY, shelf INT {reference})"
+    for _ in range(3):
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda n: cluster[n].sql(create), range(4)))
+        assert cluster[0].sql("INSERT INTO boxes VALUES (1)") == 1
+        cluster[0].sql("DROP TABLE boxes")
+
+
 def test_the_next_master_finishes_a_conversion(factory, tmp_path):
     points = tmp_path / "failpoints"
     cluster = factory.pairs()

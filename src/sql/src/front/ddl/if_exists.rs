@@ -8,11 +8,8 @@ use model::{Code, SchemaChange, Table};
 /// Whether an action that has failed with this code in this schema is skipped.
 pub(super) fn skips(action: &SchemaAction, code: Code, schema: &dyn Schema) -> bool {
     use SchemaAction as A;
-    let exists =
-        |name: &str| schema.table(name).is_some() || schema.view(name).is_some() || schema.sequence(name).is_some();
     match action {
         _ if !ignored_errors(action).contains(&code) => false,
-        A::CreateTable { table, .. } => exists(&table.name),
         A::CreateIndex { name, table, unique, .. } => {
             schema.table(&table.text).is_some_and(|table| has_index(&table, &name.text, *unique))
         }
@@ -21,7 +18,8 @@ pub(super) fn skips(action: &SchemaAction, code: Code, schema: &dyn Schema) -> b
             (Some(table), AlterDraft::AddColumn { column, .. }) => table.column_position(&column.name).is_some(),
             _ => true,
         },
-        // The other actions have these errors only for their own objects.
+        // The other actions have these errors only for their own objects. `schema` lacks a table that another
+        // statement is still creating.
         _ => true,
     }
 }

@@ -26,3 +26,10 @@ def tables(cluster):
 def test_a_violation_changes_nothing(db, code, batch):
     expect_error(code, db.sql, batch)
     assert db.sql("SELECT name FROM member JOIN club ON club.id = member.club ORDER BY name") == [["Ann"], ["ann"]]
+
+
+def test_floats_that_convert_to_different_decimals_are_no_duplicates(db):
+    db.sql("CREATE TABLE reading (id INT PRIMARY KEY, v REAL)")
+    db.sql("INSERT INTO reading VALUES (1, 1234567), (2, 1234568)")
+    db.sql("ALTER TABLE reading ALTER v TYPE DECIMAL(12,2), ADD UNIQUE (v)")
+    assert db.sql("SELECT v FROM reading ORDER BY id") == [[1234567], [1234568]]

@@ -11,7 +11,7 @@ use crate::front::parse::ddl::check_text::parse_program;
 use crate::syntax::literal;
 use crate::syntax::parts::{self, quoted};
 use model::program::Step;
-use model::{Alteration, Generated, Program, SchemaChange, Table, Value};
+use model::{Alteration, ColumnType, Generated, Program, SchemaChange, Table, Value};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{CaseWhen, Expr, Query, SelectItem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,10 +84,23 @@ fn new_value(table: &Table, derived: &BTreeMap<usize, Program>, at: usize) -> Op
     match derived.get(&at) {
         _ if column.is_key_column() => key_value(table, at),
         _ if matches!(column.generated, Some(Generated::Identity { .. })) => None,
-        // The text of a program does not show these steps.
-        Some(program) if program.steps.iter().any(|step| matches!(step, Step::Seeded(_) | Step::RoundTime(_))) => None,
+        Some(program) if program.steps.iter().any(differs_in_query) => None,
         Some(program) => parse_program(program, table),
         None => column.added.as_ref().map(literal::cast_operand),
+    }
+}
+
+/// Whether a query with the text of a program would compute something else than this step of it.
+fn differs_in_query(step: &Step) -> bool {
+    use ColumnType::{Decimal, Double, Real};
+    match step {
+        // The text does not show these.
+        Step::Seeded(_) | Step::RoundTime(_) => true,
+        // A conversion keeps more digits than CAST.
+        Step::Convert { from: Some(from), to } => {
+            matches!((from.scalar(), to.scalar()), (Real | Double, Decimal { .. }))
+        }
+        _ => false,
     }
 }
 

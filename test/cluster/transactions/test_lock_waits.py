@@ -66,3 +66,13 @@ def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
     copies = ", ".join(f"c{at} = c{at}" for at in range(len(samples)))
     assert after_wait(db, connect, change, f"{change}, {copies} WHERE {condition}") == 1
     assert db.sql("SELECT * FROM samples") == [[3, *stored]]
+
+
+def test_a_recheck_keeps_the_types_of_array_elements(db, keys, connect):
+    uuid = "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"
+    db.sql("CREATE TABLE lists (n INT, j JSON[], b JSONB[], u UUID[], absent UUID[])")
+    db.sql(f"INSERT INTO lists VALUES (0, '{{[1],NULL}}', '{{[1]}}', '{{{uuid}}}', NULL)")
+    update = f"""UPDATE lists SET b = ARRAY[b[1] || '[2]'], j = j, u = u, absent = absent
+        WHERE u[1] = '{uuid}' AND to_json(j)::text = '[[1],null]' AND n < (SELECT max(v) FROM t)"""
+    assert after_wait(db, connect, "UPDATE lists SET n = 1", update) == 1
+    assert db.sql("SELECT n, b[1]::text, u[1]::text, absent FROM lists") == [[1, "[1, 2]", uuid.lower(), None]]

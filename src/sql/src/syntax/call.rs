@@ -16,6 +16,9 @@ use sqlparser::ast::{
 
 /// `as_numeric(value, 'type')`: a number as a decimal with all its digits; any other value as a decimal of that type.
 pub const AS_NUMERIC: &str = "as_numeric";
+/// `cast_to_marked(value, 'type')`. Its result has no mark yet, because the planner wants equal marks in all rows of
+/// VALUES.
+pub const CAST_TO_MARKED: &str = "cast_to_marked";
 /// `single_row_value(value, rows)`: the value if `rows` is at most 1, otherwise an error.
 pub const SINGLE_ROW_FUNCTION: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.

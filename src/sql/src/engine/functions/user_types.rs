@@ -7,6 +7,7 @@ use crate::engine::functions::convert::type_from_name;
 use crate::engine::functions::values::value_of;
 use crate::engine::functions::{Function, nullable, text, wrong_types};
 use crate::engine::types::arrow_type;
+use crate::syntax::call::CAST_TO_MARKED;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -16,9 +17,6 @@ use model::ColumnType;
 use model::domain::Domain;
 use std::sync::Arc;
 
-/// `cast_to_marked(value, 'type')`. Its result has no mark yet, because the planner wants equal marks in all rows of
-/// VALUES.
-pub const CAST_TO_MARKED: &str = "cast_to_marked";
 /// `domain_value(value, encoded domain)`: the value, or an error if it violates a constraint.
 pub const DOMAIN_VALUE: &str = "domain_value";
 

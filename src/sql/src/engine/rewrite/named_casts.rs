@@ -6,10 +6,11 @@
 //! | `a::positive`, a domain of integers | `domain_value(a::integer, its definition)`  |
 
 use crate::cluster::Schema;
-use crate::engine::functions::user_types::{CAST_TO_MARKED, DOMAIN_VALUE};
+use crate::engine::functions::user_types::DOMAIN_VALUE;
 use crate::engine::rewrite::typed::cast;
 use crate::engine::rewrite::{call, null, text};
 use crate::engine::types::type_text;
+use crate::syntax::call::CAST_TO_MARKED;
 use crate::syntax::literal;
 use crate::syntax::types::{column_type_among, data_type_of, element_of, user_type_name};
 use generics::walk;

@@ -17,9 +17,9 @@ use crate::engine::functions::markers::UNTYPED_FUNCTION;
 use crate::engine::functions::sort_keys::{
     can_carry_key, comparable, has_several_forms, sort_key, type_of, with_sort_key, without_sort_key,
 };
-use crate::engine::functions::user_types::CAST_TO_MARKED;
 use crate::engine::plan::semantics::expressions::is_comparison;
 use crate::engine::types::{arrow_type, parse_type, stored_type};
+use crate::syntax::call::CAST_TO_MARKED;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};

@@ -11,9 +11,9 @@ mod jsonb;
 mod nodes;
 
 use crate::engine::functions::jsonb::Operation;
-use crate::engine::functions::user_types::CAST_TO_MARKED;
 use crate::engine::plan::replace::map_keeping_names;
 use crate::engine::types::{TYPE_MARK, stored_type};
+use crate::syntax::call::CAST_TO_MARKED;
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef};

@@ -78,6 +78,9 @@ def test_a_locking_query_can_look_up_a_global_table(db, keys, connect):
     clerk = user(db, "clerk", "ALL ON t", "SELECT ON g")
     for join in ("JOIN g", "LEFT JOIN g", "JOIN g AS g (id, w)"):
         assert clerk.sql(f"SELECT g.id FROM t {join} ON g.id = t.v ORDER BY 1 FOR UPDATE") == [[10], [20]]
+    reader = connect()
+    reader.sql("BEGIN READ ONLY")
+    assert (reader.sql("SELECT id FROM g WHERE id = 10 FOR SHARE"), reader.sql("COMMIT")) == ([[10]], 0)
     holder = connect().begin()
     holder.sql("SELECT * FROM g WHERE id = 10 FOR UPDATE OF g")
     db.sql("UPDATE g SET v = v + 1 WHERE id = 20")

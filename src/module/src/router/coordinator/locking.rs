@@ -115,7 +115,8 @@ impl Statement {
 
     /// Implements `DataWriter::lock_rows`.
     pub fn lock_rows(&self, request: &LockRequest, deadline: Deadline) -> Result<Vec<RowLock>> {
-        self.check_writable()?;
+        // The lock of a global row blocks nobody, so a read-only transaction may take it.
+        if request.table.is_global() { self.check() } else { self.check_writable() }?;
         self.open(deadline)?;
         let (router, &LockRequest { ref keys, mode, wait, count_max, .. }) = (router::get()?, request);
         let outcomes = router.with_retries(deadline, false, || {

@@ -9,6 +9,9 @@
 //! - `NAME park MS` suspends only the fiber; use it outside transactions.
 //!
 //! A process renames the file before acting on it, so only one of the processes that share the file does.
+//!
+//! With `PICODATA_SMALL_BATCHES` set too, transactions yield and split their requests after every second row, so that
+//! small tables take the paths of large ones.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -16,11 +19,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const VARIABLE: &str = "PICODATA_FAILPOINTS";
+const SMALL_BATCHES_VARIABLE: &str = "PICODATA_SMALL_BATCHES";
+const SMALL_BATCH_ROWS: usize = 2;
 /// The exit status that a shell reports for a process that was killed.
 const EXIT_STATUS: i32 = 137;
 const STALL_MAX_MS: u64 = 10_000;
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
+static HAS_SMALL_BATCHES: AtomicBool = AtomicBool::new(false);
 static FILE: OnceLock<PathBuf> = OnceLock::new();
 
 /// Enables failpoints if the environment variable is set.
@@ -29,6 +35,18 @@ pub fn init() {
         && FILE.set(path).is_ok()
     {
         IS_ON.store(true, Ordering::Relaxed);
+        HAS_SMALL_BATCHES.store(std::env::var_os(SMALL_BATCHES_VARIABLE).is_some(), Ordering::Relaxed);
+    }
+}
+
+/// A number of rows that are processed together, which tests can lower.
+#[derive(Clone, Copy)]
+pub struct BatchSize(pub usize);
+
+impl BatchSize {
+    #[inline]
+    pub fn get(self) -> usize {
+        if HAS_SMALL_BATCHES.load(Ordering::Relaxed) { SMALL_BATCH_ROWS } else { self.0 }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::{Site, Statement, WorkOptions};
 use crate::host::concurrently::{self, Task};
+use crate::host::failpoint::BatchSize;
 use crate::host::{Deadline, fiber};
 use crate::router::changes::{EncodedChange, operation, read_count};
 use crate::router::{self, ReplicasetRoute, TableRoute};
@@ -21,10 +22,10 @@ use std::sync::Arc;
 use transactions::protocol::Work;
 
 /// The limits of one request, which a master runs without yielding.
-const CHUNK_ROWS: usize = 512;
+const CHUNK_ROWS: BatchSize = BatchSize(512);
 const CHUNK_BYTES: usize = 1 << 20;
 /// The number of changes that are sorted or freed between two yields.
-const CHANGES_PER_YIELD: usize = 32_768;
+const CHANGES_PER_YIELD: BatchSize = BatchSize(32_768);
 
 /// The changes for one site, in their order.
 pub(super) struct Part {
@@ -48,13 +49,13 @@ pub(super) fn group_by_owner(route: &TableRoute, buckets: impl Iterator<Item = B
 /// Like `group_by_owner`. Many changes are also sorted by bucket, which keeps the order of those of one row. Locks and
 /// intents are sorted that way too, so a master then finds most of them in its processor's cache. Yields.
 fn group_changes(route: &TableRoute, changes: &[EncodedChange]) -> Result<Vec<Part>> {
-    if changes.len() <= CHANGES_PER_YIELD {
+    if changes.len() <= CHANGES_PER_YIELD.get() {
         return group_by_owner(route, changes.iter().map(|(bucket, _)| *bucket));
     }
     let mut by_bucket: BTreeMap<BucketId, Vec<usize>> = BTreeMap::new();
     for (position, (bucket, _)) in changes.iter().enumerate() {
         by_bucket.entry(*bucket).or_default().push(position);
-        if (position + 1).is_multiple_of(CHANGES_PER_YIELD) {
+        if (position + 1).is_multiple_of(CHANGES_PER_YIELD.get()) {
             fiber::sleep_zero();
         }
     }
@@ -68,8 +69,8 @@ fn group_changes(route: &TableRoute, changes: &[EncodedChange]) -> Result<Vec<Pa
 }
 
 fn free_in_steps(mut changes: Vec<EncodedChange>) {
-    while changes.len() > CHANGES_PER_YIELD {
-        changes.truncate(changes.len() - CHANGES_PER_YIELD);
+    while changes.len() > CHANGES_PER_YIELD.get() {
+        changes.truncate(changes.len() - CHANGES_PER_YIELD.get());
         fiber::sleep_zero();
     }
 }
@@ -82,7 +83,7 @@ pub(super) fn chunks(mut positions: &[usize], size_of: impl Fn(usize) -> usize) 
             bytes += size_of(**at);
             bytes - size_of(**at) < CHUNK_BYTES
         };
-        let count = positions.iter().take(CHUNK_ROWS).take_while(is_within).count();
+        let count = positions.iter().take(CHUNK_ROWS.get()).take_while(is_within).count();
         positions.split_off(..count).filter(|chunk| !chunk.is_empty())
     })
 }
@@ -174,7 +175,7 @@ impl Statement {
             // A single request has undone itself.
             if staged.is_err()
                 && (parts.len() > 1
-                    || changes.len() > CHUNK_ROWS
+                    || changes.len() > CHUNK_ROWS.get()
                     || changes.iter().map(|it| it.1.len()).sum::<usize>() > CHUNK_BYTES)
             {
                 undo(code(&staged) == Some(Code::Conflict))?;

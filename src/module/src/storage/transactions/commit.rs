@@ -123,7 +123,7 @@ impl Transactions {
     fn is_small(intents: &[TableIntents]) -> bool {
         let rows = || intents.iter().map(|intents| intents.rows.borrow());
         rows().all(|rows| rows.layout().table.engine == Engine::Memtx)
-            && rows().map(|rows| rows.len()).sum::<usize>() <= ROWS_PER_SLICE
+            && rows().map(|rows| rows.len()).sum::<usize>() <= ROWS_PER_SLICE.get()
             && rows().map(|rows| rows.bytes()).sum::<usize>() <= SLICE_BYTES
     }
 
@@ -434,5 +434,5 @@ fn next_slice<'r>(rows: impl Iterator<Item = (&'r Key, &'r Version)>) -> Vec<(Ke
         bytes += version.tuple.len();
         bytes - version.tuple.len() < SLICE_BYTES
     };
-    rows.take(ROWS_PER_SLICE).take_while(is_within).map(|(key, version)| (key.clone(), version.clone())).collect()
+    rows.take(ROWS_PER_SLICE.get()).take_while(is_within).map(|(key, version)| (key.clone(), version.clone())).collect()
 }

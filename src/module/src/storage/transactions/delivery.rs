@@ -63,7 +63,7 @@ impl Transactions {
         let due: Vec<_> = self.deliveries.pending.borrow_mut().iter_mut().filter_map(take).collect();
         due.into_iter().for_each(|(id, decision)| self.deliver(id, decision));
         let delivered = self.deliveries.delivered.borrow().clone();
-        for ids in delivered.chunks(ROWS_PER_SLICE) {
+        for ids in delivered.chunks(ROWS_PER_SLICE.get()) {
             records::delete_decisions(ids)?;
             let mut left = self.deliveries.delivered.borrow_mut();
             if left.starts_with(ids) {

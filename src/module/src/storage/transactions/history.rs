@@ -137,8 +137,8 @@ impl SnapshotView {
     /// Copies one slice of the history. Returns whether that was the last.
     fn catch_up(self: &Rc<Self>, registry: &mut Registry) -> bool {
         let Some(position) = self.position.get() else { return true };
-        registry.history.since(position).take(ROWS_PER_SLICE).for_each(|change| self.record(change));
-        let next = Some(position + ROWS_PER_SLICE as u64).filter(|next| *next < registry.history.end());
+        registry.history.since(position).take(ROWS_PER_SLICE.get()).for_each(|change| self.record(change));
+        let next = Some(position + ROWS_PER_SLICE.get() as u64).filter(|next| *next < registry.history.end());
         registry.reposition(self, || self.position.set(next));
         registry.attached.extend(next.is_none().then(|| Rc::clone(self)));
         next.is_none()

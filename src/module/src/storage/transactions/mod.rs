@@ -20,6 +20,7 @@ pub mod snapshots;
 mod validation;
 mod work;
 
+use crate::host::failpoint::BatchSize;
 use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
 use crate::node;
 use foldhash::HashMap;
@@ -32,7 +33,7 @@ use transactions::protocol::{Context, Request, Response};
 use transactions::{Participant, Participants, Phase};
 
 /// The number of rows or locks that are handled between two yields.
-const ROWS_PER_SLICE: usize = 1_024;
+const ROWS_PER_SLICE: BatchSize = BatchSize(1_024);
 /// How long a master that has let its transactions end waits to be deposed.
 const SWITCHOVER_MS: u64 = 500;
 
@@ -251,7 +252,7 @@ impl Transactions {
         let is_alone = || self.tracked.borrow().get(&id).is_none_or(|tracked| tracked.requests == 1).then_some(());
         self.changed.wait_until(deadline, "an earlier request of the transaction", is_alone)?;
         let position = self.participants.borrow_mut().active(id)?.rewind_to(command, keeps_locks);
-        while !self.step(|participants| participants.undo(id, position, ROWS_PER_SLICE)) {
+        while !self.step(|participants| participants.undo(id, position, ROWS_PER_SLICE.get())) {
             fiber::sleep_zero();
         }
         Ok(())
@@ -272,7 +273,7 @@ impl Transactions {
         self.snapshots.unpin(id, 0..=u32::MAX);
         let epoch = self.epoch.get();
         let was_committing = self.tracked.borrow_mut().remove(&id).is_some_and(|tracked| tracked.in_flight.is_some());
-        while self.epoch.get() == epoch && !self.step(|participants| participants.end(id, ROWS_PER_SLICE)) {
+        while self.epoch.get() == epoch && !self.step(|participants| participants.end(id, ROWS_PER_SLICE.get())) {
             fiber::sleep_zero();
         }
         super::get().into_iter().filter(|_| was_committing).for_each(|storage| storage.operation_ended.notify_all());

@@ -75,7 +75,7 @@ impl Search<'_> {
     fn run(&self, latest: &Visibility) -> Result<Vec<Vec<u8>>> {
         let deadline = self.attempt.committed.deadline;
         loop {
-            if self.steps.get() >= ROWS_PER_SLICE {
+            if self.steps.get() >= ROWS_PER_SLICE.get() {
                 self.steps.set(0);
                 fiber::sleep_zero();
                 if deadline.has_passed() {
@@ -125,7 +125,7 @@ impl Search<'_> {
 
     fn scan_newest(&self, own: Option<&SharedOverlay>) -> Result<Vec<Vec<u8>>> {
         let (probe, tables) = (self.probe, &self.attempt.committed.tables);
-        let may_yield = probe.rows_max > ROWS_PER_SLICE || self.layout.table.engine == Engine::Vinyl;
+        let may_yield = probe.rows_max > ROWS_PER_SLICE.get() || self.layout.table.engine == Engine::Vinyl;
         let Some(layout) = tables.get(probe.table).filter(|_| may_yield) else { return self.scan(own.into_iter()) };
         let view = TableView::begin(layout)?;
         let found = self.scan(view.old_versions()?.iter().chain(own))?;
@@ -159,7 +159,7 @@ impl Search<'_> {
                 let tuple = std::mem::take(&mut tuple);
                 if !layout.is_sharded() || contains(buckets, bucket_of_stored(&tuple)?) && layout.is_visible(&tuple) {
                     found.push(tuple);
-                    if found.len().is_multiple_of(ROWS_PER_SLICE) {
+                    if found.len().is_multiple_of(ROWS_PER_SLICE.get()) {
                         cursor.pause()?;
                         failpoint::trigger("probe.searching");
                     }
@@ -177,7 +177,7 @@ impl Search<'_> {
         for (at, tuple) in found.into_iter().enumerate() {
             let mut key = Vec::new();
             RowWriter::new(self.layout, 0).key_of_stored(&tuple, &mut key)?;
-            if (at + 1).is_multiple_of(ROWS_PER_SLICE) {
+            if (at + 1).is_multiple_of(ROWS_PER_SLICE.get()) {
                 fiber::sleep_zero();
             }
             match self.attempt.lock_row((self.probe.table, &key), (mode, LockWait::Wait), true)?.flatten() {

@@ -54,7 +54,7 @@ pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home,
         let head = {
             let participants = all.participants.borrow();
             let participant = participants.find(id).ok_or_else(transactions::participant::lost_error)?;
-            for name in participant.lock_names(position).take(ROWS_PER_SLICE) {
+            for name in participant.lock_names(position).take(ROWS_PER_SLICE.get()) {
                 name.into_iter().for_each(|name| write_entry(&participants, id, name, &mut stream));
                 position += 1;
                 if stream.len() >= PIECE_BYTES {

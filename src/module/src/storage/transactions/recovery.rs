@@ -111,7 +111,7 @@ impl Transactions {
         while !reader.is_empty() {
             restore_entry(&mut reader, (&mut self.participants.borrow_mut(), id), table_of)?;
             count += 1;
-            if count.is_multiple_of(ROWS_PER_SLICE) {
+            if count.is_multiple_of(ROWS_PER_SLICE.get()) {
                 fiber::sleep_zero();
             }
         }
@@ -203,7 +203,7 @@ impl Transactions {
         due.sort_unstable();
         due.dedup();
         for (at, id) in due.into_iter().enumerate() {
-            if (at + 1).is_multiple_of(ROWS_PER_SLICE) {
+            if (at + 1).is_multiple_of(ROWS_PER_SLICE.get()) {
                 fiber::sleep_zero();
             }
             match self.phase(id) {

@@ -27,7 +27,7 @@ impl Transactions {
     ///
     /// Errors: `Conflict`.
     pub(super) fn validate_most_reads(&self, id: TransactionId, at: Timestamp) -> Result<()> {
-        while !self.check_applied_changes(id, at, ROWS_PER_SLICE)? {
+        while !self.check_applied_changes(id, at, ROWS_PER_SLICE.get())? {
             fiber::sleep_zero();
         }
         Ok(())
@@ -44,7 +44,7 @@ impl Transactions {
             let commits = participants.commits().filter(|(other, from, _)| *other != id && *from <= at);
             for rows in commits.filter_map(|(.., other)| other.rows_of(layout.table.id)) {
                 // Reading vinyl yields, so its old versions are unknown here.
-                if layout.table.engine == Engine::Vinyl || rows.borrow().len() > ROWS_PER_SLICE {
+                if layout.table.engine == Engine::Vinyl || rows.borrow().len() > ROWS_PER_SLICE.get() {
                     return Err(serialization_error("another transaction is committing to a table that was read"));
                 }
                 for (_, version) in rows.borrow().after(&[]) {

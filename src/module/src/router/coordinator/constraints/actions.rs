@@ -61,7 +61,7 @@ impl Statement {
     ) -> Result<Vec<Vec<Value>>> {
         let (key, mut unsettled, mut updates) = (relation.key, Vec::new(), Vec::new());
         let mut updated_keys = BTreeSet::new();
-        for chunk in rows.chunks(ROWS_PER_CHUNK) {
+        for chunk in rows.chunks(ROWS_PER_CHUNK.get()) {
             let (mut restricted, mut deleted, mut updated) = (Vec::new(), Vec::new(), Vec::new());
             let lost = transitions(relation.parent, chunk, &key.parent_columns)?.into_iter();
             let lost: Vec<_> = lost.filter_map(|(old, new)| Some((old.filter(|old| is_complete(old))?, new))).collect();
@@ -123,7 +123,7 @@ impl Statement {
             let assignments = relation.assignments(parent)?;
             for tuple in children {
                 changes.push(relation.change_of_child(relation.child.values_of_stored(tuple)?, assignments.clone()));
-                if changes.len().is_multiple_of(ROWS_PER_YIELD) {
+                if changes.len().is_multiple_of(ROWS_PER_YIELD.get()) {
                     fiber::sleep_zero();
                 }
             }

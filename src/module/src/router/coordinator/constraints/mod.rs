@@ -13,6 +13,7 @@ use super::Statement;
 use super::locking::yield_between;
 use super::probes::Search;
 use crate::host::Deadline;
+use crate::host::failpoint::BatchSize;
 use crate::router::{self, RoutingSnapshot};
 use actions::FollowedUpdates;
 use crud::Layout;
@@ -27,10 +28,10 @@ use transactions::intents::serialization_error;
 use transactions::protocol::ChangedRow;
 
 /// The number of changed rows whose related rows are searched together.
-const ROWS_PER_CHUNK: usize = 512;
-const ROWS_PER_YIELD: usize = 4_096;
+const ROWS_PER_CHUNK: BatchSize = BatchSize(512);
+const ROWS_PER_YIELD: BatchSize = BatchSize(4_096);
 /// Requests to this instance do not yield, so a chain of cascades must do so itself to learn of a cancellation.
-const ROUNDS_PER_YIELD: usize = 16;
+const ROUNDS_PER_YIELD: BatchSize = BatchSize(16);
 
 #[derive(Default)]
 pub(super) struct Checks {
@@ -98,7 +99,7 @@ impl Checks {
         let mut rows = Vec::new();
         while let Some((_, row)) = next() {
             rows.push(row);
-            if rows.len().is_multiple_of(ROWS_PER_YIELD) {
+            if rows.len().is_multiple_of(ROWS_PER_YIELD.get()) {
                 crate::host::fiber::sleep_zero();
             }
         }
@@ -127,7 +128,7 @@ fn transitions(layout: &Layout, rows: &[ChangedRow], columns: &[usize]) -> Resul
     let values =
         |tuple: &Option<serde_bytes::ByteBuf>| tuple.as_ref().map(|it| values_of(layout, it, columns)).transpose();
     let mut changed = Vec::new();
-    for chunk in rows.chunks(ROWS_PER_YIELD) {
+    for chunk in rows.chunks(ROWS_PER_YIELD.get()) {
         for row in chunk {
             changed.extend(Some((values(&row.old)?, values(&row.new)?)).filter(|(old, new)| old != new));
         }
@@ -145,7 +146,7 @@ fn net_changes(layout: &Layout, rows: Vec<ChangedRow>) -> Vec<ChangedRow> {
     let mut net = NetChanges::new(layout);
     for (at, row) in rows.into_iter().enumerate() {
         net.push(row);
-        if (at + 1).is_multiple_of(ROWS_PER_YIELD) {
+        if (at + 1).is_multiple_of(ROWS_PER_YIELD.get()) {
             crate::host::fiber::sleep_zero();
         }
     }
@@ -217,7 +218,7 @@ impl Statement {
         node.raft.wait_written(crate::host::logical_clock::now().index, deadline);
         for (number, (table, rows)) in std::iter::from_fn(|| checks.next_round()).enumerate() {
             self.handle_rows(&router::get()?.snapshot(), table, rows, &mut rounds, deadline)?;
-            if (number + 1).is_multiple_of(ROUNDS_PER_YIELD) {
+            if (number + 1).is_multiple_of(ROUNDS_PER_YIELD.get()) {
                 crate::host::fiber::sleep_zero();
                 self.check()?;
             }
@@ -238,7 +239,7 @@ impl Statement {
         let (constraints, layout_of) =
             (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
         for index in layout.table.indexes.iter().filter(|index| layout.table.global_unique(index).is_some()) {
-            for chunk in rows.chunks(ROWS_PER_CHUNK) {
+            for chunk in rows.chunks(ROWS_PER_CHUNK.get()) {
                 self.check_unique(layout, index, chunk, deadline)?;
                 yield_between(chunk, rows);
             }
@@ -346,7 +347,7 @@ impl Statement {
                 return Err(self.fail(serialization_error(&cause)));
             }
             let relation = Relation { key, child, parent: &routes.table_by_id(key.parent)?.layout };
-            for values in all.chunks(ROWS_PER_CHUNK) {
+            for values in all.chunks(ROWS_PER_CHUNK.get()) {
                 self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;
                 let (table, lock) = (&relation.parent.table, Some(LockMode::KeyShare));
                 let parents = self.search(

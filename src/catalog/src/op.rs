@@ -38,6 +38,8 @@ pub const FORMAT_WITH_TRANSACTIONS: Format = Format(9);
 pub const FORMAT_WITH_OPERATIONS: Format = Format(10);
 /// The first format with the schema changes and messages that PostgreSQL's clients need.
 pub const FORMAT_WITH_POSTGRES: Format = Format(11);
+/// Cluster format version 12. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_12: Format = Format(12);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

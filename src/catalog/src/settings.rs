@@ -2,7 +2,7 @@
 //!
 //! Only explicitly set values are stored, so that a new default also reaches existing clusters.
 
-use crate::op::{FORMAT_WITH_OPERATIONS, FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
+use crate::op::{FORMAT_12, FORMAT_WITH_OPERATIONS, FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
 use model::error::closest_name;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,7 @@ macro_rules! settings {
                     | Setting::TaskMemoryPercent => FORMAT_WITH_PROGRAMS,
                     Setting::MoveMibPerS | Setting::ReplaceAfterS => FORMAT_WITH_TIERS,
                     Setting::SqlSlowMs | Setting::SqlStatistics => FORMAT_WITH_OPERATIONS,
+                    Setting::DrainTimeoutMs => FORMAT_12,
                     _ => Format::FIRST,
                 }
             }
@@ -93,6 +94,8 @@ settings! {
     MinInSync = "min_in_sync", Integer { default: 1, min: 1, max: 31 };
     /// Milliseconds that a write waits for the members in sync before its outcome is unknown.
     AckTimeoutMs = "ack_timeout_ms", Integer { default: 10_000, min: 10, max: 600_000 };
+    /// Milliseconds that a planned switchover or an orderly stop waits for open transactions and snapshots.
+    DrainTimeoutMs = "drain_timeout_ms", Integer { default: 5_000, min: 0, max: 60_000 };
     /// Milliseconds without a response after which an instance counts as offline.
     OfflineAfterMs = "offline_after_ms", Integer { default: 800, min: 100, max: 600_000 };
     /// Milliseconds that a master continues to serve without contact with the Raft leader.

@@ -248,6 +248,7 @@ fn routine(name: String) -> Routine {
         parameters: vec![parameter],
         returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
         body: "SELECT n".into(),
+        named_in_format: None,
         as_owner: false,
         is_strict: false,
         needs: Vec::new(),

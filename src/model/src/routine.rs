@@ -2,6 +2,7 @@
 
 use crate::access::RequiredRights;
 use crate::error::{Code, Error, Result};
+use crate::format::Format;
 use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,10 @@ pub struct Routine {
     /// The routine's id, which the catalog assigns, as it does `version`.
     pub id: RoutineId,
     pub name: String,
+    /// The cluster's format when the routine got its name, which the catalog records from format 12 on. It tells
+    /// whether a built-in function of that name may have come later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_in_format: Option<Format>,
     pub kind: RoutineKind,
     pub language: Language,
     pub parameters: Vec<Parameter>,

@@ -568,7 +568,9 @@ impl State {
             SchemaChange::DropSequence { name } => stopped.extend(self.sequences.named.get(name)),
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }
-            | SchemaChange::DropRoutine { .. } => dropped.extend(schema.commit_routine(&pending.change, version)),
+            | SchemaChange::DropRoutine { .. } => {
+                dropped.extend(schema.commit_routine(&pending.change, version, self.format))
+            }
             SchemaChange::DropExtension { extension } => _ = schema.extensions.installed.remove(extension),
             // `set_creator_as_owner` has installed the extension.
             SchemaChange::CreateExtension { .. }

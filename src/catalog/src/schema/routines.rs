@@ -1,11 +1,12 @@
 //! Validates and commits changes of stored procedures and functions.
 
 use crate::access::Object;
+use crate::op::FORMAT_12;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use model::error::unknown_name_error;
 use model::routine::Parameter;
-use model::{Code, Error, Result, Routine, RoutineId, SchemaChange, sqlstate};
+use model::{Code, Error, Format, Result, Routine, RoutineId, SchemaChange, sqlstate};
 
 pub const ROUTINES_MAX: usize = 10_000;
 /// Maximum total size of all routine bodies.
@@ -91,17 +92,19 @@ impl Schema {
     }
 
     /// Applies a change that `validate_routine_change` accepted; returns the dropped object, if any.
-    pub(crate) fn commit_routine(&mut self, change: &SchemaChange, version: u64) -> Option<Object> {
+    pub(crate) fn commit_routine(&mut self, change: &SchemaChange, version: u64, format: Format) -> Option<Object> {
+        let format = (format >= FORMAT_12).then_some(format);
         match change {
             SchemaChange::CreateRoutine { routine, .. } => {
                 self.routine_id_last = self.routine_id_last.max(routine.id);
-                self.routines.insert(routine.name.clone(), Shared::new(routine.clone()));
+                let named_in_format = self.routines.get(&routine.name).map_or(format, |known| known.named_in_format);
+                self.routines.insert(routine.name.clone(), Shared::new(Routine { named_in_format, ..routine.clone() }));
             }
             SchemaChange::RenameRoutine { name, to } => {
                 if let Some(mut routine) = self.routines.remove(name) {
                     let renamed = routine.make_mut();
                     renamed.name.clone_from(to);
-                    renamed.version = version;
+                    (renamed.version, renamed.named_in_format) = (version, format);
                     self.routines.insert(to.clone(), routine);
                 }
             }

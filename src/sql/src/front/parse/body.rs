@@ -567,6 +567,7 @@ pub(in crate::front) fn block(text: &str) -> Result<Routine> {
         returns: Returns::Nothing,
         body: text.to_owned(),
         place: None,
+        named_in_format: None,
         as_owner: false,
         is_strict: false,
         needs: Vec::new(),

@@ -6,7 +6,7 @@
 
 use crate::cluster::Schema;
 use crate::front::statement::{SchemaAction, SchemaStatement};
-use crate::functions::is_callable_by_users;
+use crate::functions::{is_callable_by_users, is_reserved};
 use model::routine::{Routine, RoutineKind};
 use model::{PrivilegeTarget, RequiredRights, Rights};
 use std::borrow::Cow;
@@ -29,7 +29,7 @@ pub(in crate::front) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTre
         .collect()
 }
 
-/// In a text of the caller: the caller's own functions, and those of `admin` that the caller may execute.
+/// In a text of the caller: the functions that the caller trusts and may execute.
 pub(in crate::front) fn in_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
     let mut names = ambiguous_names(text, schema);
     names.retain(|name| {
@@ -65,8 +65,10 @@ pub(in crate::front) fn in_body(routine: &Routine, schema: &dyn Schema) -> BTree
     names
 }
 
+/// A function from before format 12 has had the calls of all users, and programs rely on that.
 fn is_trusted(function: &str, author: &str, schema: &dyn Schema) -> bool {
-    [author, ADMIN_NAME].contains(&schema.owner_of_routine(function).as_str())
+    let is_older = schema.routine(function).is_some_and(|routine| routine.named_in_format.is_none());
+    is_older && !is_reserved(function) || [author, ADMIN_NAME].contains(&schema.owner_of_routine(function).as_str())
 }
 
 fn execution_of(function: &str) -> RequiredRights {

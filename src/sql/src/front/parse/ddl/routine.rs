@@ -116,6 +116,7 @@ pub(in crate::front) fn create_routine(
         returns,
         body,
         place,
+        named_in_format: None,
         as_owner,
         is_strict,
         needs,

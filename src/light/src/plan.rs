@@ -201,6 +201,15 @@ pub struct Fragment {
     pub(crate) was_sent: AtomicBool,
 }
 
+impl Plan {
+    /// The number of operators that read a table.
+    pub fn scan_count(&self, table: TableId) -> usize {
+        let mut count = 0;
+        self.root.visit(&mut |node| count += usize::from(matches!(node, Node::Scan(scan) if scan.table == table)));
+        count
+    }
+}
+
 impl Fragment {
     /// Creates a fragment whose other fields are filled in when the whole plan is known.
     pub(crate) fn new(root: Node) -> Self {

@@ -76,3 +76,24 @@ def test_a_recheck_keeps_the_types_of_array_elements(db, keys, connect):
         WHERE u[1] = '{uuid}' AND to_json(j)::text = '[[1],null]' AND n < (SELECT max(v) FROM t)"""
     assert after_wait(db, connect, "UPDATE lists SET n = 1", update) == 1
     assert db.sql("SELECT n, b[1]::text, u[1]::text, absent FROM lists") == [[1, "[1, 2]", uuid.lower(), None]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE tokens SET n = n + t.v FROM t WHERE t.id = owner RETURNING n",
+        "SELECT n + t.v FROM tokens JOIN t ON t.id = owner LIMIT 21 FOR UPDATE OF tokens",
+    ],
+)
+def test_a_short_statement_is_rechecked_without_a_worker_thread(db, keys, connect, statement):
+    db.sql("CREATE TABLE IF NOT EXISTS tokens (id UUID PRIMARY KEY, owner INT, n INT)")
+    db.sql("DELETE FROM tokens")
+    db.sql("INSERT INTO tokens VALUES (gen_random_uuid(), ?, 0)", keys[0])
+    holder, waiter = connect().begin(), connect()
+    holder.sql("UPDATE tokens SET n = 1")
+    holder.sql("UPDATE t SET v = 0")
+    outcome = waiter.start(waiter.sql, statement)
+    wait_blocked(db)
+    assert "tokens" not in str(db.call("queries"))
+    holder.sql("COMMIT")
+    assert outcome() == [[11]]

@@ -4,6 +4,8 @@
 //! module only drives `sql::front::locking::Locking`. Anything unusual, including an invalid statement, is left to the
 //! worker threads.
 
+use super::prepared::{self, Attempt};
+use super::recheck::KeptSnapshot;
 use super::{STATEMENT_BYTES_MAX, STATEMENTS_MAX, Sql, schema};
 use crate::host::{Deadline, Session};
 use crate::router::coordinator::Statement;
@@ -11,11 +13,14 @@ use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{LockingText, Step, may_have_locks};
-use sql::front::prepared::is_dml_or_query;
+use sql::front::prepared::{NormalizedText, is_dml_or_query};
 use sql::front::{StatementCache, may_be_stale_catalog};
-use sql::result::StatementResult;
+use sql::result::{RowSet, StatementResult};
 use std::cell::RefCell;
 use std::sync::Arc;
+
+/// A LIMIT that no query of the light executor reaches.
+const ALL_ROWS: usize = i32::MAX as usize;
 
 thread_local! {
     /// Rewritten queries by SQL text and schema version; None for a statement that needs a worker thread.
@@ -25,7 +30,7 @@ thread_local! {
 
 /// Runs a locking query. `run` executes a plain query with MessagePack parameters, and checks its privileges. Returns
 /// None if the text has no locking clause, or needs a worker thread; rows that were locked by then stay locked.
-/// `run_on_threads` takes over a query that must keep its snapshot while it waits.
+/// `run_on_threads` takes over a query whose rechecks need DataFusion.
 ///
 /// Errors: those of the query and of its locks.
 pub fn execute(
@@ -55,6 +60,11 @@ pub fn execute(
     if !waits {
         locking.use_rechecks();
     }
+    let run_contended = || match run_with_rechecks(sql, (session, statement), query, &params, deadline) {
+        Ok(Some(set)) => Ok(Some(StatementResult::Rows(set))),
+        Err(error) if error.code != Code::SchemaChanged => Err(error),
+        _ => run_on_threads().map(Some),
+    };
     loop {
         let next = match step {
             Step::Query(limit) => {
@@ -64,10 +74,10 @@ pub fn execute(
                 })
             }
             Step::Lock(request) => match statement.with_lock_waits(waits).lock_rows(&request, deadline) {
-                Err(error) if !waits && error.code == Code::LockNotAvailable => return run_on_threads().map(Some),
+                Err(error) if !waits && error.code == Code::LockNotAvailable => return run_contended(),
                 locks => locks.and_then(|locks| locking.on_locks(locks)),
             },
-            Step::Recheck(_) => return run_on_threads().map(Some),
+            Step::Recheck(_) => return run_contended(),
             Step::Done(set) => return Ok(Some(StatementResult::Rows(set))),
         };
         step = match next {
@@ -78,6 +88,48 @@ pub fn execute(
                 return Ok(None);
             }
             next => next?,
+        };
+    }
+}
+
+/// Runs a query from its start, in a snapshot that it keeps while it waits. Returns None if that needs DataFusion.
+fn run_with_rechecks(
+    sql: &'static Sql,
+    (session, statement): (&Session, &Statement),
+    query: &LockingText,
+    params: &[&[u8]],
+    deadline: Deadline,
+) -> Result<Option<RowSet>> {
+    let (Ok(text), Some((mut locking, mut step))) = (NormalizedText::new(&query.text), query.start(params)) else {
+        return Ok(None);
+    };
+    let has_limit = matches!(step, Step::Query(Some(_)));
+    // New versions would change the order from which further candidates are taken.
+    if has_limit && query.is_ordered {
+        return Ok(None);
+    }
+    let kept = KeptSnapshot::new(query.targets.iter().map(|target| Arc::clone(&target.table)).collect());
+    let read = |limit| {
+        let params = query.encode_params(params, limit);
+        prepared::execute(sql, (session, statement), &text, &params, Some(&kept), deadline).map(|attempt| match attempt
+        {
+            Attempt::Done(StatementResult::Rows(set)) => Some(set),
+            _ => None,
+        })
+    };
+    locking.use_rechecks();
+    loop {
+        step = match step {
+            Step::Query(limit) => match read(limit)? {
+                Some(set) => locking.on_rows(set)?,
+                None => return Ok(None),
+            },
+            Step::Lock(request) => locking.on_locks(statement.lock_rows_in(kept.reference(), &request, deadline)?)?,
+            Step::Recheck(_) => match read(has_limit.then_some(ALL_ROWS))? {
+                Some(set) if locking.has_newest_rows(&set)? => locking.on_rechecked(&set)?,
+                _ => return Ok(None),
+            },
+            Step::Done(set) => return Ok(Some(set)),
         };
     }
 }

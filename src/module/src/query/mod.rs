@@ -26,6 +26,7 @@ mod point;
 mod prepared;
 mod queries_table;
 pub mod read_views;
+mod recheck;
 pub mod running;
 mod scans;
 mod schedules_table;
@@ -260,7 +261,7 @@ fn run_on_fiber(
         return Ok(Some(result));
     }
     let attempt = match normalized {
-        Ok(normalized) => prepared::execute(sql, (session, statement), normalized, params, deadline)?,
+        Ok(normalized) => prepared::execute(sql, (session, statement), normalized, params, None, deadline)?,
         Err(reason) => Attempt::Declined(reason.clone()),
     };
     match attempt {

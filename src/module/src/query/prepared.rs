@@ -5,6 +5,7 @@
 //! one that waits for more than `WAIT_MS_MAX`: on a worker thread it can be listed and cancelled.
 
 use super::admission::StatementAuthorization;
+use super::recheck::KeptSnapshot;
 use super::{ClusterAdapter, Sql, read_params};
 use crate::access::{self, latest};
 use crate::host::{Deadline, Session, clock, logical_clock, session};
@@ -23,7 +24,6 @@ use sql::front::prepared::{Attempts, Authorization, Lookup, NormalizedText, Plan
 use sql::front::{StatementContext, may_be_stale_catalog};
 use sql::result::StatementResult;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -63,13 +63,14 @@ struct Invocation<'i> {
     dialect: Option<Dialect>,
     attempts: RefCell<Attempts>,
     arguments: Vec<Value>,
+    kept: Option<&'i KeptSnapshot>,
     is_forced: bool,
     /// The end of the wait for storages, and the statement's own deadline.
     wait_deadline: Deadline,
     deadline: Deadline,
 }
 
-/// Runs a statement with the light executor.
+/// Runs a statement with the light executor. A locking query that has met a lock passes its snapshot as `kept`.
 ///
 /// Errors: the statement's, if they are final.
 pub fn execute(
@@ -77,6 +78,7 @@ pub fn execute(
     (session, statement): (&Session, &Statement),
     text: &NormalizedText<'_>,
     params: &[u8],
+    kept: Option<&KeptSnapshot>,
     deadline: Deadline,
 ) -> Result<Attempt> {
     let settings = session.settings();
@@ -104,6 +106,7 @@ pub fn execute(
         text,
         dialect,
         arguments,
+        kept,
         is_forced,
         wait_deadline,
         deadline,
@@ -161,8 +164,17 @@ impl Invocation<'_> {
             client: self.session.client_session().map(Arc::as_ref),
             reads: Reads::at(None).into(),
         };
+        if let Some(kept) = self.kept {
+            return kept.run(&prepared, &self.arguments, &host).map(|attempt| match attempt {
+                Attempt::Done(result) => self.check_rows_max(&prepared, result),
+                other => other,
+            });
+        }
         match self.run(&prepared, &host) {
-            Err(failure) if !waits && failure.error().code == Code::LockNotAvailable => Ok(Attempt::Contended),
+            Err(failure) if !waits && failure.error().code == Code::LockNotAvailable => {
+                let kept = KeptSnapshot::new(prepared.target().into_iter().cloned().collect());
+                kept.run(&prepared, &self.arguments, &StatementHost { statement: self.statement, ..host })
+            }
             result => result,
         }
     }
@@ -181,8 +193,7 @@ impl Invocation<'_> {
             let pins = execution >= UNPINNED_EXECUTIONS
                 && logical_clock::is_shared()
                 && !self.statement.transaction.has_snapshot();
-            let tables = || prepared.tables().chain(prepared.target()).map(|table| table.id).collect::<BTreeSet<_>>();
-            let snapshot = pins.then(|| host.pin(tables().into_iter().collect())).transpose().map_err(refused)?;
+            let snapshot = pins.then(|| host.pin(prepared.table_ids())).transpose().map_err(refused)?;
             host.reads.set(Reads::at(snapshot.as_ref().map(|snapshot| snapshot.reference)));
             return match prepared.execute(&self.arguments, host, &mut self.attempts.borrow_mut()) {
                 Ok(result) => {

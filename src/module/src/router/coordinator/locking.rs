@@ -18,7 +18,7 @@ use sql::cluster::{LockRequest, RowLock};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use transactions::protocol::{ChangedRow, RowLocks, Work};
+use transactions::protocol::{ChangedRow, RowLocks, SnapshotRef, Work};
 
 /// If locking rows in their order takes more requests than this, they are first tried with one for each replicaset.
 const ORDERED_REQUESTS_MAX: usize = 8;
@@ -43,7 +43,7 @@ impl WantedRow {
     }
 }
 
-/// Rows of one table to lock. The other fields are those of `LockRequest` and `RowLocks`.
+/// Rows of one table to lock. The other fields are those of `LockRequest`, `RowLocks` and `WorkOptions`.
 #[derive(Clone, Copy)]
 struct WantedRows<'a> {
     route: &'a TableRoute,
@@ -51,6 +51,7 @@ struct WantedRows<'a> {
     wait: LockWait,
     count_max: usize,
     is_blind: bool,
+    snapshot: Option<SnapshotRef>,
 }
 
 /// The outcomes of locks, each with the position of its row.
@@ -108,13 +109,24 @@ impl Statement {
             return Ok(());
         }
         let row_at = &|at: usize| WantedRow::of_change(route, &changes[at]);
-        let wanted = WantedRows { route, row_at, wait: LockWait::Wait, count_max: usize::MAX, is_blind: true };
+        let wanted =
+            WantedRows { route, row_at, wait: LockWait::Wait, count_max: usize::MAX, is_blind: true, snapshot: None };
         let order = wanted.key_order(changes.len()).map_err(AttemptFailure::NotSent)?;
         self.lock_in_order(wanted, &order, deadline).map(drop)
     }
 
     /// Implements `DataWriter::lock_rows`.
     pub fn lock_rows(&self, request: &LockRequest, deadline: Deadline) -> Result<Vec<RowLock>> {
+        self.lock_rows_in(None, request, deadline)
+    }
+
+    /// Like `lock_rows`, and asks the masters to put the newest versions of the rows into the statement's snapshot.
+    pub fn lock_rows_in(
+        &self,
+        mut snapshot: Option<SnapshotRef>,
+        request: &LockRequest,
+        deadline: Deadline,
+    ) -> Result<Vec<RowLock>> {
         // The lock of a global row blocks nobody, so a read-only transaction may take it.
         if request.table.is_global() { self.check() } else { self.check_writable() }?;
         self.open(deadline)?;
@@ -125,7 +137,9 @@ impl Statement {
                 let mut key = Vec::new();
                 route.writer().key_of_values(&keys[at], &mut key).map(|bucket| WantedRow { bucket, key, mode })
             };
-            let wanted = WantedRows { route: &route, row_at, wait, count_max, is_blind: false };
+            // A lost snapshot would make every retry fail too.
+            let wanted =
+                WantedRows { route: &route, row_at, wait, count_max, is_blind: false, snapshot: snapshot.take() };
             // With a limit, the order of the keys decides which rows are locked.
             let order = match request.is_ordered || count_max < keys.len() {
                 true => Vec::from_iter(0..keys.len()),
@@ -193,12 +207,12 @@ impl Statement {
     /// Sends one request for each part, in turn.
     fn lock_parts(
         &self,
-        WantedRows { route, wait, mut count_max, is_blind, .. }: WantedRows<'_>,
+        WantedRows { route, wait, mut count_max, is_blind, snapshot, .. }: WantedRows<'_>,
         rows: &[WantedRow],
         parts: &[Part],
         deadline: Deadline,
     ) -> Result<Outcomes, AttemptFailure> {
-        let (table, options) = (&route.layout.table, WorkOptions { wait, ..WorkOptions::default() });
+        let (table, options) = (&route.layout.table, WorkOptions { wait, snapshot, ..WorkOptions::default() });
         let mut outcomes = Vec::new();
         for part in parts {
             if count_max == 0 {

@@ -113,6 +113,18 @@ impl CommittedRows for BoxRows<'_> {
 }
 
 impl BoxRows<'_> {
+    /// Makes the snapshot of a statement show the newest version of a row that it has locked, for its recheck.
+    fn forget_old_version(&self, layout: &Layout, key: &[u8]) -> Result<()> {
+        // If the snapshot is unusable, its next read says so.
+        if self.context.snapshot.is_some_and(|it| it.number != TRANSACTION_SNAPSHOT)
+            && let Ok(Some(versions)) = self.visibility.old_versions(layout, &[])
+        {
+            let key = versions.borrow().primary().of_array(key)?;
+            versions.borrow_mut().set(key.into(), None);
+        }
+        Ok(())
+    }
+
     /// Returns the layout of a table that a request names with its version.
     pub fn layout(&self, table: TableId, version: u64) -> Result<&Layout> {
         let layout = self.tables.layout(table).ok_or_else(|| self.tables.missing_table_error(table))?;
@@ -287,7 +299,11 @@ fn lock_rows(attempt: &BoxAttempt<'_>, locks: &RowLocks, wait: LockWait) -> Resu
         if layout.is_sharded() {
             rows.storage.guard.borrow().check_read(bucket, false)?;
         }
-        match attempt.lock_row((locks.table, key), (*mode, wait), locks.is_blind)? {
+        let locked = attempt.lock_row((locks.table, key), (*mode, wait), locks.is_blind)?;
+        if locked.is_some() {
+            rows.forget_old_version(layout, key)?;
+        }
+        match locked {
             _ if locks.is_blind => continue,
             Some(Some(tuple)) => {
                 count += 1;

@@ -137,6 +137,17 @@ impl Locking {
         Ok(self.next())
     }
 
+    /// Whether a result has the held rows as they were when they were locked.
+    ///
+    /// Errors: as `on_rows`.
+    pub fn has_newest_rows(&self, set: &RowSet) -> Result<bool> {
+        let is_newest = |(id, read): &(RowId, Vec<Value>)| {
+            let newest = self.rechecks.as_ref().and_then(|rechecks| rechecks.newest(id));
+            newest.is_none_or(|row| !differs(&self.targets[id.0], read, row))
+        };
+        Ok(self.read_candidates(set)?.0.iter().flat_map(|candidate| &candidate.rows).all(is_newest))
+    }
+
     /// Errors: as `on_rows`.
     pub fn on_rechecked(&mut self, set: &RowSet) -> Result<Step> {
         for Candidate { identity: (keys, _), output, .. } in self.read_candidates(set)?.0 {
@@ -155,9 +166,7 @@ impl Locking {
             let (id, read) = &self.candidates[at].rows[target];
             self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));
             if let RowLock::Locked(row) = lock {
-                let target = &self.targets[target];
-                let mut columns = target.columns.iter().zip(read).filter(|(column, _)| target.protects(**column));
-                let is_changed = columns.any(|(column, value)| row.get(*column) != Some(value));
+                let is_changed = differs(&self.targets[target], read, &row);
                 match &mut self.rechecks {
                     Some(rechecks) => rechecks.on_lock(id.clone(), row, is_changed),
                     None => self.is_stale |= is_changed,
@@ -241,6 +250,11 @@ impl Locking {
     fn holds(&self, candidate: usize) -> bool {
         self.candidates[candidate].rows.iter().all(|(id, _)| self.is_held.contains_key(id))
     }
+}
+
+/// Whether a locked row differs from the values that the query has read of it.
+fn differs(target: &Target, read: &[Value], row: &[Value]) -> bool {
+    target.columns.iter().zip(read).any(|(column, value)| target.protects(*column) && row.get(*column) != Some(value))
 }
 
 fn read_row(at: usize, target: &Target, reader: &mut Reader<'_>) -> Result<(RowId, Vec<Value>)> {

@@ -45,6 +45,10 @@ impl Rechecks {
         (!self.pending.is_empty()).then_some(newest)
     }
 
+    pub fn newest(&self, id: &RowId) -> Option<&[Value]> {
+        self.held.get(id).map(|(row, _)| &row[..])
+    }
+
     pub fn on_row(&mut self, keys: Vec<u8>, output: &[u8]) {
         if self.pending.contains(&keys) {
             self.outputs.entry(keys).or_default().push(output.to_vec());

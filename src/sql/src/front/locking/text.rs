@@ -22,9 +22,9 @@ pub struct LockingText {
     /// The rewritten query. If the statement has a LIMIT, this has one too, as its last parameter.
     pub text: String,
     pub targets: Arc<[Target]>,
-    /// Whether only a worker thread can wait for its locks, because it must keep its snapshot meanwhile.
+    /// Whether it must keep its snapshot while it waits for locks.
     pub needs_recheck: bool,
-    is_ordered: bool,
+    pub is_ordered: bool,
     params_count: usize,
     /// For each other parameter of `text`, its position among those of the statement.
     positions: Vec<usize>,

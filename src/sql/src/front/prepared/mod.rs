@@ -25,7 +25,8 @@ use crate::front::dml::SourceCasts;
 use crate::result::ResultColumns;
 use crud::change::ChangeColumns;
 use light::{Plan, Projection};
-use model::{Code, Error, RequiredRights, Table};
+use model::{Code, Error, RequiredRights, Table, TableId};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The number of users whose authorization a statement remembers.
@@ -109,7 +110,7 @@ impl Prepared {
         }
     }
 
-    /// Whether only DataFusion can wait for the statement's locks, because it must keep its snapshot meanwhile.
+    /// Whether the statement must keep its snapshot while it waits for locks.
     pub fn needs_recheck(&self) -> bool {
         matches!(&self.action, Action::Change(change) if change.needs_recheck)
     }
@@ -119,11 +120,21 @@ impl Prepared {
         self.plans().into_iter().flat_map(|plan| &plan.tables)
     }
 
+    /// The tables that the statement reads or changes, each once.
+    pub fn table_ids(&self) -> Vec<TableId> {
+        Vec::from_iter(self.tables().chain(self.target()).map(|table| table.id).collect::<BTreeSet<_>>())
+    }
+
+    /// The number of places in which the statement reads a table.
+    pub fn scan_count(&self, table: TableId) -> usize {
+        self.plans().into_iter().map(|plan| plan.scan_count(table)).sum()
+    }
+
     /// A table that the statement reads in full, and that is estimated to have too many rows for that.
     pub fn large_table(&self, schema: &dyn crate::cluster::Schema) -> Option<&Arc<Table>> {
         let is_large = |table: &&Arc<Table>| {
             let owners = schema.owners(table);
-            let replicasets: std::collections::BTreeSet<_> = owners.iter().map(|range| &range.replicaset).collect();
+            let replicasets: BTreeSet<_> = owners.iter().map(|range| &range.replicaset).collect();
             schema.row_count(table.id).unwrap_or(0) > (light::ENTRIES_MAX * replicasets.len().max(1)) as u64
         };
         self.plans().into_iter().flat_map(|plan| &plan.full_scans).find(is_large)

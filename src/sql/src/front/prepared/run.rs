@@ -1,15 +1,17 @@
 //! Executes a prepared query, UPDATE or DELETE, on a fiber.
 
 use super::{Action, Change, Prepared, Returning};
-use crate::cluster::RowChange;
+use crate::cluster::{LockRequest, RowChange};
 use crate::front::dml::{Attempts, keep_first_of_each};
 use crate::result::{ResultColumns, ResultType, RowSet, StatementResult};
+use crud::change::coerce_to_column;
 use light::executor::{Changes, Row};
 use light::value::for_expressions;
 use light::{Abort, Budget, Outcome, Plan, Transport};
 use model::msgpack::write_array_len;
 use model::value::parse_uuid;
-use model::{Code, Result, Sequence, Table, Value};
+use model::{Code, LockMode, LockWait, Result, Sequence, Table, Value};
+use std::sync::Arc;
 
 /// The cluster, as a prepared statement uses it. Its methods wait on the calling fiber.
 pub trait Host: Transport {
@@ -30,6 +32,31 @@ impl Prepared {
             Action::Change(change) => change.execute(arguments, host, attempts),
             Action::Insert(insert) => insert.execute(arguments, host),
         }
+    }
+
+    /// Runs the first pass of an UPDATE or DELETE without changing rows, and returns the request for their locks.
+    /// Returns None for any other statement.
+    pub fn rows_to_lock(
+        &self,
+        arguments: &[Value],
+        host: &dyn Host,
+        attempts: &mut Attempts,
+    ) -> Outcome<Option<LockRequest>> {
+        let Action::Change(change) = &self.action else { return Ok(None) };
+        let (table, mut keys) = (Arc::clone(&change.table), Vec::new());
+        change.plan.execute(arguments, host, &mut |row| {
+            let key = table
+                .primary_key
+                .iter()
+                .zip(row.values())
+                .map(|(at, value)| coerce_to_column(&table, *at, value.clone()));
+            keys.push(key.collect::<Result<Vec<_>>>()?);
+            Ok(())
+        })?;
+        keep_first_of_each(&table, &mut keys);
+        attempts.restrict(&table, &mut keys);
+        let mode = if change.columns.set.is_some() { LockMode::NoKeyUpdate } else { LockMode::Update };
+        Ok(Some(LockRequest { table, keys, mode, wait: LockWait::Wait, count_max: usize::MAX, is_ordered: false }))
     }
 }
 
@@ -84,7 +111,7 @@ impl Change {
         if self.is_joined {
             keep_first_of_each(&self.table, &mut rows);
         }
-        // A statement that would need a recheck never waits here, so each of its passes can count as the first.
+        // A statement that needs rechecks either has not waited, or still reads the snapshot of its first pass.
         if handled == Changes::NotApplied && !self.needs_recheck {
             attempts.restrict(&self.table, &mut rows);
         }

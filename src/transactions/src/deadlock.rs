@@ -28,40 +28,47 @@ pub fn lasting(earlier: &[Wait], mut later: Vec<Wait>) -> Vec<Wait> {
     later
 }
 
-/// Returns waits to fail so that no cycle remains: the youngest transaction of each cycle.
+/// Returns waits to fail so that no cycle remains: those of the youngest transaction of each cycle.
 pub fn victims(waits: &[Wait]) -> Vec<&Wait> {
-    let mut graph: BTreeMap<TransactionId, &Wait> = waits.iter().map(|wait| (wait.waiter, wait)).collect();
-    let mut victims = Vec::new();
+    let (mut graph, mut victims) = (Graph::new(), Vec::new());
+    for wait in waits {
+        graph.entry(wait.waiter).or_default().extend(wait.blockers.iter().map(|blocker| (*blocker, wait)));
+    }
     while let Some(victim) = find_cycle(&graph).into_iter().max_by_key(|wait| (wait.started_us, wait.waiter)) {
         graph.remove(&victim.waiter);
-        victims.push(victim);
+        // A statement fails, and releases its locks, only when all its requests have ended.
+        victims.extend(waits.iter().filter(|wait| wait.waiter == victim.waiter));
     }
     victims
 }
 
+/// The blockers of each transaction, each with its wait. A write can wait on several masters at once.
+type Graph<'w> = BTreeMap<TransactionId, Vec<(TransactionId, &'w Wait)>>;
+
 /// Returns the waits of one cycle; none if there is no cycle. The search is iterative, because queues can be long.
-fn find_cycle<'w>(graph: &BTreeMap<TransactionId, &'w Wait>) -> Vec<&'w Wait> {
+fn find_cycle<'w>(graph: &Graph<'w>) -> Vec<&'w Wait> {
     let (mut visited, mut on_path) = (BTreeSet::new(), BTreeSet::new());
-    for root in graph.values() {
-        // Each wait of the path, with the number of its blockers that were followed.
-        let mut path: Vec<(&Wait, usize)> = Vec::new();
-        let mut next = Some(*root);
+    for root in graph.keys() {
+        // Each transaction of the path, with the number of its blockers that were followed.
+        let mut path: Vec<(TransactionId, usize)> = Vec::new();
+        let mut next = *root;
         loop {
-            if let Some(wait) = next.filter(|wait| visited.insert(wait.waiter)) {
-                on_path.insert(wait.waiter);
-                path.push((wait, 0));
+            if graph.contains_key(&next) && visited.insert(next) {
+                on_path.insert(next);
+                path.push((next, 0));
             }
-            let Some((wait, followed)) = path.last_mut() else { break };
-            let Some(blocker) = wait.blockers.get(*followed) else {
-                on_path.remove(&wait.waiter);
+            let Some((waiter, followed)) = path.last_mut() else { break };
+            let Some((blocker, _)) = graph[waiter].get(*followed) else {
+                on_path.remove(waiter);
                 path.pop();
                 continue;
             };
             *followed += 1;
             if on_path.contains(blocker) {
-                return path.into_iter().map(|(wait, _)| wait).skip_while(|wait| wait.waiter != *blocker).collect();
+                let cycle = path.iter().skip_while(|(waiter, _)| waiter != blocker);
+                return cycle.map(|(waiter, followed)| graph[waiter][followed - 1].1).collect();
             }
-            next = graph.get(blocker).copied();
+            next = *blocker;
         }
     }
     Vec::new()
@@ -92,6 +99,12 @@ mod tests {
     fn the_youngest_transaction_of_each_cycle_is_the_victim() {
         let graph = waits(&[(9, &[1]), (1, &[2]), (2, &[3]), (3, &[1]), (4, &[5, 7]), (5, &[4])]);
         assert_eq!(victims_of(&graph), [3, 5]);
+    }
+
+    #[test]
+    fn each_wait_of_a_transaction_counts_and_all_those_of_a_victim_fail() {
+        assert_eq!(victims_of(&waits(&[(1, &[2]), (1, &[7]), (2, &[1])])), [2]);
+        assert_eq!(victims_of(&waits(&[(1, &[2]), (2, &[1]), (2, &[7])])), [2, 2]);
     }
 
     #[test]

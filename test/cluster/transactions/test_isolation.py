@@ -137,3 +137,14 @@ def test_a_changed_row_of_a_global_table_is_a_conflict_at_commit(db, keys, conne
     first.sql("COMMIT")
     expect_error("CONFLICT", second.sql, "COMMIT")
     assert db.sql("SELECT (SELECT v FROM rates), count(*) FROM t") == [[1, 2]]
+
+
+def test_a_reference_to_a_value_that_has_passed_to_another_parent_is_a_conflict(db, keys, connect):
+    db.sql("CREATE TABLE brands (id INT PRIMARY KEY, code INT UNIQUE)")
+    db.sql("CREATE TABLE models (id INT PRIMARY KEY, code INT REFERENCES brands (code))")
+    db.sql("INSERT INTO brands VALUES (?, 1), (?, 2)", keys[0], keys[2])
+    session = connect().begin(REPEATABLE_READ)
+    session.sql("SELECT * FROM brands")
+    db.sql("UPDATE brands SET code = 3 WHERE code = 1")
+    db.sql("UPDATE brands SET code = 1 WHERE code = 2")
+    expect_error("CONFLICT", session.sql, "INSERT INTO models VALUES (1, 1)")

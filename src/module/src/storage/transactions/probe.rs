@@ -110,14 +110,18 @@ impl Search<'_> {
         if probe.requires_rows
             && let Some(old) = visibility.old_versions(layout, self.buckets)?
         {
-            let visible = self.scan([&old].into_iter().chain(&own))?.len();
-            if visible > 0 && found.is_empty() {
+            let visible = self.scan([&old].into_iter().chain(&own))?;
+            let primary = KeyFormat::of_primary_key(layout);
+            // The value of a parent may have passed to another row.
+            let is_same =
+                |old: &[u8], new: &[u8]| probe.lock.is_none() || primary.of_tuple(old) == primary.of_tuple(new);
+            if visible.first().is_some_and(|old| !found.iter().any(|new| is_same(old, new))) {
                 let cause =
-                    format!("a row of table \"{}\" was deleted after the transaction's snapshot", layout.table.name);
+                    format!("a row of table \"{}\" lost its key after the transaction's snapshot", layout.table.name);
                 return Err(serialization_error(&cause));
             }
             // A child must not reference a parent that its own snapshot lacks.
-            found.truncate(visible);
+            found.truncate(visible.len());
         }
         // The buckets may have moved while the search yielded.
         self.check_buckets().map(|()| found)

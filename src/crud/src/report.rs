@@ -3,9 +3,6 @@
 use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 
-/// The prefix of the error message of a statement that was, or may have been, partly applied.
-pub const PARTLY_APPLIED_PREFIX: &str = "the statement was done in part";
-
 /// The outcomes of a statement's parts, by replicaset.
 #[derive(Default)]
 pub struct WriteReport {
@@ -60,11 +57,11 @@ impl WriteReport {
         if self.record_skipped > 0 {
             parts.push(format!("{} changes were not tried", self.record_skipped));
         }
-        error.message = format!("{PARTLY_APPLIED_PREFIX}. {}", parts.join("; "));
+        error.message = format!("the statement was done in part. {}", parts.join("; "));
         if !is_known || changed > 0 && error.code.is_retryable() {
             error.code = Code::Unknown;
         }
-        Err(error)
+        Err(error.mark_partly_applied())
     }
 }
 
@@ -84,11 +81,13 @@ mod tests {
         assert_eq!(report(&[("r1", 2), ("r2", 3)], &[]).into_result(None), Ok(5));
         let error = report(&[("r1", 2)], &[("r2", Code::DuplicateKey)]).into_result(None).unwrap_err();
         assert_eq!(error.code, Code::DuplicateKey);
+        assert!(error.clone().with_subject("row 1").is_partly_applied());
         assert!(error.message.contains("r1: 2 rows changed; r2: nothing changed, it failed"), "{error}");
         let error = report(&[("r1", 2)], &[("r2", Code::NoMaster)]).into_result(None).unwrap_err();
         assert_eq!(error.code, Code::Unknown, "the statement must not be retried");
         let error = report(&[], &[("r2", Code::Unknown)]).into_result(None).unwrap_err();
         assert_eq!(error.message, "it failed (replicaset r2)");
+        assert!(!error.is_partly_applied());
     }
 
     #[test]

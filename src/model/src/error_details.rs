@@ -1,6 +1,6 @@
 //! The optional parts of an error that programs read: a precise SQLSTATE, a position, and the names of objects.
 //!
-//! Only the PostgreSQL protocol shows them, so a message must be complete without them.
+//! An error over IPROTO has none of them, so a message must be complete without them.
 
 use crate::error::{Code, Error, Result};
 use crate::msgpack::{self, Reader};
@@ -21,6 +21,11 @@ pub struct ErrorDetails {
     pub column: Option<String>,
     pub constraint: Option<String>,
     pub key: Option<ViolatedKey>,
+    /// The line and the column that the message names. Like the next field, it stays on the statement's instance.
+    #[serde(skip)]
+    location: Option<(u64, u64)>,
+    #[serde(skip)]
+    is_partly_applied: bool,
 }
 
 /// The number of elements in the MessagePack array of `ErrorDetails::write`.
@@ -62,6 +67,7 @@ impl ErrorDetails {
             column: text()?,
             constraint: text()?,
             key: if reader.take_nil() { None } else { Some(ViolatedKey::read(&mut reader)?) },
+            ..Self::default()
         }))
     }
 }
@@ -81,6 +87,24 @@ impl Error {
 
     pub fn position(&self) -> Option<u32> {
         self.details.as_ref()?.position
+    }
+
+    /// The line and the column that the message names, both from 1.
+    pub fn location(&self) -> Option<(u64, u64)> {
+        self.details.as_ref()?.location
+    }
+
+    /// Whether the statement has, or may have, changed some rows for good.
+    pub fn is_partly_applied(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_partly_applied)
+    }
+
+    pub fn with_location(self, location: (u64, u64)) -> Self {
+        self.with(|details| details.location = Some(location))
+    }
+
+    pub fn mark_partly_applied(self) -> Self {
+        self.with(|details| details.is_partly_applied = true)
     }
 
     /// Sets a SQLSTATE of `crate::sqlstate` that is more precise than the code's.

@@ -36,7 +36,7 @@ pub fn error_fields(error: &Error, severity: ErrorSeverity) -> Vec<(u8, String)>
         (b'n', details.constraint.as_deref()),
     ];
     // Clients print an excerpt of their own for the position.
-    let message = if position.is_some() { without_location(&error.message) } else { &error.message };
+    let message = if position.is_some() { without_location(error) } else { &error.message };
     let mut fields = required_fields(severity, error.sqlstate(), message);
     fields.extend(optional.into_iter().filter_map(|(kind, text)| Some(field(kind, text?))));
     fields

@@ -19,19 +19,32 @@ pub fn end_of(text: &str) -> LineColumn {
 
 /// Builds an error that points at a position in the SQL text.
 pub fn error_at(code: Code, message: &str, text: &str, at: LineColumn) -> Error {
-    let error = Error::new(code, format!("{message} at line {}, column {}{}", at.0, at.1, excerpt(text, at)));
+    let error = Error::new(code, format!("{message}{}{}", location_text(at), excerpt(text, at))).with_location(at);
     let earlier_lines = text.split_inclusive('\n').take(at.0.saturating_sub(1) as usize);
     let position = earlier_lines.map(|line| line.chars().count() as u64).sum::<u64>().saturating_add(at.1);
     error.with_position(u32::try_from(position).unwrap_or(u32::MAX))
 }
 
-/// Returns a message of `error_at` without its line, column and excerpt. Other messages are returned whole.
-pub fn without_location(message: &str) -> &str {
-    let mut lines = message.rsplitn(3, '\n');
-    match (lines.next().map(str::trim_start), lines.nth(1)) {
-        (Some("^"), Some(located)) => located.rsplit_once(" at line ").map_or(message, |(plain, _)| plain),
-        _ => message,
-    }
+fn location_text((line, column): LineColumn) -> String {
+    format!(" at line {line}, column {column}")
+}
+
+/// Returns the message without its line, column and excerpt, if it ends with those.
+pub fn without_location(error: &Error) -> &str {
+    let location = error.location().filter(|_| error.message.ends_with('^'));
+    let parts = location.and_then(|at| error.message.rsplit_once(&(location_text(at) + "\n")));
+    parts.map_or(&error.message, |(plain, _)| plain)
+}
+
+/// Makes an error name its place in a script. The failed statement begins on line `first_line` of the text that was
+/// run, and at `start` in the script.
+pub fn move_location(error: Error, first_line: u64, start: LineColumn) -> Error {
+    let Some(old @ (line, column)) = error.location() else { return error };
+    let new = match line.saturating_sub(first_line) {
+        0 => (start.0, start.1.saturating_add(column.saturating_sub(1))),
+        lines => (start.0.saturating_add(lines), column),
+    };
+    Error { message: error.message.replacen(&location_text(old), &location_text(new), 1), ..error }.with_location(new)
 }
 
 /// Builds a syntax error that points at a position in the SQL text.

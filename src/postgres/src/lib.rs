@@ -10,6 +10,7 @@ pub mod copy;
 pub mod dialect;
 pub mod errors;
 pub mod excerpt;
+pub mod joined;
 pub mod local_time;
 pub mod objects;
 pub mod oids;

@@ -45,6 +45,13 @@ mod tests {
     }
 
     #[test]
+    fn local_details_do_not_change_the_array_that_older_builds_decode() {
+        let error = Error::new(Code::Syntax, "no").with_position(7);
+        let local = error.clone().with_location((1, 7)).mark_partly_applied();
+        assert_eq!(rmp_serde::to_vec(&local).unwrap(), rmp_serde::to_vec(&error).unwrap());
+    }
+
+    #[test]
     fn other_results_are_not_errors() {
         assert_eq!(decode(&[]), Ok(None));
         assert_eq!(decode(&[MARKER, 0, 0, 0, 1, 1, 0]), Ok(None));

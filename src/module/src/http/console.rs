@@ -80,7 +80,7 @@ impl Drop for HttpConsole {
 /// The client shows a position in its own text, of which the statement is only a part.
 fn without_excerpt(error: Error) -> Error {
     match error.position() {
-        Some(_) => Error { message: without_location(&error.message).to_owned(), ..error },
+        Some(_) => Error { message: without_location(&error).to_owned(), ..error },
         None => error,
     }
 }

@@ -126,14 +126,14 @@ impl<'a> MigrationRunner<'a> {
             let is_half_file = self.script.failed_step.is_some();
             let before = self.node.state();
             let is_skipped = is_half_file && created.reason_not_to_undo(&before, std::slice::from_ref(step)).is_some();
-            let ran = if is_skipped { Ok(()) } else { self.run_until_known(&file, &step.text)? };
+            let ran = if is_skipped { Ok(()) } else { self.run_until_known(&file, step.statements.text())? };
             if !self.script.is_down {
                 created.record_step(step, &before, &self.node.state(), ran.is_ok());
             }
             match ran {
                 Err(error) if !(is_half_file && finds_nothing(error.code)) => {
                     let remains = self.describe_leftovers(&steps, down, created)?;
-                    return self.fail(role_error(&file, &step.with_file_position(error)).error + &remains);
+                    return self.fail(role_error(&file, &step.statements.locate(error)).error + &remains);
                 }
                 _ => self.advance(MigrationProgress::Stepped)?,
             }

@@ -7,6 +7,8 @@ use model::access::AccessChange;
 use model::sequence_change::SequenceChange;
 use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result};
+use postgres::excerpt::move_location;
+use postgres::joined::JoinedStatements;
 use serde::Deserialize;
 use sql::front::statement::{AlterDraft, SchemaAction, Update};
 use sql::front::{Statement, parse};
@@ -26,46 +28,15 @@ pub enum StatementKind {
 #[derive(Clone, Deserialize)]
 pub struct LocatedStatement {
     pub text: String,
-    line: usize,
-    column: usize,
-}
-
-/// The start position of a statement, in the text of its step and in its file.
-struct Start {
-    line_in_step: usize,
-    line: usize,
-    column: usize,
+    line: u64,
+    column: u64,
 }
 
 /// One statement, or schema changes that take effect together.
 pub struct MigrationStep {
     pub effect: StatementKind,
-    pub text: String,
+    pub statements: JoinedStatements,
     pub actions: Vec<Action>,
-    starts: Vec<Start>,
-}
-
-impl MigrationStep {
-    /// Converts an error's position in this step's text to a position in the file.
-    pub fn with_file_position(&self, error: Error) -> Error {
-        locate(&self.starts, error)
-    }
-}
-
-fn locate(starts: &[Start], error: Error) -> Error {
-    let moved = || {
-        let (before, rest) = error.message.split_once(" at line ")?;
-        let (line, rest) = rest.split_once(", column ")?;
-        let (column, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
-        let (line, column) = (line.parse::<usize>().ok()?, column.parse::<usize>().ok()?);
-        let start = starts.iter().rfind(|start| start.line_in_step <= line)?;
-        let column = if line == start.line_in_step { start.column + column } else { column };
-        Some(format!("{before} at line {}, column {column}{after}", start.line + line - start.line_in_step))
-    };
-    match moved() {
-        Some(message) => Error { message, ..error },
-        None => error,
-    }
 }
 
 /// An object as a statement names it. Columns and constraints are qualified by their table.
@@ -122,25 +93,19 @@ pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec
     // The parser needs the larger stack of a worker thread.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
         let mut steps = Vec::<MigrationStep>::new();
-        // Several statements may be joined into one step: track the line of its text at which the next would begin.
-        let mut next_line = 1;
         for (number, LocatedStatement { text, line, column }) in (1..).zip(statements) {
-            let start = |line_in_step| Start { line_in_step, line, column };
+            let start = (line, column + 1);
             let (effect, actions) = analyze(&text)
-                .map_err(|error| locate(&[start(1)], error).with_subject(format_args!("statement {number}")))?;
-            let lines = text.matches('\n').count() + 2;
-            match steps.last_mut() {
-                Some(last) if joins && effect == StatementKind::Schema && last.effect == effect => {
-                    last.text += &format!("\n;\n{text}");
-                    last.actions.extend(actions);
-                    last.starts.push(start(next_line));
-                    next_line += lines;
-                }
-                _ => {
-                    steps.push(MigrationStep { effect, text, actions, starts: vec![start(1)] });
-                    next_line = 1 + lines;
-                }
-            }
+                .map_err(|error| move_location(error, 1, start).with_subject(format_args!("statement {number}")))?;
+            let joined = steps.pop_if(|last| joins && effect == StatementKind::Schema && last.effect == effect);
+            let mut step = joined.unwrap_or(MigrationStep {
+                effect,
+                statements: JoinedStatements::default(),
+                actions: Vec::new(),
+            });
+            step.statements.push(&text, start);
+            step.actions.extend(actions);
+            steps.push(step);
         }
         Ok(steps)
     })

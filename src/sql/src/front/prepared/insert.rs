@@ -6,7 +6,6 @@ use super::{Host, Returning};
 use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::front::statement::OnConflict;
 use crate::result::StatementResult;
-use crud::report::PARTLY_APPLIED_PREFIX;
 use light::value::heap_bytes;
 use light::{Abort, Budget, KeyLookup, Outcome, Plan, Projection};
 use model::{Code, Sequence, Table, Value};
@@ -135,7 +134,7 @@ impl Insert {
             Abort::Failed(failure)
                 if self.looks_up_secondary_keys()
                     && failure.error().code == Code::DuplicateKey
-                    && !failure.error().message.starts_with(PARTLY_APPLIED_PREFIX) =>
+                    && !failure.error().is_partly_applied() =>
             {
                 Abort::evaluation(failure.error().clone())
             }

@@ -295,6 +295,8 @@ pub enum AccessChange {
     },
     /// From format 11 on.
     AlterDefaultPrivileges(DefaultPrivilegesChange),
+    /// Grants and revocations that take effect in this order, all or none. From format 12 on.
+    Batch(Vec<AccessChange>),
 }
 
 impl AccessChange {
@@ -315,7 +317,13 @@ impl AccessChange {
             AccessChange::AlterDefaultPrivileges(change) => {
                 change.creators.iter_mut().chain(&mut change.grantees).collect()
             }
+            AccessChange::Batch(changes) => changes.iter_mut().flat_map(AccessChange::names_mut).collect(),
         }
+    }
+
+    /// Whether the change can be part of a `Batch`.
+    pub fn is_grant_or_revoke(&self) -> bool {
+        matches!(self, Self::Grant { .. } | Self::Revoke { .. } | Self::GrantRoles { .. } | Self::RevokeRoles { .. })
     }
 
     /// Whether the change may affect who can log in, or how.
@@ -370,6 +378,7 @@ impl AccessChange {
             AccessChange::ReassignOwned { from, to } => format!("what {} owned is {to}'s", from.join(", ")),
             AccessChange::RevokeAll { from } => format!("revoke all from {}", from.join(", ")),
             AccessChange::AlterDefaultPrivileges(change) => change.to_string(),
+            AccessChange::Batch(changes) => changes.iter().map(Self::describe).collect::<Vec<_>>().join("; "),
         }
     }
 }

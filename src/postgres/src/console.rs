@@ -134,6 +134,11 @@ impl Block {
             let message = format!("the schema changes of a transaction exceed {DEFERRED_BYTES_MAX} bytes");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("divide them among several transactions"));
         }
+        let is_grant = |text| Words::new(text).take_any(&["grant", "revoke"]);
+        if !changes.is_empty() && is_grant(&changes) != is_grant(statement) {
+            let error = Error::new(Code::Unsupported, "a transaction with GRANT or REVOKE cannot have other changes");
+            return Err(error.with_hint("run ROLLBACK, and change the privileges in a transaction of their own"));
+        }
         // The statement may end with a line comment.
         changes.extend([statement, "\n;"]);
         self.end(runner);

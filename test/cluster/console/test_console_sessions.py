@@ -99,6 +99,17 @@ def test_commit_applies_rows_or_schema_changes(one):
     assert one.sql("SELECT * FROM a") == [[1, 2]]
 
 
+def test_the_grants_of_a_transaction_take_effect_in_order_and_together(one):
+    one.sql("CREATE ROLE writer")
+    session, grants = Session(one), "BEGIN; GRANT INSERT, DELETE ON t TO writer; REVOKE DELETE ON t FROM writer"
+    held = "SELECT has_table_privilege('writer', 't', 'INSERT'), has_table_privilege('writer', 't', 'DELETE')"
+    assert session.run(f"{grants}; GRANT missing TO writer; COMMIT") == "open open open open NO_SUCH_ROLE"
+    assert session.run(f"{grants}; DROP TABLE t; COMMIT") == "open open open UNSUPPORTED TRANSACTION_ABORTED"
+    assert one.sql(held) == [[False, False]]
+    assert session.run(f"{grants}; COMMIT") == "open open open none"
+    assert one.sql(held) == [[True, False]]
+
+
 def test_a_repeated_request_runs_once(one, holder, pool):
     session = Session(one)
     copies = [pool.submit(session.send, 5, INCREMENT) for _ in range(3)]

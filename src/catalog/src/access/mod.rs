@@ -482,6 +482,15 @@ impl State {
         Ok(access)
     }
 
+    /// Authorizes each change by the privileges that the earlier ones have left to the role.
+    fn access_after_batch(&self, by: RoleId, changes: &[AccessChange]) -> Result<Access> {
+        let mut state = self.clone();
+        for change in changes {
+            state.access = Shared::new(state.access_after(by, change)?);
+        }
+        Ok(Access::clone(&state.access))
+    }
+
     /// Whether the change is a REVOKE that removes fewer privileges in the cluster's format than it would in format 7.
     pub fn is_incomplete_revoke(&self, by: RoleId, change: &AccessChange) -> bool {
         let is_revoke = matches!(change, AccessChange::Revoke { .. } | AccessChange::RevokeRoles { .. });
@@ -532,6 +541,7 @@ impl State {
             AccessChange::ReassignOwned { from, to } => self.reassign(access, by, from, to),
             AccessChange::RevokeAll { from } => grants::revoke_all(access, by, from),
             AccessChange::AlterDefaultPrivileges(change) => default_privileges::alter(access, by, change),
+            AccessChange::Batch(changes) => self.access_after_batch(by.role, changes).map(|after| *access = after),
         }
     }
 }

@@ -78,6 +78,7 @@ fn resolve_sequences(change: &mut AccessChange, schema: &dyn Schema) {
     let targets = match change {
         AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. } => on.as_mut_slice(),
         AccessChange::SetOwner { of, .. } => std::slice::from_mut(of),
+        AccessChange::Batch(changes) => return changes.iter_mut().for_each(|it| resolve_sequences(it, schema)),
         _ => return,
     };
     for target in targets {

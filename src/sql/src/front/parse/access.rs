@@ -5,7 +5,7 @@ use crate::front::parse::ddl::routine::ROUTINES;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::parse::{StatementParser, default_privileges};
 use crate::front::statement::{AccessStatement, Password, RoutineName};
-use crate::syntax::position::Position;
+use crate::syntax::position::{Position, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA};
 use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};
 use sqlparser::keywords::Keyword;
@@ -13,6 +13,9 @@ use sqlparser::tokenizer::Token;
 
 /// Synonyms: each of them means a role, with or without LOGIN.
 const KINDS: [&str; 3] = ["USER", "ROLE", "GROUP"];
+/// Every instance applies a batch without yielding, and copies the list of roles for each of its changes.
+const BATCH_CHANGES_MAX: usize = 100;
+const BATCH_HINT: &str = "GRANT and REVOKE can run together with each other; any other change of users runs alone";
 
 /// Parses a statement about users and privileges; None for any other statement.
 pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result<Option<AccessStatement>> {
@@ -44,6 +47,30 @@ pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result
         return Ok(None);
     };
     Ok(Some(AccessStatement { routines, ignored_privileges, ..statement }))
+}
+
+/// Joins a GRANT or REVOKE with those that follow it in the text.
+pub(super) fn join_following_grants(source: &mut StatementParser, first: &mut AccessStatement) -> Result<()> {
+    let mut changes = vec![first.change.clone()];
+    while source.take_semicolons() {
+        let at = source.position();
+        let can_join = |next: &AccessStatement| first.change.is_grant_or_revoke() && next.change.is_grant_or_revoke();
+        let Some(next) = access_statement(source)?.filter(can_join) else {
+            let error = syntax_error("a second statement begins: send one statement per call", source.text, at);
+            return Err(error.with_hint(BATCH_HINT));
+        };
+        if changes.len() == BATCH_CHANGES_MAX {
+            let message = format!("at most {BATCH_CHANGES_MAX} GRANT and REVOKE statements can run together");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("name several objects or roles in each"));
+        }
+        changes.push(next.change);
+        first.routines.extend(next.routines);
+        first.ignored_privileges.extend(next.ignored_privileges);
+    }
+    if changes.len() > 1 {
+        first.change = AccessChange::Batch(changes);
+    }
+    Ok(())
 }
 
 /// Returns the index of the first token after the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.

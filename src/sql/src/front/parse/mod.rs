@@ -519,9 +519,12 @@ impl<'a> StatementParser<'a> {
         }
     }
 
-    /// Parses the whole text: one statement, or several DDL statements.
+    /// Parses the whole text: one statement, several DDL statements, or several of GRANT and REVOKE.
     fn all(&mut self) -> Result<Statement> {
         let mut statement = self.statement()?;
+        if let Statement::Access(first) = &mut statement {
+            access::join_following_grants(self, first)?;
+        }
         if let Statement::Schema(first) = &statement {
             self.calls.shadowed.extend(shadowing::created_by(first));
         }

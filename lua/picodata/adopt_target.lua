@@ -3,12 +3,12 @@
 
 local client = require('picodata.client')
 local urandom = require('digest').urandom
+local codes = require('picodata.codes')
 
 local target = {}
 
 local TIMEOUT_S, SCHEMA_TIMEOUT_S = 120, 3600
 local PAGE_ROWS_MAX, PAGE_BYTES = 10000, 4 * 2 ^ 20
-local DUPLICATE_KEY = 20109
 local TEMPORARY = '^(.*) %(adopting ' .. ('%x'):rep(8) .. '%)$'
 
 local Target = {}
@@ -74,7 +74,7 @@ end
 function Target:create_unique_index(statement)
     local is_created, failure = pcall(self.sql, self, statement)
     if is_created then return nil end
-    if failure.code ~= DUPLICATE_KEY then error(failure, 0) end
+    if failure.code ~= codes.DUPLICATE_KEY then error(failure, 0) end
     self:sql((statement:gsub('UNIQUE ', '', 1)))
     return failure.message
 end

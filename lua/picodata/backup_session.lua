@@ -3,6 +3,7 @@
 
 local fiber = require('fiber')
 local client = require('picodata.client')
+local codes = require('picodata.codes')
 local login = require('picodata.login')
 
 local backup_session = {}
@@ -15,22 +16,18 @@ local ATTEMPTS_MAX, PAUSE_FIRST_S, PAUSE_MAX_S = 12, 0.25, 8
 --- The number of replicasets that are read at a time.
 local SOURCES_MAX = 8
 
---- The errors after which another attempt may succeed. With `true` the cause may be the connected instance.
-local TRANSIENT = {
+--- The errors whose cause may be the connected instance.
+local IS_OF_INSTANCE = {
     [box.error.NO_CONNECTION] = true, [box.error.TIMEOUT] = true,
-    [20005] = true, -- NOT_READY
-    [20120] = false, -- NO_SUCH_TRANSACTION
-    [20201] = false, -- TIMEOUT
-    [20202] = false, -- UNKNOWN
-    [20300] = false, -- CONFLICT
-    [20301] = true, -- NO_LEADER
-    [20302] = false, -- NO_MASTER
-    [20303] = false, -- WRONG_BUCKET
-    [20304] = false, -- BUCKET_LOCKED
-    [20305] = true, -- UNREACHABLE
-    [20306] = false, -- SCHEMA_CHANGED
-    [20312] = false, -- TOO_FEW_IN_SYNC
+    [codes.NOT_READY] = true, [codes.NO_LEADER] = true, [codes.UNREACHABLE] = true,
 }
+
+-- Returns whether the next attempt should use another instance; nil if no attempt can succeed.
+local function needs_other_instance(code)
+    if IS_OF_INSTANCE[code] then return true end
+    if codes.is_transient(code) or code == codes.UNKNOWN or code == codes.NO_SUCH_TRANSACTION then return false end
+    return nil
+end
 
 local Session = {}
 Session.__index = Session
@@ -74,7 +71,8 @@ function Session:retry(attempt, on_retry)
         if ok then return result end
         local skips_current
         if type(result) == 'cdata' then
-            skips_current = not self.connection:is_connected() or result.type == 'TimedOut' or TRANSIENT[result.code]
+            skips_current = not self.connection:is_connected() or result.type == 'TimedOut'
+                or needs_other_instance(result.code)
         end
         self.failures = self.failures + 1
         if skips_current == nil or self.failures >= ATTEMPTS_MAX then error(result, 0) end

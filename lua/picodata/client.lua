@@ -2,6 +2,7 @@
 
 local clock = require('clock')
 local net_box = require('net.box')
+local codes = require('picodata.codes')
 local login = require('picodata.login')
 
 local client = {}
@@ -9,7 +10,6 @@ local client = {}
 local CONNECT_TIMEOUT_S = 5
 --- A firewall may drop an idle connection without telling either end, so after this time it is checked before use.
 local IDLE_S_MAX = 60
-local PICODATA_ERROR_FIRST = 20000
 
 local function is_login_refused(reason)
     return reason:find('credentials') or reason:find('Incorrect password') or reason:find("^User '.*' is not found")
@@ -103,7 +103,7 @@ function client.session(address)
         local ok, result = pcall(connection.call, connection, 'picodata.sql', {text, params, options})
         used_at = clock.monotonic()
         if ok then return result end
-        local is_network_error = type(result) ~= 'cdata' or (result.code or 0) < PICODATA_ERROR_FIRST
+        local is_network_error = type(result) ~= 'cdata' or not codes.is_own(result.code or 0)
         if is_network_error and not connection:is_connected() then raise_connection_lost(true) end
         error(result, 0)
     end

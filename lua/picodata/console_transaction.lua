@@ -8,13 +8,13 @@
 --   gathering   statements are kept, and sent as one text at COMMIT. Only so are several schema changes atomic, and
 --               only so does a server without interactive transactions accept a transaction
 
+local codes = require('picodata.codes')
 local script = require('picodata.script')
 
 local console_transaction = {}
 
-local ARGUMENT, NOT_READY, UNSUPPORTED, NO_SUCH_TRANSACTION, UNKNOWN = 20002, 20005, 20004, 20120, 20202
 -- The answers to BEGIN of an older build, and of a cluster whose format has not been raised yet.
-local MEANS_ONE_TEXT_ONLY = {[ARGUMENT] = true, [UNSUPPORTED] = true, [NOT_READY] = true}
+local MEANS_ONE_TEXT_ONLY = {[codes.ARGUMENT] = true, [codes.UNSUPPORTED] = true, [codes.NOT_READY] = true}
 
 -- A person at the prompt, or a program that writes into a pipe, takes longer than an application does.
 local IDLE_TIMEOUT_S = 3600
@@ -99,7 +99,7 @@ end
 
 function Transaction:finish(item, kind, options)
     local ok, result = pcall(self.execute, item.text, {}, options)
-    if ok or code_of(result) == UNKNOWN then self.handle = nil end
+    if ok or code_of(result) == codes.UNKNOWN then self.handle = nil end
     -- A statement with a syntax error has not ended the transaction on the server.
     self:discard()
     if not ok and is_connection_lost(result) and not result.was_sent then
@@ -137,7 +137,7 @@ function Transaction:send(item, kind, options)
         self.state, self.handle = 'lost', nil
         error('the connection was lost, and the transaction was rolled back; statements are refused until ROLLBACK', 0)
     elseif not ok then
-        if code_of(result) == NO_SUCH_TRANSACTION then self.state, self.handle = 'lost', nil end
+        if code_of(result) == codes.NO_SUCH_TRANSACTION then self.state, self.handle = 'lost', nil end
         error(result, 0)
     end
     if item.text:find('^[Ss][Ee][Tt]%s') and item.text:lower():find('lock_timeout', 1, true) then

@@ -3,6 +3,7 @@
 local fio = require('fio')
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
+local codes = require('picodata.codes')
 local files = require('picodata.files')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
@@ -19,12 +20,11 @@ local FOREIGN_EXTENSIONS = ' 7z arrow avro br bz2 db feather gz htm html lz4 ods
 --- How long a slow reader of the output may keep the snapshot waiting.
 local IDLE_TIMEOUT_S = 3600
 local ATTEMPTS_MAX = 3
-local NO_SUCH_TABLE, LIMIT_EXCEEDED, CONFLICT = 20101, 20200, 20300
 
 local ADVICE = {
-    [NO_SUCH_TABLE] = 'for a view or a query, use picodata sql --format csv',
-    [LIMIT_EXCEEDED] = 'if some rows are very large, give --batch-rows 16',
-    [CONFLICT] = 'the snapshot was lost; export again when no buckets move and the table is written less',
+    [codes.NO_SUCH_TABLE] = 'for a view or a query, use picodata sql --format csv',
+    [codes.LIMIT_EXCEEDED] = 'if some rows are very large, give --batch-rows 16',
+    [codes.CONFLICT] = 'the snapshot was lost; export again when no buckets move and the table is written less',
 }
 
 export.FLAGS = {
@@ -102,7 +102,7 @@ local function write_file(args, options)
     for attempts = 1, ATTEMPTS_MAX do
         local is_written, result = pcall(attempt)
         if is_written then return result end
-        if attempts == ATTEMPTS_MAX or type(result) ~= 'cdata' or result.code ~= CONFLICT then
+        if attempts == ATTEMPTS_MAX or type(result) ~= 'cdata' or result.code ~= codes.CONFLICT then
             fio.unlink(file.path)
             error(result, 0)
         end

@@ -4,6 +4,7 @@
 -- name, and unpacks the result; errors are raised by the core as box errors with the codes of docs/errors.md. The same
 -- functions can be called over IPROTO under the same names, without this file.
 
+local codes = require('picodata.codes')
 local core = require('picodata.core')
 local msgpack = require('msgpack')
 local transaction = require('picodata.transaction')
@@ -117,7 +118,6 @@ local LUA_FUNCTIONS = {
 }
 
 local ARRAY = {__serialize = 'seq'}
-local ARGUMENT_ERROR = 20002
 
 -- Packs the arguments as a MessagePack array. A nil is packed as null, because a Lua table would drop it.
 local function pack(...)
@@ -127,7 +127,7 @@ local function pack(...)
     end
     local is_packed, bytes = pcall(msgpack.encode, setmetatable(args, ARRAY))
     if not is_packed then
-        box.error({code = ARGUMENT_ERROR, reason = 'the arguments cannot be packed: ' .. tostring(bytes)})
+        box.error({code = codes.ARGUMENT, reason = 'the arguments cannot be packed: ' .. tostring(bytes)})
     end
     return bytes
 end

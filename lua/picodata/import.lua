@@ -8,6 +8,7 @@ local fio = require('fio')
 local msgpack = require('msgpack')
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
+local codes = require('picodata.codes')
 local files = require('picodata.files')
 local Journal = require('picodata.import_journal')
 local Rejects = require('picodata.import_rejects')
@@ -25,7 +26,6 @@ local BATCH_ROWS_MAX = 100000
 local COPY_BYTES = 1024 * 1024
 --- The receipts of a batch expire one by one after 7 days. Without some of them its rows could be written twice.
 local RESUME_DAYS_MAX = 6
-local NO_SUCH_TABLE, ALREADY_EXISTS, INVALID_STATEMENT, IDEMPOTENCY_MISMATCH = 20101, 20105, 20106, 20116
 local RESTART_HINT = 'to begin again from the first row, give --restart'
 
 import.FLAGS = {
@@ -244,13 +244,13 @@ end
 -- Says how to go on after a failure.
 local function advise(err, journal)
     local code = type(err) == 'cdata' and err.code
-    if code == IDEMPOTENCY_MISMATCH or code == NO_SUCH_TABLE and journal.is_resumed then
+    if code == codes.IDEMPOTENCY_MISMATCH or code == codes.NO_SUCH_TABLE and journal.is_resumed then
         note('the import of this file was interrupted, and cannot be resumed; ' .. RESTART_HINT)
-    elseif code == NO_SUCH_TABLE then
+    elseif code == codes.NO_SUCH_TABLE then
         note('to create the table from the file, give --create')
-    elseif code == ALREADY_EXISTS then
+    elseif code == codes.ALREADY_EXISTS then
         note('to import into the existing table, leave out --create')
-    elseif code == INVALID_STATEMENT and err.message:find('GENERATED ALWAYS') then
+    elseif code == codes.INVALID_STATEMENT and err.message:find('GENERATED ALWAYS') then
         note('to keep the values of the file, give --overriding-system-value')
     elseif journal.has_begun then
         note(('stopped after %.0f imported rows; run the same command again to resume'):format(journal.state.imported))

@@ -6,6 +6,7 @@
 local clock = require('clock')
 local fiber = require('fiber')
 local client = require('picodata.client')
+local codes = require('picodata.codes')
 
 local Sender = {}
 Sender.__index = Sender
@@ -16,11 +17,6 @@ local PAUSE_FIRST_S, PAUSE_MAX_S = 0.05, 1
 local LAST_ATTEMPT_S = 1
 --- The instance reports its own timeout with the cause, so the wait for its answer is a little longer.
 local ANSWER_MARGIN_S = 5
-
--- NOT_READY, TIMEOUT, UNKNOWN; errors of leaders, masters and moving buckets; those of schema changes and locks.
-local TEMPORARY = {[20005] = true, [20201] = true, [20202] = true}
-for code = 20300, 20306 do TEMPORARY[code] = true end
-for code = 20311, 20315 do TEMPORARY[code] = true end
 
 --- `fields` has `address`, `connection`, `table`, `id`, `overrides`, `timeout_s`, `note` for remarks, and `sent`, the
 --- number of batches that are imported. Set `columns` before the first batch.
@@ -57,7 +53,8 @@ function Sender:complete(request, started)
         local left_s = math.max(started + self.timeout_s - clock.monotonic(), LAST_ATTEMPT_S)
         local result, err = self:start(request, left_s)()
         if result then return result end
-        local is_temporary = type(err) == 'cdata' and TEMPORARY[err.code] or not self.connection:is_connected()
+        local code = type(err) == 'cdata' and err.code
+        local is_temporary = codes.is_transient(code) or code == codes.UNKNOWN or not self.connection:is_connected()
         if not is_temporary or clock.monotonic() - started > self.timeout_s then error(err, 0) end
         if pause_s == PAUSE_FIRST_S then self.note('trying again: ' .. tostring(err)) end
         fiber.sleep(pause_s)

@@ -3,6 +3,7 @@
 -- BEGIN opens a box transaction, as Tarantool would. The core recognizes the stream by it, and begins a picodata
 -- transaction at the first call of one of its functions. A stream without such a call is left to Tarantool.
 
+local codes = require('picodata.codes')
 local core = require('picodata.core')
 local log = require('log')
 local msgpack = require('msgpack')
@@ -11,7 +12,7 @@ jit.off(true, true)
 
 local streams = {}
 
-local ADMIN_ID, INVALID_STATEMENT = 1, 20106
+local ADMIN_ID = 1
 -- Tarantool's number of its strongest isolation level. The lower ones all mean READ COMMITTED.
 local LINEARIZABLE = 4
 
@@ -71,7 +72,7 @@ function streams.adopt(handle, has_stream)
     if has_stream and open({}, handle) then return end
     box.rollback()
     sql('ROLLBACK', {transaction = handle})
-    box.error({code = INVALID_STATEMENT, reason = 'BEGIN through execute needs a stream'
+    box.error({code = codes.INVALID_STATEMENT, reason = 'BEGIN through execute needs a stream'
         .. ' (hint: use a stream, or call picodata.sql and pass the handle that it returns)'})
 end
 

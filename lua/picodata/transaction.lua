@@ -3,6 +3,7 @@
 -- The core keeps the transaction, and knows which one a fiber's calls belong to. This module decides when to retry.
 
 local clock = require('clock')
+local codes = require('picodata.codes')
 local core = require('picodata.core')
 local digest = require('digest')
 local ffi = require('ffi')
@@ -10,9 +11,8 @@ local fiber = require('fiber')
 
 local transaction = {}
 
-local ARGUMENT, INVALID_STATEMENT, UNKNOWN, CONFLICT, DEADLOCK = 20002, 20106, 20202, 20300, 20314
 -- The errors after which nothing of a transaction is done, and another attempt can succeed.
-local RETRIED = {[CONFLICT] = 'a conflict', [DEADLOCK] = 'a deadlock'}
+local RETRIED = {[codes.CONFLICT] = 'a conflict', [codes.DEADLOCK] = 'a deadlock'}
 
 local DEFAULT_TIMEOUT_S = 60
 local BACKOFF_FIRST_S, BACKOFF_MAX_S = 0.001, 0.1
@@ -44,16 +44,18 @@ local NO_OPTIONS = {}
 
 -- Validates the arguments of the function `name`. Returns its options without those that are box.NULL.
 local function read_options(name, body, given, known)
-    if type(body) ~= 'function' then raise(ARGUMENT, '%s takes a function, not %s', name, type(body)) end
+    if type(body) ~= 'function' then raise(codes.ARGUMENT, '%s takes a function, not %s', name, type(body)) end
     if given == nil then return {} end
-    if type(given) ~= 'table' then raise(ARGUMENT, 'the options of %s must be a table, not %s', name, type(given)) end
+    if type(given) ~= 'table' then
+        raise(codes.ARGUMENT, 'the options of %s must be a table, not %s', name, type(given))
+    end
     local options = {}
     for key, value in pairs(given) do
         if not known[key] then
-            raise(ARGUMENT, '%s has no option "%s" (hint: picodata.help() lists its options)', name, key)
+            raise(codes.ARGUMENT, '%s has no option "%s" (hint: picodata.help() lists its options)', name, key)
         elseif value ~= nil then
             if not known[key].accepts(value) then
-                raise(ARGUMENT, 'the option "%s" of %s takes %s', key, name, known[key].takes)
+                raise(codes.ARGUMENT, 'the option "%s" of %s takes %s', key, name, known[key].takes)
             end
             options[key] = value
         end
@@ -84,7 +86,7 @@ local function attempt(sql, begin, body)
     local has_begun, result = pcall(sql, begin)
     if not has_begun then return packed(false, result), RETRIED[code_of(result)] end
     local handle = result.transaction
-    if handle == nil then raise(INVALID_STATEMENT, 'picodata.transaction was called within a transaction') end
+    if handle == nil then raise(codes.INVALID_STATEMENT, 'picodata.transaction was called within a transaction') end
     local is_bound, refusal = pcall(core.bind_transaction, handle)
     if not is_bound then
         roll_back(sql, handle)
@@ -103,7 +105,7 @@ local function attempt(sql, begin, body)
         outcome = packed(pcall(raise, aborted_by, message, RETRIED[aborted_by]))
     end
     local code = code_of(outcome[2])
-    return outcome, code ~= UNKNOWN and aborted_by ~= UNKNOWN and (RETRIED[aborted_by] or RETRIED[code])
+    return outcome, code ~= codes.UNKNOWN and aborted_by ~= codes.UNKNOWN and (RETRIED[aborted_by] or RETRIED[code])
 end
 
 --- Implements `picodata.transaction`. `sql` is `picodata.sql`.
@@ -131,14 +133,14 @@ local function is_repeated(options, failure)
     -- A transaction that is still open is that of a task's handler, which is retried as a whole.
     if options.retry == false or box.is_in_txn() or core.is_in_callers_transaction() then return false end
     local code = code_of(failure)
-    return options.retry and code == CONFLICT or code ~= UNKNOWN and core.is_atomic_repeatable()
+    return options.retry and code == codes.CONFLICT or code ~= codes.UNKNOWN and core.is_atomic_repeatable()
 end
 
 --- Implements `picodata.atomic`.
 function transaction.atomic(body, given)
     local options = given == nil and NO_OPTIONS or read_options('picodata.atomic', body, given, ATOMIC_OPTIONS)
     if options.timeout and not options.retry then
-        raise(ARGUMENT, 'the option "timeout" of picodata.atomic needs retry = true')
+        raise(codes.ARGUMENT, 'the option "timeout" of picodata.atomic needs retry = true')
     end
     local deadline = clock.monotonic() + (options.timeout or DEFAULT_TIMEOUT_S)
     for attempts = 1, math.huge do

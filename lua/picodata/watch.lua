@@ -5,6 +5,7 @@ local clock = require('clock')
 local fiber = require('fiber')
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
+local codes = require('picodata.codes')
 local login = require('picodata.login')
 local output = require('picodata.output')
 local progress = require('picodata.progress')
@@ -15,11 +16,6 @@ local watch = {}
 
 local WATCH_INTERVAL_S, WATCH_INTERVAL_S_MIN, WAIT_INTERVAL_S = 2, 0.1, 0.25
 local CURSOR_HOME, ERASE_LINE_END, ERASE_BELOW = '\27[H', '\27[K', '\27[J'
--- NOT_READY, TIMEOUT, CONFLICT, NO_LEADER, NO_MASTER, WRONG_BUCKET, BUCKET_LOCKED and UNREACHABLE.
-local IS_TRANSIENT = {
-    [20005] = true, [20201] = true, [20300] = true, [20301] = true, [20302] = true, [20303] = true, [20304] = true,
-    [20305] = true,
-}
 
 --- The options of `connection:call` for a poll, so that an instance that hangs is reported.
 watch.CALL_OPTIONS = {timeout = 5}
@@ -38,7 +34,7 @@ local function poller(address, ask)
         local ok, result = pcall(ask, connection)
         if ok then return true, result end
         local code = type(result) == 'cdata' and result.code
-        if IS_TRANSIENT[code] then return false, result.message end
+        if codes.is_transient(code) then return false, result.message end
         -- A timeout of net.box has a code on Tarantool 2.6, and a type of its own later.
         local is_unanswered = code and (code == box.error.TIMEOUT or result.type == 'TimedOut')
             or not connection:is_connected()

@@ -4,23 +4,10 @@
 -- recognise errors by their text, so the common ones are worded as in crud and Tarantool.
 
 local ffi = require('ffi')
+local codes = require('picodata.codes')
 
-local errors = {
-    ARGUMENT = 20002,
-    UNSUPPORTED = 20004,
-    NO_SUCH_TABLE = 20101,
-    NO_SUCH_COLUMN = 20102,
-    NO_SUCH_INDEX = 20103,
-    WRONG_TYPE = 20107,
-    NULL_VIOLATION = 20108,
-    DUPLICATE_KEY = 20109,
-    VALUE_OUT_OF_RANGE = 20110,
-    CHECK_VIOLATION = 20112,
-    FOREIGN_KEY_VIOLATION = 20118,
-    LIMIT_EXCEEDED = 20200,
-    CANCELLED = 20203,
-    SCHEMA_CHANGED = 20306,
-}
+-- The codes are fields of this module too.
+local errors = setmetatable({}, {__index = codes})
 
 local ErrorObject = {__tostring = function(object) return object.str end}
 

@@ -4,11 +4,10 @@
 -- NAME. For each of the `functions`, such as 'crud.get', masters create a stored function that every user may call.
 -- Without the option none of these files is loaded, and the names stay free.
 
+local codes = require('picodata.codes')
 local grants = require('picodata.grants')
 
 local loader = {}
-
-local UNSUPPORTED = 20004
 
 --- The functions that clients can call, by their full names.
 loader.functions = {}
@@ -41,7 +40,7 @@ function loader.call(name, ...)
     local func = loader.functions[name]
     if func == nil then
         local reason = '%s needs the option compat on this instance (hint: give all instances the same list)'
-        box.error({code = UNSUPPORTED, reason = reason:format(name)})
+        box.error({code = codes.UNSUPPORTED, reason = reason:format(name)})
     end
     return func(...)
 end

@@ -4,6 +4,7 @@
 -- the module) checks privileges, finds the masters and keeps the buckets in place.
 
 local bucket_ids = require('picodata.compat.bucket_ids')
+local codes = require('picodata.codes')
 local core = require('picodata.core')
 local ffi = require('ffi')
 local msgpack = require('msgpack')
@@ -14,7 +15,6 @@ jit.off(true, true)
 
 local router = {}
 
-local ARGUMENT_ERROR = 20002
 local TIMEOUT_DEFAULT_S, TIMEOUT_MAX_S = 10, 86400
 --- Lua passes no more values in one call.
 local ARGUMENTS_MAX = 8000
@@ -33,7 +33,7 @@ local SHORTCUTS = {
 }
 
 local function refuse(text, ...)
-    box.error({code = ARGUMENT_ERROR, reason = 'vshard.router: ' .. text:format(...)})
+    box.error({code = codes.ARGUMENT, reason = 'vshard.router: ' .. text:format(...)})
 end
 
 local function new_error(code, message)

@@ -22,8 +22,18 @@ fn check_version(sources: &[Source]) -> Option<Finding> {
     (!is_same).then(|| Finding { path: path.to_owned(), line: 1, what: "is not the version in Cargo.toml".into() })
 }
 
+/// Checks that Lua's table of error codes is the one that `Code` gives.
+fn check_lua_codes(sources: &[Source]) -> Option<Finding> {
+    let row = |code: &Code| format!("    {{'{}', {}, {}}},\n", code.name(), *code as u32, code.is_retryable());
+    let table = format!("local ROWS = {{\n{}}}\n", Code::ALL.iter().map(row).collect::<String>());
+    let path = "lua/picodata/codes.lua";
+    let is_same = sources.iter().any(|s| s.path == path && s.text.contains(&table));
+    (!is_same).then(|| Finding { path: path.to_owned(), line: 1, what: format!("must have this table:\n{table}") })
+}
+
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_version(sources));
+    findings.extend(check_lua_codes(sources));
     let missing = |path: &str, what: String| Finding { path: path.to_owned(), line: 1, what };
     for name in crate_names(sources) {
         // A large crate has one chapter per part: crate-part.md.

@@ -4,15 +4,13 @@ jit.off(true, true)
 
 local functions = {}
 
-local PICODATA_ERROR_FIRST = 20000
-
 --- Makes Tarantool load the library of each package now. It copies a library to the temporary folder on the first call,
 --- which would fail once that disk is full. The called functions only read, or reject a call without arguments.
 function functions.load_libraries()
     for _, name in ipairs({'options', 'crud.len', 'peer.batch', 'role.call', 'schedule.drop', 'task.get'}) do
         local func = box.func['picodata.' .. name]
         local _, failure = pcall(func and func.call, func, {})
-        local is_from_tarantool = type(failure) == 'cdata' and failure.code < PICODATA_ERROR_FIRST
+        local is_from_tarantool = type(failure) == 'cdata' and not require('picodata.codes').is_own(failure.code)
         if is_from_tarantool then
             error(failure)
         end

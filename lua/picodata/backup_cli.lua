@@ -1,4 +1,5 @@
--- The commands `backup --cluster`, `backup --check` and `restore`. Rows pass through as strings that are never decoded.
+-- The commands `backup --cluster`, `backup --check`, `restore` and `cancel-restore`. Rows pass through as strings that
+-- are never decoded.
 
 local fio = require('fio')
 local uuid = require('uuid')
@@ -224,13 +225,23 @@ function Restore:find_unhealthy_roles()
     return lines
 end
 
+function Restore:cancelled_text()
+    return 'the restore is cancelled, because ' .. (self.only and 'its table was dropped' or 'cancel-restore was run')
+end
+
+-- A cancellation fails the step that is under way with any error about a missing table.
+function Restore:is_cancelled()
+    local ok, record = pcall(function() return self:step('resume', {})() end)
+    return ok and record == nil
+end
+
 function Restore:attempt(request)
     local has_begun = self.record ~= nil
-    -- A second `begin` would create the table again if it was dropped.
+    -- A second `begin` would start a cancelled restore again.
     local await_record = has_begun and self:step('resume', {}) or self.session:start('restore_step', 'begin', request)
     self.record = await_record()
     if self.record == nil then
-        error('the restore is cancelled, because its table was dropped', 0)
+        error(self:cancelled_text(), 0)
     elseif self.record.is_finished and not has_begun then
         local advice = self.only and 'drop the table, or give another name with --as' or 'start a new cluster'
         error('this backup was restored here already, with the same options; nothing was changed. To restore it again, '
@@ -269,6 +280,7 @@ function commands.restore(args)
         function() restore:attempt(request) end,
         function(reason) restore.bar:note('the restore continues after an error: ' .. reason) end)
     if not ok and restore.record ~= nil and not restore.record.is_finished then
+        if restore:is_cancelled() then error(restore:cancelled_text(), 0) end
         restore.bar:note('The restore is not finished. Remove the cause below, and run the same command to continue.')
     end
     if not ok then error(failure, 0) end
@@ -277,6 +289,17 @@ function commands.restore(args)
     for _, line in ipairs(restore.unhealthy_roles) do restore.bar:note(line) end
     restore.bar:finish()
     return show(args, '%s is restored, and the counts and digests match: %s', manifest, restore.tables, entries)
+end
+
+function commands.cancel_restore(args)
+    local no_options = setmetatable({}, {__serialize = 'map'})
+    local request = backup_session.open(args.address):call('restore_step', 'cancel', no_options)
+    local name = request.table ~= nil and request.table[2] or nil
+    local dropped = name and ('table "%s" is'):format(name) or 'its tables are'
+    return output.show(args, {
+        value = {backup = request.backup, table = name}, columns = {'backup', 'table'},
+        text = ('the restore of backup %s is cancelled, and %s dropped'):format(request.backup, dropped),
+    })
 end
 
 return commands

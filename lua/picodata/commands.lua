@@ -222,6 +222,11 @@ return {
         arguments = {FOLDER}, connects = true, takes_host_alone = true, run = backup.restore,
     },
     {
+        name = 'cancel-restore', summary = 'cancel the unfinished restore, and drop all that it has restored',
+        examples = {'picodata cancel-restore db1:3301'},
+        connects = true, takes_host_alone = true, run = backup.cancel_restore,
+    },
+    {
         name = 'recover', summary = 'continue without instances that are permanently lost; asks for confirmation',
         examples = {'picodata recover i2,i3 --dry-run'},
         arguments = {INSTANCES}, flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.recover,

@@ -68,6 +68,8 @@ pub enum Change {
     TransactionOutcomes,
     /// The progress of a restore, and with it any part of the catalog that a backup has.
     Restore,
+    /// The restore of the cluster was cancelled, which has removed all tables.
+    RestoreCancelled,
 }
 
 impl Change {

@@ -274,6 +274,7 @@ impl Op {
         match self {
             Op::RaiseFormat { format } => *format,
             Op::SequenceSet { .. } => FORMAT_WITH_POSTGRES,
+            Op::Restore(RestoreOp::Cancel { .. }) => FORMAT_12,
             Op::Restore(_) => FORMAT_WITH_OPERATIONS,
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS

@@ -149,6 +149,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (storage::replica::REPLICA_SELECT_RPC, storage::replica::serve_replica_select),
     (storage::transactions::messages::TRANSACTION_RPC, storage::transactions::messages::serve),
     (storage::transactions::export::EXPORT_RPC, storage::transactions::export::serve_export),
+    (backup::cancelling::RESTORE_CLEARED_RPC, backup::cancelling::serve_restore_cleared),
     (backup::loading::RESTORE_ROWS_RPC, backup::loading::serve_restore_rows),
     (storage::procedure::PROCEDURE_RPC, storage::procedure::serve_call_from_router),
     (replication::copying::COPY_BEGIN_RPC, replication::copying::serve_begin_snapshot_copy),

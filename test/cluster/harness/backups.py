@@ -1,13 +1,16 @@
 """Runs the commands that back up and restore a cluster, and reads snapshots step by step as they do."""
 
 import collections
+import contextlib
 import json
 import os
+import shutil
 import subprocess
+import tempfile
 
 import msgpack
 
-from harness import cli, environment
+from harness import cli, environment, wait_until
 from harness.programs import Client
 
 TASK_TABLE = "_pico_task_row"
@@ -46,6 +49,31 @@ def write_to_pipe(path, data):
     """Raises `OSError` unless a process has the named pipe open. Returns whether the data has fit in its buffer."""
     with open(os.open(path, os.O_WRONLY | os.O_NONBLOCK), "wb", buffering=0) as pipe:
         return pipe.write(data) == len(data)
+
+
+@contextlib.contextmanager
+def held_restore(instance, folder, *options):
+    """Holds a restore before it loads rows. Yields a function that lets it fail, and returns its standard error."""
+    with tempfile.TemporaryDirectory() as copy:
+        # A pipe holds the command up each time it reads the file: to check it, and to load it.
+        rows, pipe = (folder / "rows-000001.bin").read_bytes(), f"{copy}/rows-000001.bin"
+        shutil.copytree(folder, copy, dirs_exist_ok=True)
+        os.unlink(pipe)
+        os.mkfifo(pipe)
+
+        def await_failure():
+            wait_until(lambda: command.poll() is not None or write_to_pipe(pipe, rows), "the command to load")
+            err = command.communicate(timeout=60)[1]
+            assert command.returncode == 1, err
+            return err
+
+        with start("restore", copy, cli.address(instance), *options) as command:
+            try:
+                wait_until(lambda: write_to_pipe(pipe, rows), "the command to check")
+                wait_until(lambda: instance.status()["restore"], "the restore to begin")
+                yield await_failure
+            finally:
+                command.kill()
 
 
 class Snapshot:

@@ -5,12 +5,14 @@
 //! Begin         its tables, views, routines and sequences exist from now on, in this cluster's tiers
 //! Loaded, ...   the rows of one file are stored; an interrupted restore continues with the other files
 //! Finish        users, roles, schedules and settings follow, and tasks start
+//! Cancel        instead of `Finish`: removes what `Begin` has created
 //! ```
 //!
 //! Users and roles come last, so that nobody but `admin` meets a table that is half full. Objects keep their ids, which
 //! grants, foreign keys and the rows of tasks refer to. So the cluster must not have used any id before. A single table
 //! gets a new id, and needs only `BeginTable`, `Loaded` and `Finish`.
 
+mod cancel;
 mod overrides;
 mod remarks;
 mod table;
@@ -18,16 +20,17 @@ mod table;
 mod tests;
 mod tiers;
 
+pub use cancel::Cancelled;
 pub use overrides::Overrides;
 pub use table::RestoredTable;
 
+use crate::Access;
 use crate::apply::{Change, Changes, conflict};
 use crate::op::Op;
 use crate::programs::ProgramChange;
 use crate::schema::TABLE_ID_FIRST;
 use crate::shared::Shared;
 use crate::state::State;
-use crate::{Access, Sequences};
 use model::access::ADMIN;
 use model::{Code, Error, Result, TableId, TierName};
 use serde::{Deserialize, Serialize};
@@ -69,6 +72,9 @@ pub struct Restore {
 pub struct Restores {
     /// It stays when it is finished, so that a command that has lost the last answer can learn of that.
     pub last: Option<Restore>,
+    /// Present from a cancellation until a restore is finished. Since format 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancelled: Option<Cancelled>,
     /// The id of the backup whose catalog is in `pieces`.
     uploaded: String,
     pieces: Vec<Shared<ByteBuf>>,
@@ -97,11 +103,15 @@ pub enum RestoreOp {
     Finish {
         id: u64,
     },
+    /// Since format 12.
+    Cancel {
+        id: u64,
+    },
 }
 
 impl RestoreOp {
     pub(crate) fn is_administrative(&self) -> bool {
-        matches!(self, Self::Begin(_) | Self::BeginTable(..) | Self::Finish { .. })
+        matches!(self, Self::Begin(_) | Self::BeginTable(..) | Self::Finish { .. } | Self::Cancel { .. })
     }
 }
 
@@ -113,6 +123,7 @@ impl fmt::Display for RestoreOp {
             Self::Loaded { id, file } => write!(f, "restore {id} has loaded file {file}"),
             Self::Reload { id } => write!(f, "restore {id} must load all files again"),
             Self::Finish { id } => write!(f, "finish restore {id}"),
+            Self::Cancel { id } => write!(f, "cancel restore {id}"),
         }
     }
 }
@@ -130,7 +141,7 @@ impl Restore {
     /// The error for anything that has to wait until this restore is finished.
     pub fn unfinished_error(&self) -> Error {
         let hint = match self.table {
-            None => "run the same `picodata restore` again to finish it",
+            None => "run the same `picodata restore` again to finish it, or `picodata cancel-restore`",
             Some(_) => "run the same `picodata restore` again to finish it, or drop the table",
         };
         Error::new(Code::InUse, format!("{} is not finished", self.request)).with_hint(hint)
@@ -153,13 +164,13 @@ impl Restores {
     }
 
     pub(crate) fn without_upload(&self) -> Self {
-        Self { last: self.last.clone(), ..Self::default() }
+        Self { last: self.last.clone(), cancelled: self.cancelled, ..Self::default() }
     }
 
     /// Errors: `Conflict` unless the restore with this id is under way.
     pub fn running(&self, id: u64) -> Result<&Restore> {
         let found = self.unfinished().filter(|restore| restore.id == id);
-        found.ok_or_else(|| conflict("the restore is finished, or its table was dropped".into()))
+        found.ok_or_else(|| conflict("the restore is finished or cancelled, or its table was dropped".into()))
     }
 }
 
@@ -220,6 +231,7 @@ impl State {
             RestoreOp::Loaded { id, file } => self.edit_restore(*id, |restore| _ = restore.loaded.insert(*file))?,
             RestoreOp::Reload { id } => self.edit_restore(*id, |restore| restore.loaded.clear())?,
             RestoreOp::Finish { id } => self.finish_restore(*id)?,
+            RestoreOp::Cancel { id } => return self.cancel_restore(*id),
         }
         Ok(vec![Change::Restore])
     }
@@ -257,9 +269,11 @@ impl State {
     fn check_new(&self) -> Result<()> {
         self.check_no_restore()?;
         let (schema, programs) = (&self.schema, &self.programs);
-        let what = if schema.table_id_last >= TABLE_ID_FIRST || schema.pending.is_some() {
+        let (table_id_last, sequence_id_last) =
+            self.restores.cancelled.map_or((TABLE_ID_FIRST - 1, 0), |it| (it.table_id_last, it.sequence_id_last));
+        let what = if schema.table_id_last > table_id_last || schema.pending.is_some() {
             "has or had tables"
-        } else if *self.sequences != Sequences::default() {
+        } else if self.sequences.id_last > sequence_id_last {
             "has or had sequences"
         } else if !schema.views.is_empty() || !schema.routines.is_empty() {
             "has views or routines"
@@ -327,6 +341,7 @@ impl State {
         (schema.table_id_last, schema.routine_id_last) = (saved.table_id_last, saved.routine_id_last);
         self.sequences = backup.sequences.clone();
         self.name_all_column_sequences();
+        self.supersede_cancelled(version);
         let keys = backup.programs.schedules.iter().filter_map(|(name, schedule)| {
             backup.schedule_key(schedule).map(|(table, key)| (name.clone(), (table, ByteBuf::from(key))))
         });

@@ -164,3 +164,31 @@ fn a_catalog_that_is_damaged_or_too_new_is_refused() {
     bytes[0] += 1;
     assert_eq!(state.plan_restore(&request(None), &bytes).unwrap_err().code, Code::Unsupported);
 }
+
+#[test]
+fn a_cancelled_restore_leaves_no_objects_and_can_begin_again() {
+    let (backup, mut state) = (source(), new_cluster());
+    let first = begin(&mut state, &backup, &request(None)).unwrap();
+    let epoch = state.sequences.running[&1].epoch;
+    apply(&mut state, Op::Restore(RestoreOp::Loaded { id: first, file: 1 })).unwrap();
+    apply(&mut state, Op::Restore(RestoreOp::Cancel { id: first })).unwrap();
+    assert!(state.schema.tables.is_empty() && state.sequences.running.is_empty() && state.restores.last.is_none());
+
+    let second = begin(&mut state, &backup, &request(None)).unwrap();
+    assert!(state.sequences.running[&1].epoch > epoch);
+    for late in [RestoreOp::Cancel { id: first }, RestoreOp::Finish { id: first }, RestoreOp::Finish { id: second }] {
+        assert_eq!(apply(&mut state, Op::Restore(late)).unwrap_err().code, Code::Conflict);
+    }
+    finish(&mut state, second);
+    assert_eq!(apply(&mut state, Op::Restore(RestoreOp::Cancel { id: second })).unwrap_err().code, Code::Conflict);
+}
+
+#[test]
+fn a_table_created_after_a_cancellation_has_a_new_id_and_rules_out_a_restore() {
+    let (backup, mut state) = (source(), new_cluster());
+    let id = begin(&mut state, &backup, &request(None)).unwrap();
+    apply(&mut state, Op::Restore(RestoreOp::Cancel { id })).unwrap();
+    change_schema(&mut state, SchemaChange::CreateTable { table: table("t", false) }).unwrap();
+    assert!(!backup.schema.is_allocated_table_id(state.schema.tables["t"].id));
+    assert_eq!(begin(&mut state, &backup, &request(None)).unwrap_err().code, Code::InUse);
+}

@@ -198,6 +198,13 @@ impl Schema {
         self.finish(self.id_last, None);
     }
 
+    /// Returns to the objects of a new cluster, as one finished change. The ids stay allocated.
+    pub(crate) fn remove_all_objects(&mut self, version: u64) {
+        let Self { finished, prepared, id_last, table_id_last, routine_id_last, .. } = std::mem::take(self);
+        *self = Self { finished, prepared, id_last, table_id_last, routine_id_last, ..Self::default() };
+        self.record_instant_change(version);
+    }
+
     /// Removes a table; returns the sequences of its columns.
     fn remove_table(&mut self, name: &str) -> Vec<SequenceId> {
         let Some(table) = self.tables.remove(name) else { return Vec::new() };

@@ -17,7 +17,7 @@ pub struct Sequences {
     pub running: BTreeMap<SequenceId, SequenceState>,
     /// Sequences created by CREATE SEQUENCE, and since format 11 those of visible columns.
     pub named: BTreeMap<String, SequenceId>,
-    id_last: SequenceId,
+    pub(crate) id_last: SequenceId,
     /// The named sequences that belong to columns. Since format 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub owners: BTreeMap<SequenceId, OwningColumn>,

@@ -8,7 +8,9 @@
 //! | `reading` | `picodata.backup_step`: takes the snapshot and reads its chunks |
 //! | `restoring` | `picodata.restore_step`: begins and ends a restore in the catalog |
 //! | `loading` | sends restored rows to the owners of their buckets, which store them |
+//! | `cancelling` | cancels a restore, and holds the next one back until its remains are gone |
 
+pub mod cancelling;
 pub mod loading;
 pub mod reading;
 pub mod restoring;

@@ -2,7 +2,7 @@
 //!
 //! `catalog::restore` describes their effects on the catalog.
 
-use super::{loading, read_step, required_bytes, required_number, unknown_step_error};
+use super::{cancelling, loading, read_step, required_bytes, required_number, unknown_step_error};
 use crate::host::{Call, Deadline, failpoint};
 use crate::node::{self, Node, propose, schema_change};
 use crate::roles;
@@ -58,7 +58,11 @@ pub fn serve_restore_step(call: &mut Call<'_>) -> Result<()> {
             // The command reads the status of the roles next, which must have the failures on other instances.
             node.catch_up(deadline)
         }
-        _ => Err(unknown_step_error(step, &["begin", "resume", "rows", "loaded", "reload", "finish"])),
+        "cancel" => {
+            read(&[])?;
+            call.reply(&encode(&cancelling::cancel(node, deadline)?)?)
+        }
+        _ => Err(unknown_step_error(step, &["begin", "resume", "rows", "loaded", "reload", "finish", "cancel"])),
     }
 }
 
@@ -76,11 +80,14 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
         if !node.config.compat.is_empty() {
             vshard_ids.clone()?;
         }
-        let mut restored = after.schema.tables.values().filter(|table| !state.schema.is_allocated_table_id(table.id));
+        if request.table.is_none() && state.restores.cancelled.is_some() {
+            cancelling::await_cleared(node, &state, deadline)?;
+        }
+        let mut restored = after.schema.tables.values().filter(|table| !state.schema.tables.contains_key(&table.name));
         restored.try_for_each(|table| check_space_is_free(table, &state))?;
         for step in steps {
             match step {
-                RestoreOp::Begin(_) => propose_begin(node, &step, &Overrides::of(&state), deadline)?,
+                RestoreOp::Begin(_) => propose_begin(node, &step, &state, deadline)?,
                 _ => drop(node.propose(Op::Restore(step), deadline)?),
             }
         }
@@ -102,11 +109,14 @@ fn table_remarks(backup: &State, name: &str) -> Result<Vec<String>> {
 
 /// Proposes `Begin`, provided that the cluster still has the uploaded overrides. They cannot change afterwards.
 ///
-/// Errors: `Conflict` if they have changed; the command then begins again.
-fn propose_begin(node: &Node, begin: &RestoreOp, uploaded: &Overrides, deadline: Deadline) -> Result<()> {
+/// Errors: `Conflict` if they have changed, or another restore was cancelled meanwhile; the command then begins again.
+fn propose_begin(node: &Node, begin: &RestoreOp, planned_on: &State, deadline: Deadline) -> Result<()> {
     loop {
         let state = node.state();
-        if Overrides::of(&state) != *uploaded {
+        if state.restores.cancelled != planned_on.restores.cancelled {
+            return Err(Error::new(Code::Conflict, "another restore was cancelled while this one began"));
+        }
+        if Overrides::of(&state) != Overrides::of(planned_on) {
             return Err(Error::new(Code::Conflict, "queues or privileges were changed while the restore began"));
         }
         let guard = Some(CasGuard::Catalog(state.version));
@@ -123,7 +133,7 @@ fn propose_begin(node: &Node, begin: &RestoreOp, uploaded: &Overrides, deadline:
     }
 }
 
-/// Returns the record of a restore, when the masters have its spaces; nil if its table was dropped, which cancels it.
+/// Returns the record of a restore, when the masters have its spaces; nil if it was cancelled.
 fn resume(node: &'static Node, id: u64, deadline: Deadline) -> Result<Vec<u8>> {
     node.catch_up(deadline)?;
     schema_change::await_spaces(node, deadline)?;

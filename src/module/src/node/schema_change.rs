@@ -224,7 +224,8 @@ pub fn wait_applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     node.raft.wait_applied(index, deadline).then_some(()).ok_or_else(late)
 }
 
-fn wait_reconciled(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+/// Like `wait_applied`; a master must also have updated its spaces.
+pub fn wait_reconciled(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     wait_applied(node, index, deadline)?;
     let last = node.state().schema.last_finished_change_id();
     let has_followed = || (node.master_term().is_none() || node.status.reconciled.get().1 >= last).then_some(());

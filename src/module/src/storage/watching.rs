@@ -97,6 +97,11 @@ pub fn release_trigger(table: TableId) {
     }
 }
 
+/// Whether a transaction, a query or a move still keeps the trigger of some table, even of a dropped one.
+pub fn has_triggers() -> bool {
+    TRIGGERS.with_borrow(|users| !users.is_empty())
+}
+
 /// Returns whether the count has reached zero.
 fn decrement(counts: &mut HashMap<TableId, usize>, table: TableId) -> bool {
     match counts.get_mut(&table) {

@@ -344,8 +344,10 @@ impl StateMachine {
                 }
             }
             for change in made {
-                if let Change::SchemaCommitted(done) = change {
-                    self.follow_schema(&done.change, done.table)?;
+                match change {
+                    Change::SchemaCommitted(done) => self.follow_schema(&done.change, done.table)?,
+                    Change::RestoreCancelled => self.discard_deferred()?,
+                    _ => {}
                 }
             }
         }
@@ -383,9 +385,13 @@ impl StateMachine {
         }
     }
 
+    fn discard_deferred(&self) -> Result<()> {
+        self.deferred_writes.tables().into_iter().try_for_each(|table| self.deferred_writes.discard(table))
+    }
+
     fn install(&mut self, snapshot: &SnapshotContents<'_>) -> Result<()> {
         let SnapshotContents { index, state, .. } = snapshot;
-        self.deferred_writes.tables().into_iter().try_for_each(|table| self.deferred_writes.discard(table))?;
+        self.discard_deferred()?;
         for table in state.schema.tables.values().filter(is_operable_global) {
             if self.rows.is_ready(state, table.id)? {
                 self.rows.clear(state, table.id)?;

@@ -21,6 +21,16 @@ impl Constraints {
     pub fn is_empty(&self) -> bool {
         self.foreign_keys.is_empty() && self.referenced_by.is_empty() && self.global_unique.is_empty()
     }
+
+    /// Whether a foreign key is not valid, so that rows may lack their parents.
+    pub fn may_have_orphans(&self) -> bool {
+        self.foreign_keys.iter().any(|key| !key.is_valid)
+    }
+
+    /// Whether the checks must tell a row's new primary key from a deletion and an unrelated insertion.
+    pub fn tracks_rekeying(&self) -> bool {
+        !self.referenced_by.is_empty() || self.may_have_orphans()
+    }
 }
 
 /// A foreign key, as part of the definition of its referencing (child) table.

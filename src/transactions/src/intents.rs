@@ -266,6 +266,10 @@ impl<C: CommittedRows> Attempt<'_, C> {
         if constraints.is_empty() {
             return Ok(true);
         }
+        // The deletion may be the first half of a change of the primary key.
+        if new.is_none() && constraints.tracks_rekeying() {
+            return Ok(false);
+        }
         let layouts: Vec<_> =
             constraints.foreign_keys.iter().filter_map(|key| self.committed.table(key.parent).ok()).collect();
         let table_of = |id| layouts.iter().map(|(parent, _)| &*parent.table).find(|parent| parent.id == id);

@@ -78,7 +78,8 @@ impl Router {
         deadline: Deadline,
     ) -> Result<u64> {
         let table = &route.layout.table;
-        let may_commit = !statement.is_open() && route.is_checked_by_masters;
+        let is_tracked = rekeyed > 0 && table.constraints.tracks_rekeying();
+        let may_commit = !statement.is_open() && route.is_checked_by_masters && !is_tracked;
         // Vinyl yields between rows, and only the commit of an open transaction gives them all one timestamp.
         let count_max = if table.engine == model::Engine::Vinyl { 1 } else { DIRECT_CHANGES_MAX };
         if may_commit && changes.len() <= count_max && has_one_owner(route, &changes) {

@@ -180,7 +180,7 @@ impl Statement {
             {
                 undo(code(&staged) == Some(Code::Conflict))?;
             }
-            if staged.is_ok() && rekeyed > 0 && !route.layout.table.constraints.referenced_by.is_empty() {
+            if staged.is_ok() && rekeyed > 0 && route.layout.table.constraints.tracks_rekeying() {
                 let new_tuples = rekeyed_tuples(&route, &changes, rekeyed).map_err(AttemptFailure::NotSent)?;
                 self.transaction.checks.mark_rekeyed(command, &route.layout, new_tuples);
             }

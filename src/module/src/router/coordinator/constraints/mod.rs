@@ -52,8 +52,17 @@ struct Reference {
     /// The child's `Constraints::key_added_at`. After a change the name may be that of another key.
     key_added_at: u64,
     values: Vec<Value>,
-    /// Whether it was the parent that changed.
-    is_of_parent: bool,
+    cause: Cause,
+}
+
+/// The change for which a reference is checked.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    NewChild,
+    /// A child has kept its values in a key that is not valid, and may stay an orphan. A parent that it has is locked
+    /// all the same: on its way to another replicaset, the child could escape the search of the parent's deletion.
+    RekeyedChild,
+    LostParent,
 }
 
 /// What the rounds of one statement's checks have in common.
@@ -82,8 +91,7 @@ impl Checks {
     }
 
     /// Turns the deletions of rows whose primary key a command has changed into updates, so that ON UPDATE applies to
-    /// them. `new_tuples` has each new row by its old ordered key. The insertions stay, and are checked as new
-    /// children.
+    /// them. `new_tuples` has each new row by its old ordered key. The insertions stay: see `child_references`.
     pub fn mark_rekeyed(&self, command: u32, layout: &Layout, mut new_tuples: BTreeMap<Vec<u8>, Vec<u8>>) {
         let format = KeyFormat::of_primary_key(layout);
         for (_, row) in self.changed.borrow_mut().iter_mut().filter(|(of, row)| *of >= command && row.new.is_none()) {
@@ -137,10 +145,38 @@ fn transitions(layout: &Layout, rows: &[ChangedRow], columns: &[usize]) -> Resul
     Ok(changed)
 }
 
-/// Merges the successive updates of each row of a referenced table. Yields if there are many.
+/// Returns the values that rows have got in a foreign key. `rows` are net changes, so an insertion has the primary key
+/// of an update only after `Checks::mark_rekeyed`. Yields if there are many.
+fn child_references(layout: &Layout, rows: &[ChangedRow], key: &ForeignKey) -> Result<Vec<(Vec<Value>, Cause)>> {
+    let (mut references, mut old_tuples) = (Vec::new(), BTreeMap::new());
+    let format = (!key.is_valid).then(|| KeyFormat::of_primary_key(layout));
+    if let Some(format) = &format {
+        for chunk in rows.chunks(ROWS_PER_YIELD.get()) {
+            let updates = chunk.iter().filter_map(|row| row.old.as_ref().zip(row.new.as_ref()));
+            old_tuples.extend(updates.map(|(old, new)| (format.of_tuple(new), old)));
+            yield_between(chunk, rows);
+        }
+    }
+    for chunk in rows.chunks(ROWS_PER_YIELD.get()) {
+        for row in chunk {
+            let Some(new) = &row.new else { continue };
+            let old = row.old.as_ref().or_else(|| old_tuples.get(&format.as_ref()?.of_tuple(new)).copied());
+            let values = values_of(layout, new, &key.columns)?;
+            if old.map(|old| values_of(layout, old, &key.columns)).transpose()?.as_ref() != Some(&values) {
+                references.push((values, Cause::NewChild));
+            } else if row.old.is_none() {
+                references.push((values, Cause::RekeyedChild));
+            }
+        }
+        yield_between(chunk, rows);
+    }
+    Ok(references)
+}
+
+/// Merges the successive updates of each row, where the checks follow rows. Yields if there are many.
 fn net_changes(layout: &Layout, rows: Vec<ChangedRow>) -> Vec<ChangedRow> {
     let is_update = |row: &ChangedRow| row.old.is_some() && row.new.is_some();
-    if layout.table.constraints.referenced_by.is_empty() || !rows.iter().skip(1).any(is_update) {
+    if !layout.table.constraints.tracks_rekeying() || !rows.iter().skip(1).any(is_update) {
         return rows;
     }
     let mut net = NetChanges::new(layout);
@@ -244,10 +280,10 @@ impl Statement {
                 yield_between(chunk, rows);
             }
         }
-        let mut refer = |relation: &Relation<'_>, values, is_of_parent| {
+        let mut refer = |relation: &Relation<'_>, values, cause| {
             let (child, name) = (&relation.child.table, relation.key.name.clone());
             let key_added_at = child.constraints.key_added_at;
-            let reference = Reference { child: child.id, name, key_added_at, values, is_of_parent };
+            let reference = Reference { child: child.id, name, key_added_at, values, cause };
             match self.transaction.checks.is_deferred(relation.key) {
                 true => self.transaction.checks.deferred.borrow_mut().push((self.transaction.command.get(), reference)),
                 false => rounds.references.push(reference),
@@ -255,9 +291,9 @@ impl Statement {
         };
         for (key, parent) in constraints.foreign_keys.iter().filter_map(|key| Some((key, layout_of(key.parent)?))) {
             let relation = Relation { key, child: layout, parent };
-            for values in transitions(layout, rows, &key.columns)?.into_iter().filter_map(|(_, new)| new) {
+            for (values, cause) in child_references(layout, rows, key)? {
                 if is_complete(&values) {
-                    refer(&relation, values, false);
+                    refer(&relation, values, cause);
                 } else if key.is_match_full && !values.iter().all(Value::is_null) {
                     return Err(relation.violation(&values, false));
                 }
@@ -267,7 +303,7 @@ impl Statement {
             for key in child.table.constraints.foreign_keys.iter().filter(|key| key.parent == table) {
                 let relation = Relation { key, child, parent: layout };
                 let unsettled = self.run_actions(&relation, rows, &mut rounds.followed, deadline)?;
-                unsettled.into_iter().for_each(|values| refer(&relation, values, true));
+                unsettled.into_iter().for_each(|values| refer(&relation, values, Cause::LostParent));
             }
         }
         Ok(())
@@ -331,14 +367,14 @@ impl Statement {
 
     fn check_references(&self, references: Vec<Reference>, deadline: Deadline) -> Result<()> {
         let mut groups: BTreeMap<_, Vec<Vec<Value>>> = BTreeMap::new();
-        for Reference { child, name, key_added_at, values, is_of_parent } in references {
-            let group = groups.entry((child, name, key_added_at, is_of_parent)).or_default();
+        for Reference { child, name, key_added_at, values, cause } in references {
+            let group = groups.entry((child, name, key_added_at, cause)).or_default();
             if group.last() != Some(&values) {
                 group.push(values);
             }
         }
         let routes = router::get()?.snapshot();
-        for ((child, name, key_added_at, is_of_parent), all) in groups {
+        for ((child, name, key_added_at, cause), all) in groups {
             // A constraint that has been dropped needs no check.
             let Ok(child) = routes.table_by_id(child).map(|route| &route.layout) else { continue };
             let Some(key) = child.table.foreign_key(&name) else { continue };
@@ -357,16 +393,21 @@ impl Statement {
                         values,
                         rows_max: 1,
                         lock,
-                        requires_rows: !is_of_parent,
+                        requires_rows: cause == Cause::NewChild,
                     },
                     deadline,
                 )?;
-                let missing: Vec<_> =
-                    values.iter().zip(parents).filter(|(_, it)| it.is_empty()).map(|(it, _)| it.clone()).collect();
+                let needs_parent = cause != Cause::RekeyedChild || key.is_valid;
+                let missing: Vec<_> = values
+                    .iter()
+                    .zip(parents)
+                    .filter(|(_, it)| needs_parent && it.is_empty())
+                    .map(|(it, _)| it.clone())
+                    .collect();
                 // The child may have been changed or deleted since.
                 let children = self.search(&relation.children(&missing, 1, LockMode::KeyShare), deadline)?;
                 if let Some((values, _)) = missing.iter().zip(children).find(|(_, children)| !children.is_empty()) {
-                    return Err(relation.violation(values, is_of_parent));
+                    return Err(relation.violation(values, cause == Cause::LostParent));
                 }
                 yield_between(values, &all);
             }

@@ -80,3 +80,19 @@ def test_adding_needs_ownership_of_the_parent_and_validating_needs_no_privilege_
     admin.sql(add)
     sql(ann, "ALTER TABLE city VALIDATE CONSTRAINT located")
     assert foreign_keys(admin, "city") == [["located", True]]
+
+
+def test_the_documented_differences_from_postgresql_hold(db):
+    db.sql(
+        "CREATE TABLE seat (a INT, b INT, x INT, y INT UNIQUE, PRIMARY KEY (a, b), UNIQUE (a, x)) DISTRIBUTED BY (a)"
+    )
+    insert = "INSERT INTO seat VALUES (1, ?, ?, ?) ON CONFLICT (a, b) DO NOTHING"
+    db.sql(insert, 1, 1, 1)
+    db.sql(insert, 2, 1, 2)
+    expect_error("DUPLICATE_KEY", db.sql, insert + " RETURNING a", 2, 1, 2)
+    expect_error("DUPLICATE_KEY", db.sql, insert, 2, 2, 1)
+
+    db.sql("CREATE TABLE ticket (y INT GENERATED ALWAYS AS IDENTITY REFERENCES seat (y) ON UPDATE CASCADE)")
+    db.sql("INSERT INTO ticket OVERRIDING SYSTEM VALUE VALUES (1)")
+    db.sql("UPDATE seat SET y = 5")
+    assert db.sql("SELECT b, y FROM seat JOIN ticket USING (y)") == [[1, 5]]

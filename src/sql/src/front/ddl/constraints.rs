@@ -113,7 +113,7 @@ pub(super) fn add_foreign_key(
 
 /// Whether the children of a parent could not be found by one search on each replicaset. The primary index begins with
 /// the bucket, so without the sharding key it would be searched in each of them.
-fn needs_index(table: &Table, columns: &[usize]) -> bool {
+pub(super) fn needs_index(table: &Table, columns: &[usize]) -> bool {
     let primary_key = if table.is_sharding_key_within(columns) { table.primary_key.clone() } else { Vec::new() };
     !Table { primary_key, ..table.clone() }.has_index_beginning_with(columns)
 }

@@ -1,11 +1,13 @@
-//! Builds the changes that drop a column or a unique key together with what depends on it.
+//! Builds the changes that drop a column, an index or a key together with what depends on it.
 //!
 //! As in PostgreSQL, the table's own indexes and constraints on a column are dropped with it. Foreign keys that
 //! reference a dropped key need CASCADE. The catalog refuses to drop anything that is in use, so these come first, in
 //! one batch.
 
 use crate::cluster::Schema;
-use crate::front::ddl::constraints::{altered, batch, drop_foreign_key, index_for_foreign_key, table_by_id};
+use crate::front::ddl::constraints::{
+    altered, batch, drop_foreign_key, index_for_foreign_key, index_name, needs_index, table_by_id,
+};
 use crate::front::ddl::generated_columns::readers_of;
 use model::{Alteration, Code, Error, ForeignKey, Result, SchemaChange, Table};
 
@@ -36,6 +38,17 @@ pub(super) fn drop_primary_key(table: &Table, cascade: bool, schema: &dyn Schema
     let mut drops = Drops::new(table);
     drops.keys(&[], true, cascade, schema)?;
     Ok(drops.into_change(schema))
+}
+
+/// A foreign key that has borrowed the index gets its own. The catalog refuses to drop that one, or a referenced one.
+pub(super) fn drop_index(table: &Table, name: &str, schema: &dyn Schema) -> SchemaChange {
+    let (mut drops, mut after) = (Drops::new(table), table.clone());
+    after.remove_index(name);
+    if table.constraints.foreign_keys.iter().all(|key| index_name(&key.name) != name) {
+        drops.replace_borrowed_indexes(&mut after);
+    }
+    drops.changes.push(SchemaChange::DropIndex { table: table.name.clone(), index: name.to_owned() });
+    drops.into_change(schema)
 }
 
 /// The changes so far, and the keys and indexes that they leave to the table.
@@ -100,20 +113,25 @@ impl Drops {
         };
         self.references(&remaining(&self.table)?, cascade, schema)?;
         let (name, mut after) = (self.table.name.clone(), remaining(&self.table)?);
-        // A foreign key that stays needs an index on its columns at every step.
-        for key in &self.table.constraints.foreign_keys {
-            if !after.has_index_beginning_with(&key.columns) {
-                let index = index_for_foreign_key(&self.table, &key.name, &key.columns);
-                after.indexes.push(index.clone());
-                self.changes.push(SchemaChange::CreateIndex { table: name.clone(), index });
-            }
-        }
+        self.replace_borrowed_indexes(&mut after);
         for index in self.table.indexes.iter().filter(|index| indexes.contains(&index.name)) {
             self.changes.push(SchemaChange::DropIndex { table: name.clone(), index: index.name.clone() });
         }
         self.changes.extend(with_primary_key.then(|| altered(&name, Alteration::DropPrimaryKey)));
         self.table = after;
         Ok(())
+    }
+
+    /// Creates indexes for the foreign keys that lose theirs in `after`, because each needs one at every step.
+    fn replace_borrowed_indexes(&mut self, after: &mut Table) {
+        for key in &self.table.constraints.foreign_keys {
+            let becomes_slow = needs_index(after, &key.columns) && !needs_index(&self.table, &key.columns);
+            if becomes_slow || !after.has_index_beginning_with(&key.columns) {
+                let index = index_for_foreign_key(&self.table, &key.name, &key.columns);
+                after.indexes.push(index.clone());
+                self.changes.push(SchemaChange::CreateIndex { table: self.table.name.clone(), index });
+            }
+        }
     }
 
     /// Drops the foreign keys that find no unique key to reference in `after`.

@@ -97,7 +97,7 @@ fn change(
         }
         SchemaAction::DropIndex { name, table, .. } => {
             let table = table_of_index(name, table.as_ref(), names)?;
-            SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() }
+            dependents::drop_index(&table, &name.text, names.schema)
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
             if let AlterDraft::RenameTable { to } = &**alteration

@@ -33,3 +33,13 @@ def test_floats_that_convert_to_different_decimals_are_no_duplicates(db):
     db.sql("INSERT INTO reading VALUES (1, 1234567), (2, 1234568)")
     db.sql("ALTER TABLE reading ALTER v TYPE DECIMAL(12,2), ADD UNIQUE (v)")
     assert db.sql("SELECT v FROM reading ORDER BY id") == [[1234567], [1234568]]
+
+
+def test_texts_that_are_too_long_for_a_new_type_are_no_duplicates(db):
+    db.sql("CREATE TABLE label (id INT PRIMARY KEY, long TEXT, padded TEXT)")
+    db.sql("INSERT INTO label VALUES (1, 'abc', 'ab'), (2, 'abd', 'ab  ')")
+    for target in "VARCHAR(2)", "CHAR(2)", "VARCHAR(2) USING {0}::varchar(2)":
+        alter = "ALTER TABLE label ALTER {0} TYPE " + target + ", ADD UNIQUE ({0})"
+        assert "too long" in expect_error("SCHEMA_ABORTED", db.sql, alter.format("long"))
+        expect_error("DUPLICATE_KEY", db.sql, alter.format("padded"))
+    assert db.sql("SELECT long, padded FROM label ORDER BY id") == [["abc", "ab"], ["abd", "ab  "]]

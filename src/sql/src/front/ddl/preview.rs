@@ -8,12 +8,14 @@ use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::ddl::constraints::table_by_id;
 use crate::front::expand::function::cast;
 use crate::front::parse::ddl::check_text::parse_program;
+use crate::front::program::operand_of_cast;
+use crate::syntax::call::builtin_call;
 use crate::syntax::literal;
 use crate::syntax::parts::{self, quoted};
 use model::program::Step;
 use model::{Alteration, ColumnType, Generated, Program, SchemaChange, Table, Value};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{CaseWhen, Expr, Query, SelectItem};
+use sqlparser::ast::{BinaryOperator, CaseWhen, Expr, Query, SelectItem};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of new columns in one query, which limits its depth.
@@ -85,9 +87,26 @@ fn new_value(table: &Table, derived: &BTreeMap<usize, Program>, at: usize) -> Op
         _ if column.is_key_column() => key_value(table, at),
         _ if matches!(column.generated, Some(Generated::Identity { .. })) => None,
         Some(program) if program.steps.iter().any(differs_in_query) => None,
-        Some(program) => parse_program(program, table),
+        // Unlike in USING, a CAST that is written in a generated column does cut a long text.
+        Some(program) if column.expression.is_some() => {
+            parse_program(program, table).and_then(|value| null_if_too_long(value, column.ty))
+        }
+        Some(program) => {
+            let value = parse_program(program, table)?;
+            null_if_too_long(operand_of_cast(&value, column.ty).unwrap_or(&value).clone(), column.ty)
+        }
         None => column.added.as_ref().map(literal::cast_operand),
     }
+}
+
+/// CAST cuts a long text, which could look like a violation. NULL violates nothing, and leaves the error to the
+/// conversion.
+fn null_if_too_long(value: Expr, ty: ColumnType) -> Option<Expr> {
+    let (ColumnType::Varchar { length } | ColumnType::Char { length }) = ty else { return Some(value) };
+    let uncut = cast(value.clone(), ColumnType::Text).ok()?;
+    let left = Box::new(builtin_call("length", [builtin_call("rtrim", [uncut])]));
+    let right = Box::new(literal::expression(&Value::Integer(length.into())));
+    Some(only_if(Expr::BinaryOp { left, op: BinaryOperator::LtEq, right }, value))
 }
 
 /// Whether a query with the text of a program would compute something else than this step of it.
@@ -112,7 +131,11 @@ fn key_value(table: &Table, at: usize) -> Option<Expr> {
         None => literal::expression(&Value::Boolean(true)),
     };
     let Some(predicate) = index.predicate() else { return Some(result) };
-    let conditions = vec![CaseWhen { condition: parse_program(predicate, table)?, result }];
+    Some(only_if(parse_program(predicate, table)?, result))
+}
+
+fn only_if(condition: Expr, result: Expr) -> Expr {
+    let conditions = vec![CaseWhen { condition, result }];
     let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
-    Some(Expr::Case { case_token, end_token, operand: None, conditions, else_result: None })
+    Expr::Case { case_token, end_token, operand: None, conditions, else_result: None }
 }

@@ -182,7 +182,7 @@ pub(super) fn immutable(expr: &Expr, to: Option<ColumnType>, scope: Scope<'_>) -
 }
 
 /// Returns the operand, if the expression is a cast to this type.
-fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
+pub(super) fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
     match expr {
         Expr::Nested(inner) => operand_of_cast(inner, ty),
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None, array: false } => {

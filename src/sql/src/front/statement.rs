@@ -361,7 +361,7 @@ pub enum CommentDraft {
 /// A change of a table whose names have not been looked up yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AlterDraft {
-    AddColumn { column: Column, if_not_exists: bool },
+    AddColumn { column: Column, if_not_exists: bool, constraints_after: usize },
     DropColumn { column: Name, if_exists: bool, cascade: bool },
     RenameColumn { from: Name, to: Name },
     RenameTable { to: Name },

@@ -96,8 +96,13 @@ impl Execution<'_> {
         // The schema before each action.
         let mut schemas = Vec::with_capacity(actions.len());
         let now_us = Some(cluster.schema().now_us());
+        let mut next = 0;
         for (at, action) in actions.iter().enumerate() {
             schemas.push(cluster.schema());
+            if at < next {
+                continue;
+            }
+            next = at + 1 + skipped_constraints(action, &*schemas[at]);
             if let Some(parent) = dropped_table(action) {
                 // Tables that are dropped together may reference each other, in any order.
                 let later = actions[at + 1..].iter().map_while(dropped_table);
@@ -279,7 +284,7 @@ impl Execution<'_> {
         };
         let name = Name { text: column.name.clone(), at: None };
         let nullable = Column { nullable: true, ..column.clone() };
-        let added = altered(AlterDraft::AddColumn { column: nullable, if_not_exists: false });
+        let added = altered(AlterDraft::AddColumn { column: nullable, if_not_exists: false, constraints_after: 0 });
         match self.apply_schema_action(&added, None, deadline).await {
             Err(error) if error.code == Code::AlreadyExists => {
                 return self.apply_schema_action(action, None, deadline).await;
@@ -382,6 +387,14 @@ fn adds_computed_default(action: &SchemaAction) -> bool {
     let SchemaAction::AlterTable { alteration, .. } = action else { return false };
     let AlterDraft::AddColumn { column, .. } = &**alteration else { return false };
     matches!(column.generated, Some(model::Generated::Computed(_)))
+}
+
+/// The number of the following actions that ADD COLUMN IF NOT EXISTS skips together with its column.
+fn skipped_constraints(action: &SchemaAction, schema: &dyn Schema) -> usize {
+    let SchemaAction::AlterTable { table, alteration, .. } = action else { return 0 };
+    let AlterDraft::AddColumn { column, if_not_exists: true, constraints_after } = &**alteration else { return 0 };
+    let exists = schema.table(&table.text).is_some_and(|table| table.column_position(&column.name).is_some());
+    if exists { *constraints_after } else { 0 }
 }
 
 fn dropped_table(action: &SchemaAction) -> Option<&str> {

@@ -140,11 +140,9 @@ fn add_column(source: &StatementParser, definition: &ColumnDef, if_not_exists: b
     let checks = draft.checks.drain(..).map(|(name, condition)| AlterDraft::AddCheck { name, condition });
     let foreign = draft.foreign_keys.drain(..).map(|key| AlterDraft::AddForeignKey { key, not_valid: false });
     let constraints: Vec<AlterDraft> = checks.chain(key).chain(unique).chain(foreign).collect();
-    if if_not_exists && !constraints.is_empty() {
-        let error = source.unsupported("ADD COLUMN IF NOT EXISTS with a constraint", draft.name.at);
-        return Err(error.with_hint("add the column first, then the constraint with ADD CONSTRAINT"));
-    }
-    Ok([AlterDraft::AddColumn { column: draft.finish(false), if_not_exists }].into_iter().chain(constraints).collect())
+    let added =
+        AlterDraft::AddColumn { column: draft.finish(false), if_not_exists, constraints_after: constraints.len() };
+    Ok([added].into_iter().chain(constraints).collect())
 }
 
 fn alter_column(

@@ -274,7 +274,7 @@ fn check(table: &Table, name: Option<&Name>, expr: &Expr, form: Form) -> Result<
 fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: NameResolver<'_>) -> Result<SchemaChange> {
     let made_up = || {
         let columns: Vec<&str> = columns.iter().map(|name| name.text.as_str()).collect();
-        Name { text: format!("{}_{}_key", table.name, columns.join("_")), at: None }
+        Name { text: constraints::free_name(table, format!("{}_{}_key", table.name, columns.join("_"))), at: None }
     };
     let name = name.cloned().unwrap_or_else(made_up);
     indexes::check_name_is_free(table, &name, names)?;

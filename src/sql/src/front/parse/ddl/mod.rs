@@ -45,6 +45,7 @@ use sqlparser::ast::{IndexColumn, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
+use std::collections::BTreeSet;
 
 /// The maximum value of OPTION (TIMEOUT = ...): one day.
 const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
@@ -476,7 +477,7 @@ impl CreateTableBuilder<'_, '_> {
         Ok(keys.pop())
     }
 
-    /// UNIQUE constraints are unique indexes.
+    /// UNIQUE constraints are unique indexes. Equal ones without a name count once.
     fn unique_indexes(&self, constraints: &[TableConstraint]) -> Result<Vec<Index>> {
         let mut keys: Vec<(Option<String>, Vec<usize>)> = Vec::new();
         for (position, column) in self.columns.iter().enumerate() {
@@ -492,9 +493,15 @@ impl CreateTableBuilder<'_, '_> {
                 other => return Err(self.source.unsupported(&format!("the constraint \"{other}\""), None)),
             }
         }
+        let mut taken: BTreeSet<String> = keys.iter().filter_map(|(name, _)| name.clone()).collect();
+        let mut unnamed = BTreeSet::new();
+        keys.retain(|(name, columns)| name.is_some() || unnamed.insert(columns.clone()));
         let index = |(at, (name, columns)): (usize, (Option<String>, Vec<usize>))| {
-            let names: Vec<&str> = columns.iter().map(|at| self.columns[*at].name.text.as_str()).collect();
-            let name = name.unwrap_or_else(|| format!("{}_{}_key", self.name.text, names.join("_")));
+            let name = name.unwrap_or_else(|| {
+                let names: Vec<&str> = columns.iter().map(|at| self.columns[*at].name.text.as_str()).collect();
+                numbered_if_taken(format!("{}_{}_key", self.name.text, names.join("_")), |name| taken.contains(name))
+            });
+            taken.insert(name.clone());
             Index { id: at as u32 + 1, name, columns, unique: true, is_standalone: false, definition: None }
         };
         Ok(keys.into_iter().enumerate().map(index).collect())
@@ -522,6 +529,10 @@ pub(in crate::front) fn default_check_constraint_name(
         Some((first, others)) if others.iter().all(|other| other == first) => format!("{table}_{first}_check"),
         _ => format!("{table}_check"),
     };
+    numbered_if_taken(base, is_taken)
+}
+
+fn numbered_if_taken(base: String, is_taken: impl Fn(&str) -> bool) -> String {
     let numbered = (1..).map(|number| format!("{base}{number}"));
     std::iter::once(base.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or_default()
 }

@@ -89,6 +89,22 @@ pub fn called_function_body(expr: &Expr) -> Option<&Query> {
     }
 }
 
+/// The values of `ROW(...)`; None for any other expression.
+pub fn row_values(expr: &Expr) -> Option<Vec<Expr>> {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
+    let [ObjectNamePart::Identifier(name)] = &name.0[..] else { return None };
+    if name.quote_style.is_some() || !name.value.eq_ignore_ascii_case("row") {
+        return None;
+    }
+    let value = |arg: &FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value.clone()),
+        _ => None,
+    };
+    let values: Vec<Expr> = list.args.iter().map(value).collect::<Option<_>>()?;
+    // A call can also have clauses, such as DISTINCT or OVER.
+    (builtin_call(&name.value, values.clone()) == *expr).then_some(values)
+}
+
 /// A call of one of the engine's functions.
 pub fn builtin_call(name: &str, args: impl IntoIterator<Item = Expr>) -> Expr {
     function(ObjectName::from(vec![Ident::new(name)]), unnamed(args))

@@ -5,6 +5,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::balance::balance;
+use crate::syntax::call::row_values;
 use crate::syntax::parts::attach_with;
 use crate::syntax::position::Position;
 use crate::syntax::{Name, fold_case, has_only_body};
@@ -184,7 +185,10 @@ impl StatementParser<'_> {
             Expr::Tuple(parts) => parts.into_iter().map(default_or).collect(),
             Expr::Nested(only) => vec![default_or(*only)],
             Expr::Subquery(query) => self.columns_of(&query, width)?.into_iter().map(Some).collect(),
-            other => return Err(self.unsupported(&format!("SET (a, b) = {other}"), None)),
+            other => match row_values(&other) {
+                Some(parts) => parts.into_iter().map(default_or).collect(),
+                None => return Err(self.unsupported(&format!("SET (a, b) = {other}"), None)),
+            },
         };
         if parts.len() != width {
             let message = format!("SET assigns {} values to {width} columns", parts.len());

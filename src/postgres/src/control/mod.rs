@@ -59,8 +59,13 @@ pub fn parse(text: &str) -> Option<Result<Control>> {
 /// Whether the text changes the catalog: tables and other objects, users, privileges or placement.
 pub fn is_schema_change(text: &str) -> bool {
     let mut words = Words::new(text);
-    if words.take("do") && !words.enter_dollar_quotes() {
-        return false;
+    if words.take("do") {
+        if words.take("language") && !words.is_at_end() {
+            words.skip();
+        }
+        if !words.enter_dollar_quotes() {
+            return false;
+        }
     }
     // The statements of a transaction are all schema changes, or none is.
     if take_begin(&mut words) {

@@ -88,6 +88,9 @@ fn unsupported_and_invalid_statements_are_refused() {
 
 #[test]
 fn schema_changes_are_recognized() {
+    for language in ["plpgsql", "'plpgsql'"] {
+        assert!(is_schema_change(&format!("DO LANGUAGE {language} $$ BEGIN DROP VIEW v; END $$")));
+    }
     for text in ["create table t (a int)", "BEGIN; DROP TABLE t; COMMIT", "DO $a$ BEGIN DROP VIEW v; END $a$"] {
         assert!(is_schema_change(text), "{text}");
     }

@@ -52,7 +52,7 @@ use postgres::control::leading_modes;
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 pub use type_scope::needs_user_types;
@@ -114,18 +114,31 @@ fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) ->
 
 /// The text of `DO $$ BEGIN ... END $$`, which is another way to write a transaction.
 fn block(tokens: &[TokenWithSpan]) -> Option<&str> {
-    match tokens.get(1).map(|token| &token.token) {
+    match after_language(tokens.get(1..)?).first().map(|token| &token.token) {
         Some(Token::DollarQuotedString(quoted)) if word_is(tokens.first(), "do") => Some(&quoted.value),
         _ => None,
     }
 }
 
+/// Skips `LANGUAGE plpgsql`, which may precede or follow the text of a block.
+fn after_language(tokens: &[TokenWithSpan]) -> &[TokenWithSpan] {
+    match tokens {
+        [keyword, name, rest @ ..] if word_is(Some(keyword), "language") && is_plpgsql(&name.token) => rest,
+        _ => tokens,
+    }
+}
+
+fn is_plpgsql(token: &Token) -> bool {
+    match token {
+        Token::Word(Word { value, .. }) | Token::SingleQuotedString(value) => value.eq_ignore_ascii_case("plpgsql"),
+        _ => false,
+    }
+}
+
 /// Errors: `Syntax` when anything but LANGUAGE follows the block.
 fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
-    let mut rest = tokens.get(2..).unwrap_or_default();
-    if word_is(rest.first(), "language") && word_is(rest.get(1), "plpgsql") {
-        rest = &rest[2..];
-    }
+    let from_body = after_language(tokens.get(1..).unwrap_or_default());
+    let rest = after_language(from_body.get(1..).unwrap_or_default());
     let is_end = |token: &&TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
     match rest.iter().find(|token| !is_end(token)) {
         None => Ok(()),

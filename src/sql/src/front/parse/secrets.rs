@@ -96,7 +96,9 @@ impl<'a> Lexed<'a> {
 
     /// The body of a block or a routine, if this token is one.
     fn body(&self, at: usize) -> Option<&str> {
-        self.literal(at).filter(|_| self.is_any(at.wrapping_sub(1), &["do", "as", "plpgsql"]))
+        let follows = |distance, words: &[&str]| self.is_any(at.wrapping_sub(distance), words);
+        self.literal(at)
+            .filter(|_| follows(1, &["do", "as", "plpgsql"]) || follows(3, &["do"]) && follows(2, &["language"]))
     }
 
     /// Whether a statement about users begins here, perhaps with a mistyped word.

@@ -123,10 +123,21 @@ impl Arbiter {
         Some(bytes)
     }
 
-    /// Errors: `InvalidStatement` when two of the rows have the same key.
-    pub fn check_no_duplicate_keys(&self, rows: &[Vec<Value>]) -> Result<()> {
+    /// Finds the rows whose key a later row has too.
+    pub fn repeated_keys(&self, rows: &[Vec<Value>]) -> RepeatedKeys {
         let mut seen = HashSet::new();
-        if rows.iter().filter_map(|row| self.encode_key(row)).all(|key| seen.insert(key)) {
+        let is_repeated = |at: &usize| self.encode_key(&rows[*at]).is_some_and(|key| !seen.insert(key));
+        RepeatedKeys((0..rows.len()).rev().filter(is_repeated).collect())
+    }
+}
+
+/// The positions of the rows that DO UPDATE must leave without effect, because a later row would meet their result.
+pub(in crate::front) struct RepeatedKeys(HashSet<usize>);
+
+impl RepeatedKeys {
+    /// Errors: `InvalidStatement` if the row at this position may neither be inserted nor update another.
+    pub fn check_may_write(&self, at: usize) -> Result<()> {
+        if !self.0.contains(&at) {
             return Ok(());
         }
         let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";

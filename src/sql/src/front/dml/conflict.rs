@@ -30,6 +30,8 @@ pub(in crate::front) type ChangedRow = (RowChange, Vec<Value>);
 
 /// An existing row and the conflicting row proposed for insertion.
 struct Pair {
+    /// The position of `excluded` among the statement's rows.
+    position: usize,
     old: Vec<Value>,
     excluded: Vec<Value>,
 }
@@ -113,13 +115,16 @@ impl DmlExecution<'_> {
         update: &ConflictUpdate,
         rows: Vec<Vec<Value>>,
     ) -> Result<Vec<ChangedRow>> {
-        arbiter.check_no_duplicate_keys(&rows)?;
+        let repeated = arbiter.repeated_keys(&rows);
         let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
         let (mut changed, mut pairs) = (Vec::new(), Vec::new());
-        for (row, found) in rows.into_iter().zip(found) {
+        for (position, (row, found)) in rows.into_iter().zip(found).enumerate() {
             match found {
-                None => changed.push((insertion(std::slice::from_ref(arbiter), row.clone()), row)),
-                Some(old) => pairs.push(Pair { old, excluded: row }),
+                None => {
+                    repeated.check_may_write(position)?;
+                    changed.push((insertion(std::slice::from_ref(arbiter), row.clone()), row));
+                }
+                Some(old) => pairs.push(Pair { position, old, excluded: row }),
             }
         }
         for chunk in pairs.chunks(CHUNK_ROWS) {
@@ -130,6 +135,7 @@ impl DmlExecution<'_> {
             }
             for (at, new) in new {
                 let pair = chunk.get(at).ok_or_else(|| Error::internal("the query returned an unknown row number"))?;
+                repeated.check_may_write(pair.position)?;
                 changed.push(updated(table, &pair.old, &update.set, &update.read, new)?);
             }
         }

@@ -217,11 +217,12 @@ impl Update {
         arguments: &[Value],
         host: &dyn Host,
     ) -> Outcome<Vec<ChangedRow>> {
-        self.arbiter.check_no_duplicate_keys(&rows)?;
+        let repeated = self.arbiter.repeated_keys(&rows);
         let (found, budget) = (self.lookup.find(&rows, host)?, Budget::default());
         let mut frame = RowFrame::new(arguments);
         let mut changed = Vec::with_capacity(rows.len());
-        for (row, old) in rows.into_iter().zip(found) {
+        (0..found.len()).filter(|at| found[*at].is_none()).try_for_each(|at| repeated.check_may_write(at))?;
+        for (at, (row, old)) in rows.into_iter().zip(found).enumerate() {
             match old {
                 None => changed.push((dml::insertion(std::slice::from_ref(&self.arbiter), row.clone()), row)),
                 Some(old) => {
@@ -229,6 +230,7 @@ impl Update {
                         continue;
                     };
                     self.casts.apply(&mut new)?;
+                    repeated.check_may_write(at)?;
                     changed.push(dml::updated(table, &old, &self.set, &self.read, new).map_err(Abort::of_assignment)?);
                 }
             }

@@ -258,3 +258,10 @@ def test_a_cascade_deletes_many_rows(db, count):
     assert db.sql(f"DELETE FROM {parent} WHERE id = 1") == 1
     assert db.sql(f"SELECT * FROM {child}") == [[0, 2]]
     wait_no_locks(db)
+
+
+def test_an_import_keeps_children_that_precede_their_parents_when_other_rows_fail(db):
+    db.sql("CREATE TABLE staff (id INT PRIMARY KEY, boss INT REFERENCES staff)")
+    result = db.call("import_rows", "staff", [[1, 3], [2, 99], [3, 5], [4, 2], [5, 6], [6, None], [6, 1]])
+    assert [error["row"] for error in result["errors"]] == [2, 4, 7]
+    assert db.sql("SELECT * FROM staff ORDER BY id") == [[1, 3], [3, 5], [5, 6], [6, None]]

@@ -25,6 +25,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The most rows that a master stages for a transaction without yielding.
 const STAGED_ROWS_MAX: usize = 512;
+/// How often rows without a parent are tried again. Each time can cost as much as the first.
+const CHILD_RETRIES_MAX: usize = 8;
 
 /// Identifies a batch, and through that its receipts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,6 +181,7 @@ impl Router {
                 // A check that is deferred to the commit could not tell which row has failed.
                 statement.set_constraints(None, false, batch.deadline)?;
                 stage_by_halves(statement, batch, rows, &mut failures)?;
+                retry_children(statement, batch, rows, &mut failures)?;
             }
             let rejections = Rejections::new(failures.iter().map(|it| (it.position, it.error.code)));
             match self.stage_receipt(statement, receipt, encode(&rejections)?, batch.deadline)? {
@@ -272,6 +275,32 @@ fn stage_by_halves(
     let (first, second) = rows.split_at(rows.len() / 2);
     stage_by_halves(statement, batch, first, failures)?;
     stage_by_halves(statement, batch, second, failures)
+}
+
+/// In a table that references itself, stages the rows that the division has separated from their later parents.
+fn retry_children(
+    statement: &Statement,
+    batch: &ImportBatch,
+    rows: &[PartRow<'_>],
+    failures: &mut Vec<FailedRow>,
+) -> Result<()> {
+    let table = &batch.route.layout.table;
+    if !table.constraints.referenced_by.contains(&table.id) {
+        return Ok(());
+    }
+    let is_orphan = |failure: &FailedRow| failure.error.code == Code::ForeignKeyViolation;
+    let mut tried = rows.len();
+    for _ in 0..CHILD_RETRIES_MAX {
+        let orphans: Vec<_> = failures.iter().filter(|it| is_orphan(it)).map(|it| rows[it.position]).collect();
+        if orphans.is_empty() || orphans.len() == tried {
+            break;
+        }
+        tried = orphans.len();
+        failures.retain(|it| !is_orphan(it));
+        stage_by_halves(statement, batch, &orphans, failures)?;
+    }
+    failures.sort_by_key(|it| it.position);
+    Ok(())
 }
 
 /// Returns the failures that the receipt of a part names. It has no content if the part had none.

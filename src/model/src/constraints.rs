@@ -2,6 +2,7 @@
 //! the sharding key. Transactions enforce them.
 
 use crate::ids::TableId;
+use crate::{Code, Error, Result, Table};
 use serde::{Deserialize, Serialize};
 
 /// A table's part in constraints between rows.
@@ -84,4 +85,19 @@ pub struct GlobalUnique {
     pub index: u32,
     /// Whether the rows that existed when it was added have been checked. New rows are always checked.
     pub is_valid: bool,
+}
+
+/// Checks a name in SET CONSTRAINTS.
+///
+/// Errors: `InvalidStatement` if no table has such a constraint, or if it is to be deferred and cannot be.
+pub fn check_settable<'t>(tables: impl Iterator<Item = &'t Table>, name: &str, is_deferred: bool) -> Result<()> {
+    let mut owners = tables.filter(|table| table.has_constraint(name)).peekable();
+    if owners.peek().is_none() {
+        return Err(Error::new(Code::InvalidStatement, format!("there is no constraint \"{name}\"")));
+    }
+    let mut keys = owners.filter_map(|table| table.foreign_key(name));
+    if is_deferred && keys.all(|key| key.deferral == Deferral::NotDeferrable) {
+        return Err(Error::new(Code::InvalidStatement, format!("constraint \"{name}\" is not deferrable")));
+    }
+    Ok(())
 }

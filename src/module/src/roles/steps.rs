@@ -184,7 +184,7 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         Truncate { table, .. } => Action::Erases(ObjectName::Table(table.text.clone())),
         RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
         AlterSequence { change: SequenceChange::Rename { to, .. }, .. } => Action::RenamesTo(to.clone()),
-        AlterSequence { .. } | RestartSequences { .. } => return None,
+        AlterSequence { .. } | RestartSequences { .. } | SetConstraints(_) => return None,
         AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),
         CreateTableAs { name, .. } => Action::Creates(ObjectName::Table(name.text.clone())),
         CreateExtension { .. } | DropExtension { .. } | Type { .. } | Comment { .. } => return None,

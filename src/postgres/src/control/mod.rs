@@ -32,7 +32,8 @@ pub enum Control {
     },
 }
 
-/// Returns None for any other statement, and for a BEGIN that more statements follow.
+/// Returns None for any other statement, for a BEGIN that more statements follow, and for a SET CONSTRAINTS that
+/// schema changes follow.
 ///
 /// Errors: `Syntax`; `Unsupported` for chained and prepared transactions; `InvalidStatement` for an invalid timeout.
 pub fn parse(text: &str) -> Option<Result<Control>> {
@@ -48,7 +49,7 @@ pub fn parse(text: &str) -> Option<Result<Control>> {
         b"abo" if words.take("abort") => finish(&mut words, Control::Rollback),
         b"sav" if words.take("savepoint") => words.name().map(Control::Savepoint),
         b"rel" if words.take("release") => savepoint_name(&mut words).map(Control::Release),
-        b"set" if words.take("set") => set(&mut words)?,
+        b"set" if words.take("set") && !is_schema_change(text) => set(&mut words)?,
         b"res" if words.take_all(&["reset", "lock_timeout"]) => Ok(Control::SetLockTimeout(None)),
         b"pre" if words.take_all(&["prepare", "transaction"]) => Err(two_phase_error("PREPARE TRANSACTION")),
         _ => return None,
@@ -72,6 +73,11 @@ pub fn is_schema_change(text: &str) -> bool {
         let mut ahead = words;
         if modes(&mut ahead).is_ok() && ahead.has_next_statement() {
             words = ahead;
+        }
+    }
+    while words.take_all(&["set", "constraints"]) {
+        if set_constraints(&mut words).is_err() || !words.has_next_statement() {
+            return false;
         }
     }
     words.take_any(&["create", "alter", "drop", "truncate", "comment", "grant", "revoke", "reassign"])

@@ -99,6 +99,14 @@ fn schema_changes_are_recognized() {
     }
 }
 
+#[test]
+fn set_constraints_belongs_to_the_schema_changes_that_follow_it() {
+    let text = "SET CONSTRAINTS a, b IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; DROP TABLE t";
+    assert!(is_schema_change(text) && parse(text).is_none());
+    assert!(!is_schema_change("BEGIN; SET CONSTRAINTS ALL DEFERRED; DELETE FROM t; COMMIT"));
+    assert_eq!(refused("SET CONSTRAINTS ALL DEFERRED; DELETE FROM t").code, Code::Syntax);
+}
+
 proptest! {
     #[test]
     fn no_text_causes_a_panic(text in "(begin|do|savepoint|set lock_timeout =)? [a-c0-9'\"$.*/;\\-é \n]{0,16}") {

@@ -45,6 +45,11 @@ pub trait DataWriter: Send + Sync {
     /// Errors: `NotReady` while the cluster is being upgraded; `InvalidStatement` for modes in an open transaction.
     async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()>;
 
+    /// Defers the foreign keys with these names, or all, for the rest of the call's transaction, or checks them now.
+    ///
+    /// Errors: those of `model::constraints::check_settable`; `ForeignKeyViolation`.
+    async fn set_constraints(&self, names: Option<Vec<String>>, is_deferred: bool, deadline: Instant) -> Result<()>;
+
     /// Undoes the uncommitted writes of this call and releases its locks, so that it can be executed again.
     ///
     /// Errors: the reason why the transaction cannot go on.

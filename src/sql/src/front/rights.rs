@@ -63,7 +63,7 @@ impl PrivilegeCollector<'_> {
                 self.add(table(&copy.table), Rights::INSERT);
                 Ok(())
             }
-            Statement::Maintenance(_) => Ok(()),
+            Statement::Maintenance(_) | Statement::SetConstraints(_) => Ok(()),
             Statement::LockTables(names) => {
                 names.iter().for_each(|name| self.add(table(name), Rights::SELECT));
                 Ok(())

@@ -42,6 +42,7 @@ pub enum Statement {
     Maintenance(Maintenance),
     /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
     LockTables(Vec<Name>),
+    SetConstraints(SetConstraints),
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
@@ -52,6 +53,14 @@ pub enum Statement {
         modes: TransactionModes,
         statements: Vec<Statement>,
     },
+}
+
+/// SET CONSTRAINTS among other statements. One that is sent alone is a `postgres::control::Control`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SetConstraints {
+    /// None stands for ALL.
+    pub names: Option<Vec<String>>,
+    pub is_deferred: bool,
 }
 
 /// COPY FROM STDIN.
@@ -338,6 +347,8 @@ pub enum SchemaAction {
         change: TypeChange,
         if_exists: bool,
     },
+    /// Schema changes write no rows whose checks could be deferred, so it only has its names checked.
+    SetConstraints(SetConstraints),
     Comment {
         on: CommentDraft,
         comment: Option<String>,
@@ -471,6 +482,17 @@ impl Statement {
         }
     }
 
+    /// Returns None unless the statement can be sent together with schema changes.
+    pub(super) fn into_schema_statement(self) -> Option<SchemaStatement> {
+        match self {
+            Statement::Schema(schema) => Some(schema),
+            Statement::SetConstraints(setting) => {
+                Some(SchemaStatement { actions: vec![SchemaAction::SetConstraints(setting)], ..Default::default() })
+            }
+            _ => None,
+        }
+    }
+
     /// The statement's name in messages.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -485,6 +507,7 @@ impl Statement {
             Statement::Maintenance(Maintenance { is_vacuum: true, .. }) => "VACUUM",
             Statement::Maintenance(_) => "ANALYZE",
             Statement::LockTables(_) => "LOCK TABLE",
+            Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",
             Statement::Do(_) => "DO",
@@ -520,6 +543,7 @@ impl SchemaAction {
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",
             SchemaAction::DropExtension { .. } => "DROP EXTENSION",
             SchemaAction::Comment { .. } => "COMMENT",
+            SchemaAction::SetConstraints(_) => "SET CONSTRAINTS",
             SchemaAction::Type { .. } => "a change of a type",
         }
     }

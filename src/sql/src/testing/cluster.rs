@@ -436,6 +436,10 @@ impl DataWriter for MemoryNode {
         Err(unsupported("transactions"))
     }
 
+    async fn set_constraints(&self, _: Option<Vec<String>>, _: bool, _: Instant) -> Result<()> {
+        Err(unsupported("transactions"))
+    }
+
     /// A failed write changes nothing, and a call has only one.
     async fn undo_call(&self, _: Instant) -> Result<()> {
         Ok(())

@@ -79,6 +79,16 @@ impl DataWriter for ClusterAdapter {
         .await
     }
 
+    async fn set_constraints(&self, names: Option<Vec<String>>, is_deferred: bool, deadline: Instant) -> Result<()> {
+        self.in_statement(move |statement| {
+            let deadline = shortly_before(deadline);
+            // The earlier statements of the call are checked under the old setting.
+            statement.check_constraints(deadline)?;
+            statement.set_constraints(names, is_deferred, deadline)
+        })
+        .await
+    }
+
     async fn undo_call(&self, deadline: Instant) -> Result<()> {
         self.in_statement(move |statement| statement.undo_call(Deadline::at(deadline))).await
     }

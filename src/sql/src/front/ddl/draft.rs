@@ -10,6 +10,7 @@ use crate::cluster::{
 use crate::front::ddl::constraints;
 use crate::result::StatementResult;
 use async_trait::async_trait;
+use model::constraints::check_settable;
 use model::{
     AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
     TransactionModes, Value,
@@ -151,6 +152,12 @@ impl DataWriter for DdlRecorder {
 
     async fn begin_transaction(&self, _: TransactionModes, _: Instant) -> Result<()> {
         Err(unsupported("write rows"))
+    }
+
+    async fn set_constraints(&self, names: Option<Vec<String>>, is_deferred: bool, _: Instant) -> Result<()> {
+        let schema = self.schema();
+        let tables: Vec<_> = schema.table_names().iter().filter_map(|name| schema.table(name)).collect();
+        names.iter().flatten().try_for_each(|name| check_settable(tables.iter().map(Arc::as_ref), name, is_deferred))
     }
 
     async fn undo_call(&self, deadline: Instant) -> Result<()> {

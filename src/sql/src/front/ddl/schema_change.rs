@@ -79,6 +79,7 @@ fn change(
             constraints::create_table(generated_columns::compile_all(table)?, foreign_keys, names)?
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
+        SchemaAction::SetConstraints(_) => return Err(Error::internal("SET CONSTRAINTS is not a schema change")),
         SchemaAction::DropTable { table, cascade, .. } => {
             SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
         }

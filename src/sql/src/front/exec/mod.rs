@@ -323,6 +323,10 @@ impl Execution<'_> {
             Statement::Schema(schema) => self.execute_ddl(schema).await,
             Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
             Statement::LockTables(names) => self.lock_tables(names),
+            Statement::SetConstraints(setting) => {
+                self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
+                Ok(StatementResult::Count(0))
+            }
             Statement::Access(access) => self.execute_access(access).await,
             Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,

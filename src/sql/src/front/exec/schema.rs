@@ -152,6 +152,9 @@ impl Execution<'_> {
     async fn action(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
         match action {
             SchemaAction::CreateTableAs { .. } => self.create_table_as(action, deadline).await,
+            SchemaAction::SetConstraints(setting) => {
+                self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, deadline).await.map(|()| 0)
+            }
             SchemaAction::AlterTable { table, alteration, if_exists } => match &**alteration {
                 AlterDraft::SetStorageParameters { .. } => {
                     let schema = self.cluster.schema();

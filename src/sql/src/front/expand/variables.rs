@@ -106,6 +106,7 @@ impl VariableBinder<'_> {
                 walk::change(&mut delete.returning, &mut visitor)
             }
             Statement::Compound(compound) => self.compound(compound),
+            Statement::SetConstraints(_) => Ok(()),
             Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.bind_standalone(value)),
             other => Err(Error::internal(format!("{} is not allowed in a routine body", other.kind()))),
         }

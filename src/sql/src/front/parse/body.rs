@@ -486,7 +486,7 @@ impl BodyParser<'_> {
             }
             Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {}
             Statement::Compound(_) => {}
-            Statement::Call(_) if into.is_none() => {}
+            Statement::Call(_) | Statement::SetConstraints(_) if into.is_none() => {}
             other => {
                 let what = format!("{} is not supported in a procedure", other.kind());
                 return Err(error_at(Code::Unsupported, what, self.text, place));

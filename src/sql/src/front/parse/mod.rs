@@ -17,6 +17,7 @@ mod merge;
 pub mod redact;
 pub mod scan;
 pub mod secrets;
+mod set_constraints;
 pub(super) mod shadowing;
 pub(crate) mod syntax_errors;
 mod table_locks;
@@ -259,7 +260,7 @@ fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
 }
 
 /// Parses the statements between BEGIN and COMMIT. In a DO block, no semicolon follows BEGIN. Either all statements are
-/// DDL, or none is.
+/// DDL, or none is; SET CONSTRAINTS goes with both.
 fn transaction(
     text: &str,
     mut tokens: Vec<TokenWithSpan>,
@@ -301,9 +302,14 @@ fn transaction(
             return Err(Error::new(Code::LimitExceeded, message));
         }
         match parse_tokens(text, part.to_vec(), false, false, &shadowed, types)? {
-            Statement::Schema(next) if statements.is_empty() => {
-                shadowed.extend(shadowing::created_by(&next));
-                schema.get_or_insert_default().append(next);
+            setting @ Statement::SetConstraints(_) if schema.is_none() => statements.push(setting),
+            change @ (Statement::Schema(_) | Statement::SetConstraints(_))
+                if statements.iter().all(|earlier| matches!(earlier, Statement::SetConstraints(_))) =>
+            {
+                for next in statements.drain(..).chain([change]).filter_map(Statement::into_schema_statement) {
+                    shadowed.extend(shadowing::created_by(&next));
+                    schema.get_or_insert_default().append(next);
+                }
             }
             rows @ (Statement::Query(_)
             | Statement::Insert(_)
@@ -538,25 +544,23 @@ impl<'a> StatementParser<'a> {
         if let Statement::Access(first) = &mut statement {
             access::join_following_grants(self, first)?;
         }
-        if let Statement::Schema(first) = &statement {
-            self.calls.shadowed.extend(shadowing::created_by(first));
+        if !matches!(statement, Statement::Schema(_) | Statement::SetConstraints(_)) || !self.take_semicolons() {
+            return self.end().map(|()| statement);
         }
-        while let Statement::Schema(schema) = &mut statement
-            && self.take_semicolons()
-        {
+        let mut schema = statement.into_schema_statement().unwrap_or_default();
+        self.calls.shadowed.extend(shadowing::created_by(&schema));
+        loop {
             let at = self.position();
-            let Statement::Schema(next) = self.statement()? else {
-                return Err(syntax_error(
-                    "a second statement begins: only schema changes can be sent together",
-                    self.text,
-                    at,
-                ));
+            let Some(next) = self.statement()?.into_schema_statement() else {
+                let what = "a second statement begins: only schema changes can be sent together";
+                return Err(syntax_error(what, self.text, at));
             };
             self.calls.shadowed.extend(shadowing::created_by(&next));
             schema.append(next);
+            if !self.take_semicolons() {
+                return self.end().map(|()| Statement::Schema(schema));
+            }
         }
-        self.end()?;
-        Ok(statement)
     }
 
     fn statement(&mut self) -> Result<Statement> {
@@ -593,6 +597,7 @@ impl<'a> StatementParser<'a> {
             Keyword::CALL => call(self),
             Keyword::COPY => copy::copy(self),
             _ if self.is_word("LOCK") => table_locks::lock_tables(self),
+            Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::set_constraints(self),
             _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
                 maintenance::maintenance(self)
             }
@@ -654,6 +659,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Call(_)
             | Statement::Copy(_)
             | Statement::LockTables(_)
+            | Statement::SetConstraints(_)
             | Statement::Maintenance(_) => {
                 Err(syntax_error("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
             }

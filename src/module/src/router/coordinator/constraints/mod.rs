@@ -19,6 +19,7 @@ use actions::FollowedUpdates;
 use crud::Layout;
 use crud::ordered_key::KeyFormat;
 use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
+use model::constraints::check_settable;
 use model::{Code, Deferral, Error, ForeignKey, KeyFault, LockMode, Result, TableId, Value, ViolatedKey};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -426,17 +427,11 @@ impl Statement {
 
     /// Executes SET CONSTRAINTS.
     ///
-    /// Errors: `NoSuchIndex` or `InvalidStatement` for a name that is not of a deferrable foreign key; violations.
+    /// Errors: those of `check_settable`; violations.
     pub fn set_constraints(&self, names: Option<Vec<String>>, is_deferred: bool, deadline: Deadline) -> Result<()> {
         let tables = crate::storage::get()?.tables();
         for name in names.iter().flatten() {
-            let keys: Vec<_> = tables.iter().filter_map(|layout| layout.table.foreign_key(name)).collect();
-            if keys.is_empty() && !tables.iter().any(|layout| layout.table.has_constraint(name)) {
-                return Err(Error::new(Code::InvalidStatement, format!("there is no constraint \"{name}\"")));
-            }
-            if is_deferred && keys.iter().all(|key| key.deferral == Deferral::NotDeferrable) {
-                return Err(Error::new(Code::InvalidStatement, format!("constraint \"{name}\" is not deferrable")));
-            }
+            check_settable(tables.iter().map(|layout| &*layout.table), name, is_deferred)?;
         }
         if !is_deferred {
             self.check_deferred_constraints(names.as_deref(), deadline)?;

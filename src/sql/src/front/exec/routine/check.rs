@@ -34,6 +34,7 @@ impl Execution<'_> {
                 match step {
                     Step::Statement { statement, .. } => match &**statement {
                         Statement::Call(call) => exprs.extend(call.arguments.iter().map(|(_, value)| value)),
+                        Statement::SetConstraints(_) => {}
                         other => statements.push(other.clone()),
                     },
                     Step::ReturnQuery(query) => statements.push(Statement::Query(query.clone())),

@@ -367,7 +367,7 @@ impl Interpreter<'_> {
         if !matches!(statement.main(), Statement::Query(_)) {
             self.changed += found;
         }
-        if !matches!(statement, Statement::Call(_)) {
+        if !matches!(statement, Statement::Call(_) | Statement::SetConstraints(_)) {
             self.values[self.routine.parameters.len()] = Value::Boolean(found > 0);
         }
         match (into, &result) {

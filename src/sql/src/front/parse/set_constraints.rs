@@ -1,0 +1,22 @@
+//! Parses SET CONSTRAINTS as a part of a transaction in one text, of a procedure or of several schema changes.
+
+use crate::front::parse::StatementParser;
+use crate::front::statement::{SetConstraints, Statement};
+use model::Result;
+use sqlparser::tokenizer::Token;
+
+pub(super) fn set_constraints(source: &mut StatementParser) -> Result<Statement> {
+    source.expect_word("SET")?;
+    source.expect_word("CONSTRAINTS")?;
+    let mut names = (!source.take_word("ALL")).then(Vec::new);
+    if let Some(names) = &mut names {
+        while names.is_empty() || source.parser.consume_token(&Token::Comma) {
+            names.push(source.object_name()?.text);
+        }
+    }
+    let is_deferred = source.take_word("DEFERRED");
+    if !is_deferred && !source.take_word("IMMEDIATE") {
+        return source.expected("DEFERRED or IMMEDIATE");
+    }
+    Ok(Statement::SetConstraints(SetConstraints { names, is_deferred }))
+}

@@ -82,7 +82,8 @@ def test_adding_needs_ownership_of_the_parent_and_validating_needs_no_privilege_
     assert foreign_keys(admin, "city") == [["located", True]]
 
 
-def test_the_documented_differences_from_postgresql_hold(db):
+def test_the_documented_differences_from_postgresql_hold(cluster):
+    db = cluster[0]
     db.sql(
         "CREATE TABLE seat (a INT, b INT, x INT, y INT UNIQUE, PRIMARY KEY (a, b), UNIQUE (a, x)) DISTRIBUTED BY (a)"
     )

@@ -302,7 +302,7 @@ regression-files: deps-python build ## the same on its regression files; POSTGRE
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.
 DECODERS ?=
-fuzz-decoders: ## fuzz each decoder with malformed input for MINUTES; DECODERS='frames ...'
+fuzz-decoders: build ## fuzz each decoder with malformed input for MINUTES; DECODERS='frames ...'
 	@$(ROOT)/.ci/deps $(VENV) fuzz
 	RUSTC_WORKSPACE_WRAPPER=$(ROOT)/test/fuzz/rustc \
 		$(CARGO) build --release --package picodata-fuzz --features libfuzzer --examples

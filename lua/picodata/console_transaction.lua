@@ -19,20 +19,7 @@ local MEANS_ONE_TEXT_ONLY = {[codes.ARGUMENT] = true, [codes.UNSUPPORTED] = true
 -- A person at the prompt, or a program that writes into a pipe, takes longer than an application does.
 local IDLE_TIMEOUT_S = 3600
 
-local KINDS = {
-    COMMIT = 'COMMIT', END = 'COMMIT', ROLLBACK = 'ROLLBACK', ABORT = 'ROLLBACK',
-    CREATE = 'schema', ALTER = 'schema', DROP = 'schema', TRUNCATE = 'schema', COMMENT = 'schema',
-    GRANT = 'schema', REVOKE = 'schema',
-}
 local MARKS = {open = '*', failed = '!', lost = '!'}
-
--- Returns 'BEGIN', 'COMMIT', 'ROLLBACK', 'schema', or nil for any other statement.
-local function kind_of(text)
-    if script.is_transaction(text) then return 'BEGIN' end
-    local kind = KINDS[text:match('^%a*'):upper()]
-    if kind == 'ROLLBACK' and script.normalize(text):upper():find('%f[%w_]TO%f[^%w_]') then return nil end
-    return kind
-end
 
 local function code_of(failure)
     return type(failure) == 'cdata' and failure.code or nil
@@ -100,20 +87,12 @@ end
 function Transaction:finish(item, kind, options)
     local ok, result = pcall(self.execute, item.text, {}, options)
     if ok or code_of(result) == codes.UNKNOWN then self.handle = nil end
-    -- A statement with a syntax error has not ended the transaction on the server.
+    -- A call that was refused has not ended the transaction on the server.
     self:discard()
     if not ok and is_connection_lost(result) and not result.was_sent then
         result = 'the connection was lost, and the transaction was rolled back; nothing was committed'
     end
-    if not ok then
-        -- The statements after AND CHAIN were meant for a transaction, and must not commit one by one.
-        if script.normalize(item.text):upper():find('AND%s+CHAIN') then self.state = 'lost' end
-        error(result, 0)
-    end
-    -- AND CHAIN begins the next transaction.
-    if result.transaction ~= nil and result.transaction ~= options.transaction then
-        self.state, self.handle, self.has_lock_timeout = 'open', result.transaction, false
-    end
+    if not ok then error(result, 0) end
     return result, kind
 end
 
@@ -159,7 +138,7 @@ end
 --- `settings` has the seconds of the session's parameters.
 function Transaction:run(item, settings)
     self.failed_item = item
-    local kind = kind_of(item.text)
+    local kind = script.classify(item.text)
     local options = {timeout = settings.statement_timeout, lock_timeout = settings.lock_timeout}
     if self.state == 'gathering' then return self:gather(item, kind, options) end
     if self.state == 'lost' then return self:refuse(kind) end

@@ -4,6 +4,7 @@
 -- file, and a file is rejected if it has a comment that looks like a down marker but is not a known one.
 
 local fiber = require('fiber')
+local migration_digest = require('picodata.migration_digest')
 local script = require('picodata.script')
 local session_parameters = require('picodata.session_parameters')
 
@@ -185,7 +186,7 @@ function migration.read(text)
     end
     local normalized = {}
     for at, statement in ipairs(file.up) do
-        normalized[at] = script.normalize(statement.text, yield)
+        normalized[at] = migration_digest.normalize(statement.text, yield)
         if at % STATEMENTS_PER_YIELD == 0 then yield() end
     end
     file.normalized = table.concat(normalized, ';')

@@ -2,6 +2,7 @@
 -- backslash commands, each with the line on which it begins.
 
 local iconv = require('iconv')
+local msgpack = require('msgpack')
 local utf8 = require('utf8')
 
 local script = {}
@@ -90,86 +91,42 @@ end
 
 -- Statements ----------------------------------------------------------------------------------------------------------
 
--- Returns the end of the block comment that begins at `at`, or nil if it is unterminated. Block comments nest.
-local function comment_end(text, at)
-    local depth = 0
-    repeat
-        local mark = text:match('^()/%*', at) and 1 or text:match('^()%*/', at) and -1
-        depth = depth + (mark or 0)
-        at = mark and at + 2 or text:find('[/*]', at + 1) or #text + 1
-    until depth == 0 or at > #text
-    return depth == 0 and at - 1 or nil
-end
-
--- Returns the end of an E'...' string, in which a backslash escapes the next character.
-local function escaped_end(text, at)
-    repeat
-        at = text:find("['\\]", at + 1)
-        local is_backslash = at and text:sub(at, at) == '\\'
-        if is_backslash then at = at + 1 end
-    until not is_backslash
-    return at
-end
-
--- Returns the end of the string, quoted name or comment that begins at `at`; `at` itself if none begins there; nil if
--- it is unterminated.
-local function token_end(text, at)
-    local c, two = text:sub(at, at), text:sub(at, at + 1)
-    if c == "'" and text:sub(math.max(at - 2, 1), at - 1):find('%f[%w_][eE]$') then
-        return escaped_end(text, at)
-    elseif c == "'" or c == '"' then
-        return text:find(c, at + 1, true)
-    elseif two == '--' then
-        return text:find('\n', at, true)
-    elseif two == '/*' then
-        return comment_end(text, at)
-    elseif c == '$' and not text:sub(at - 1, at - 1):find('[%w_$]') then
-        local tag = text:match('^%$[%a_]?[%w_]*%$', at)
-        if not tag then return at end
-        local closing = text:find(tag, at + #tag, true)
-        return closing and closing + #tag - 1
-    end
-    return at
+-- Applies a function of the server's splitter to the text from position `at` on. The core is loaded only now, because
+-- most commands do not need it.
+local function scan(name, text, at)
+    return (msgpack.decode(require('picodata.core')[name](text, at - 1)))
 end
 
 -- Returns the first position from `at` that is neither white space nor a comment, or #text + 1.
 local function skip_blank(text, at)
-    repeat
-        local before = at
-        at = text:match('^%s*()', at)
-        if text:sub(at, at + 1) == '--' then at = text:find('\n', at, true) or #text + 1 end
-        if text:sub(at, at + 1) == '/*' then at = (comment_end(text, at) or #text) + 1 end
-    until at == before
-    return at
+    return at + scan('blank_len', text, at)
+end
+
+local function piece_at(text, at)
+    local kind, length = unpack(scan('first_piece', text, at))
+    return kind, at + length - 1
 end
 
 --- An iterator over the pieces of a text: 'comment', 'quoted' (a string or a name) or 'code', with the first and the
 -- last position of the piece. A semicolon is a piece of its own, and a comment does not include the end of its line.
--- The optional `yield` is called periodically.
-function script.pieces(text, yield)
+-- The optional `yield` is called periodically. Only the digests of migrations pass their own `read_piece`.
+function script.pieces(text, yield, read_piece)
     local at, count = 1, 0
     return function()
         if at > #text then return nil end
         count = count + 1
         if yield and count % PIECES_PER_YIELD == 0 then yield() end
-        local first, kind, last = at, 'code', text:find("[;'\"$/-]", at) or #text + 1
-        if last > first then
-            last = last - 1
-        else
-            local two = text:sub(at, at + 1)
-            last = token_end(text, at) or #text
-            if two == '--' and text:sub(last, last) == '\n' then last = last - 1 end
-            kind = (two == '--' or two == '/*') and 'comment' or last > first and 'quoted' or 'code'
-        end
+        local first, kind, last = at, (read_piece or piece_at)(text, at)
         at = last + 1
         return kind, first, last
     end
 end
 
 --- Returns the text without comments and with single spaces between words. Inside quotes only CRLF changes, to LF.
-function script.normalize(text, yield)
+--- The digests of applied migrations depend on this.
+function script.normalize(text, yield, read_piece)
     local parts, is_after_space = {}, true
-    for kind, first, last in script.pieces(text, yield) do
+    for kind, first, last in script.pieces(text, yield, read_piece) do
         local piece = kind == 'comment' and ' ' or text:sub(first, last)
         piece = kind == 'quoted' and piece:gsub('\r\n', '\n') or piece:gsub('%s+', ' ')
         if is_after_space and piece:sub(1, 1) == ' ' then piece = piece:sub(2) end
@@ -181,30 +138,20 @@ function script.normalize(text, yield)
     return table.concat(parts):rstrip()
 end
 
-local ENDS_TRANSACTION = {COMMIT = true, END = true, ROLLBACK = true}
-
--- Whether a transaction is open after the statement that begins at `at`.
-local function is_within_transaction(was_within, text, at)
-    local first, second = text:match('^(%a*)%s*(%a*)', skip_blank(text, at))
-    first, second = first:upper(), second:upper()
-    if ENDS_TRANSACTION[first] then return false end
-    return was_within or first == 'BEGIN' or first == 'START' and second == 'TRANSACTION'
-end
-
---- Whether a statement returned by a reader begins a transaction.
-function script.is_transaction(text)
-    return is_within_transaction(false, text, 1)
+--- Returns 'BEGIN', 'COMMIT', 'ROLLBACK', 'schema' or 'other'. An invalid COMMIT or ROLLBACK is 'other'.
+function script.classify(statement)
+    return scan('classify', statement, 1)
 end
 
 -- An incremental splitter: takes text in chunks and returns complete statements. `begins` is the start of the text not
--- returned yet, `from` the start of the current statement within a transaction, and `at` the position scanned so far.
+-- returned yet, and `from` the start of the current statement within a transaction.
 local Reader = {}
 Reader.__index = Reader
 
 --- With `splits_transactions`, the statements of a transaction are returned one by one. Each then has `source`, all the
 --- text from the previous semicolon to its own, in which the statement begins at `source_offset`.
 function script.reader(splits_transactions)
-    local reader = {text = '', line = 1, column = 0, begins = 1, from = 1, at = 1, in_transaction = false}
+    local reader = {text = '', line = 1, column = 0, begins = 1, from = 1, in_transaction = false}
     reader.splits_transactions = splits_transactions
     return setmetatable(reader, Reader)
 end
@@ -213,7 +160,7 @@ end
 function Reader:add(text)
     local consumed = self.begins - 1
     self.text = self.text:sub(self.begins) .. text
-    self.begins, self.from, self.at = 1, self.from - consumed, self.at - consumed
+    self.begins, self.from = 1, self.from - consumed
 end
 
 -- Consumes the text up to position `last`. Returns it without leading white space and comments, with the line and
@@ -225,7 +172,7 @@ function Reader:take(last)
     local column = (line == self.line and self.column or 0) + last_column(before)
     self.line, self.column = line + count_lines(taken), last_column(taken)
     if self.line == line then self.column = self.column + column end
-    self.begins, self.from, self.at, self.in_transaction = last + 1, last + 1, last + 1, false
+    self.begins, self.from, self.in_transaction = last + 1, last + 1, false
     return taken, line, column
 end
 
@@ -248,30 +195,21 @@ function Reader:next()
         local taken, line = self:take((self.text:find('\n', begins, true) or #self.text))
         return {command = taken:match('^[^\n]*'), line = line}
     end
-    local at = self.text:find("[;'\"$/-]", self.at)
-    while at do
-        local last = token_end(self.text, at)
-        self.at = last and last + 1 or at
-        if not last then return nil end
-        if self.text:sub(at, at) == ';' then
-            self.in_transaction = is_within_transaction(self.in_transaction, self.text, self.from)
-            self.from = at + 1
-            if self.splits_transactions or not self.in_transaction then
-                local source = self.splits_transactions and self.text:sub(self.begins, at) or nil
-                local taken, line, column = self:take(at)
-                local text = taken:sub(1, -2):match('^.*%S')
-                if text then
-                    local offset = source and #source - #taken + 1
-                    return {text = text, line = line, column = column, source = source, source_offset = offset}
-                end
-                -- A command may follow an empty statement.
-                return self:next()
-            end
+    repeat
+        local length = scan('statement_len', self.text, self.from)
+        if length == nil then return nil end
+        if not self.splits_transactions then
+            local class = script.classify(self.text:sub(self.from, self.from + length))
+            self.in_transaction = class == 'BEGIN' or self.in_transaction and class ~= 'COMMIT' and class ~= 'ROLLBACK'
         end
-        at = self.text:find("[;'\"$/-]", self.at)
-    end
-    self.at = #self.text + 1
-    return nil
+        self.from = self.from + length + 1
+    until not self.in_transaction
+    local source = self.splits_transactions and self.text:sub(self.begins, self.from - 1) or nil
+    local taken, line, column = self:take(self.from - 1)
+    local text = taken:sub(1, -2):match('^.*%S')
+    -- A command may follow an empty statement.
+    if not text then return self:next() end
+    return {text = text, line = line, column = column, source = source, source_offset = source and #source - #taken + 1}
 end
 
 --- Returns an iterator over all statements and commands in the chunks that `parts` returns until it returns nil.
@@ -299,7 +237,7 @@ function Reader:last()
     local item = self:next()
     if item then return item end
     local text, line, column = self:take(#self.text)
-    if text:find('[^%s;]') then return {text = text, line = line, column = column} end
+    if text:find('[^%s;]') then return {text = text:sub(1, -3):rstrip(), line = line, column = column} end
 end
 
 return script

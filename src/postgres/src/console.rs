@@ -13,7 +13,7 @@
 //! COMMIT         none, both are dropped     ROLLBACK        none, nothing has changed
 //! ```
 
-use crate::control::{self, Control};
+use crate::control::{self, Control, StatementClass};
 use crate::split::Statements;
 use crate::words::Words;
 use model::{Code, Error, Result, TransactionId, sqlstate};
@@ -80,7 +80,7 @@ impl Block {
                 runner.abort(transaction);
                 *self = Self::Failed(transaction);
             }
-            None if *self != Self::None || Words::new(text).take_any(&["begin", "start"]) => *self = Self::Lost,
+            None if *self != Self::None || control::classify(text) == StatementClass::Begin => *self = Self::Lost,
             None => {}
         })
     }

@@ -1,9 +1,12 @@
-//! Splits the text of a simple query into its statements, without parsing them.
+//! Splits SQL text into statements, without parsing them: a simple query, a script, a migration or a prompt's input.
 //!
 //! A semicolon ends a statement unless it is quoted, in a comment, in parentheses, or in the `BEGIN ATOMIC ... END` of a
 //! routine. A quote or comment without an end extends to the end of the text, where the parser reports it.
+//!
+//! The functions take bytes, so that Lua can call them in the middle of a long text without validating all of it. The
+//! browser has these rules in `lexer.js`, and `test/sql/splitting.json` has the cases on which both must agree.
 
-use crate::words::{Words, comment_len, is_word_byte, skip_space};
+use crate::words::{comment_len, is_word_byte, skip_space};
 
 /// The statements of a text, each with its offset in bytes. They have no semicolon at the end, and none is empty.
 #[derive(Clone)]
@@ -41,53 +44,95 @@ impl<'t> Iterator for Statements<'t> {
         if rest.is_empty() {
             return None;
         }
-        let length = if rest.contains(';') { statement_len(rest) } else { rest.len() };
+        let length = if rest.contains(';') { statement_len(rest.as_bytes()) } else { None }.unwrap_or(rest.len());
         self.skip_to_statement(start + length);
         Some((start, &rest[..length]))
     }
 }
 
-fn statement_len(text: &str) -> usize {
+/// The length of the statement that `text` begins with, without its semicolon; None if no semicolon ends it.
+pub fn statement_len(text: &[u8]) -> Option<usize> {
     let is_routine = creates_routine(text);
     let (mut at, mut parentheses, mut blocks) = (0, 0_usize, 0_usize);
-    while at < text.len() {
-        let (token, rest) = text[at..].split_at(token_len(&text[at..]));
-        let is = |keyword: &str| is_routine && token.eq_ignore_ascii_case(keyword);
+    for token in tokens(text) {
+        let rest = &text[at + token.len()..];
+        let is = |keyword: &str| is_routine && token.eq_ignore_ascii_case(keyword.as_bytes());
         match token {
-            ";" if parentheses == 0 && blocks == 0 => return at,
-            "(" => parentheses += 1,
-            ")" => parentheses = parentheses.saturating_sub(1),
-            _ if is("begin") && Words::new(rest).take("atomic") || is("case") && blocks > 0 => blocks += 1,
+            b";" if parentheses == 0 && blocks == 0 => return Some(at),
+            b"(" => parentheses += 1,
+            b")" => parentheses = parentheses.saturating_sub(1),
+            _ if is("begin") && after_keyword(rest, "atomic").is_some() || is("case") && blocks > 0 => blocks += 1,
             _ if is("end") => blocks = blocks.saturating_sub(1),
             _ => {}
         }
         at += token.len();
     }
-    text.len()
+    None
+}
+
+/// The length of the white space and the comments that `text` begins with.
+pub fn blank_len(text: &[u8]) -> usize {
+    let is_blank =
+        |token: &&[u8]| matches!(token, [b' ' | b'\t'..=b'\r']) || PieceKind::of(token) == PieceKind::Comment;
+    tokens(text).take_while(is_blank).map(<[u8]>::len).sum()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PieceKind {
+    Comment,
+    /// A string or a quoted name.
+    Quoted,
+    /// A semicolon, or all that is between semicolons, comments and quoted tokens.
+    Code,
+}
+
+impl PieceKind {
+    fn of(token: &[u8]) -> Self {
+        match token {
+            [b'-', b'-', ..] | [b'/', b'*', ..] => Self::Comment,
+            [b'\'' | b'"', ..] | [b'e' | b'E', b'\'', ..] | [b'$', _, ..] => Self::Quoted,
+            _ => Self::Code,
+        }
+    }
+}
+
+/// The kind and the length of the piece that `text` begins with.
+pub fn first_piece(text: &[u8]) -> (PieceKind, usize) {
+    let is_plain = |token: &&[u8]| PieceKind::of(token) == PieceKind::Code && *token != b";";
+    let first = &text[..token_len(text)];
+    let length = if is_plain(&first) { tokens(text).take_while(is_plain).map(<[u8]>::len).sum() } else { first.len() };
+    (PieceKind::of(first), length)
+}
+
+fn tokens(mut text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || text.split_off(..token_len(text)).filter(|token| !token.is_empty()))
 }
 
 /// The length of the word, quoted token, comment or other character that `text` begins with.
-pub(crate) fn token_len(text: &str) -> usize {
-    let bytes = text.as_bytes();
-    let length = match bytes {
+pub(crate) fn token_len(text: &[u8]) -> usize {
+    let length = match text {
         [] => None,
-        [b'-', b'-', ..] => text.find(['\n', '\r']),
-        [b'/', b'*', ..] => comment_len(bytes),
-        [b'e' | b'E', b'\'', ..] => quoted_len(&bytes[1..], true).map(|length| length + 1),
-        [b'\'' | b'"', ..] => quoted_len(bytes, false),
+        [b'-', b'-', ..] => text.iter().position(|byte| matches!(byte, b'\n' | b'\r')),
+        [b'/', b'*', ..] => comment_len(text),
+        [b'e' | b'E', b'\'', ..] => quoted_len(&text[1..], true).map(|length| length + 1),
+        [b'\'' | b'"', ..] => quoted_len(text, false),
         [b'$', ..] => dollar_quoted_len(text),
-        _ => Some(bytes.iter().take_while(|byte| is_word_byte(**byte)).count().max(1)),
+        _ => Some(text.iter().take_while(|byte| is_word_byte(**byte)).count().max(1)),
     };
     length.unwrap_or(text.len())
 }
 
-fn creates_routine(text: &str) -> bool {
-    let mut words = Words::new(text);
-    if !words.take("create") {
-        return false;
-    }
-    words.take_all(&["or", "replace"]);
-    words.take_any(&["function", "procedure"])
+/// Returns the text after a keyword, if that is its first token.
+fn after_keyword<'t>(text: &'t [u8], keyword: &str) -> Option<&'t [u8]> {
+    let text = &text[blank_len(text)..];
+    let (token, rest) = text.split_at(token_len(text));
+    token.eq_ignore_ascii_case(keyword.as_bytes()).then_some(rest)
+}
+
+fn creates_routine(text: &[u8]) -> bool {
+    let Some(rest) = after_keyword(text, "create") else { return false };
+    let rest = ["or", "replace"].into_iter().try_fold(rest, after_keyword).unwrap_or(rest);
+    ["function", "procedure"].iter().any(|kind| after_keyword(rest, kind).is_some())
 }
 
 /// The length of the quoted token that `bytes` begin with; None if it has no end.
@@ -104,13 +149,14 @@ fn quoted_len(bytes: &[u8], has_escapes: bool) -> Option<usize> {
 }
 
 /// The length of the dollar-quoted string that `text` begins with, or 1 if its `$` opens none; None if it has no end.
-fn dollar_quoted_len(text: &str) -> Option<usize> {
-    let name_len = text.bytes().skip(1).take_while(|byte| *byte != b'$' && is_word_byte(*byte)).count();
-    if text[1..].starts_with(|first: char| first.is_ascii_digit()) || !text[1 + name_len..].starts_with('$') {
+fn dollar_quoted_len(text: &[u8]) -> Option<usize> {
+    let name_len = text.iter().skip(1).take_while(|byte| **byte != b'$' && is_word_byte(**byte)).count();
+    if text.get(1).is_some_and(u8::is_ascii_digit) || text.get(1 + name_len) != Some(&b'$') {
         return Some(1);
     }
     let (tag, body) = text.split_at(name_len + 2);
-    body.find(tag).map(|length| length + 2 * tag.len())
+    // A name has no `$`, so a comparison ends at the next one, and the search is linear.
+    body.windows(tag.len()).position(|window| window.iter().eq(tag)).map(|length| length + 2 * tag.len())
 }
 
 #[cfg(test)]

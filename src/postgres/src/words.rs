@@ -104,7 +104,7 @@ impl<'t> Words<'t> {
         loop {
             let rest = &self.rest[length..];
             depth = (depth + usize::from(rest.starts_with('('))).saturating_sub(usize::from(rest.starts_with(')')));
-            length += token_len(rest);
+            length += token_len(rest.as_bytes());
             if depth == 0 || length == self.rest.len() {
                 return self.advance(length);
             }

@@ -1,4 +1,5 @@
 // Splits SQL text into tokens and statements. It does not parse: the server reports all syntax errors.
+// The rules are those of `postgres::split`; test/sql/splitting.json has the cases on which both must agree.
 
 export const KEYWORDS = new Set(`ADD ALL ALTER ANALYZE AND ANY AS ASC BEGIN BETWEEN BIGINT BOOLEAN BY CALL CASCADE CASE
   CAST CHECK COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS DATE DECIMAL DEFAULT DELETE DESC DISTINCT DISTRIBUTED DO
@@ -12,10 +13,10 @@ export const KEYWORDS = new Set(`ADD ALL ALTER ANALYZE AND ANY AS ASC BEGIN BETW
 const PATTERNS = [
   ['space', /\s+/y],
   ['comment', /--[^\r\n]*/y],
-  ['string', /[eE]'(?:[^'\\]+|\\[^]?|'')*'?|'[^']*'?|(\$(?:[\p{L}_][\p{L}\p{N}_]*)?\$)[^]*?(?:\1|$)/uy],
+  ['string', /[eE]'(?:[^'\\]+|\\[^]?|'')*'?|'[^']*'?|(\$(?!\d)[\w\P{ASCII}]*\$)[^]*?(?:\1|$)/uy],
   ['name', /"[^"]*"?/y],
   ['number', /\d+\.?\d*(?:[eE][+-]?\d+)?/y],
-  ['word', /[\p{L}_][\p{L}\p{N}_$]*/uy],
+  ['word', /[\w\P{ASCII}][\w$\P{ASCII}]*/uy],
   ['symbol', /[^]/uy],
 ];
 
@@ -50,17 +51,31 @@ export function tokenize(source) {
   return tokens;
 }
 
+/** Returns the index of the semicolon that ends the statement at `first`, or the number of words. */
+function statementEnd(words, first) {
+  const isRoutine = /^CREATE (OR REPLACE )?(FUNCTION|PROCEDURE) /.test(words.slice(first, first + 5).join(' '));
+  for (let at = first, parentheses = 0, blocks = 0; at < words.length; at++) {
+    const word = words[at];
+    if (word === ';' && parentheses === 0 && blocks === 0) return at;
+    if (word === '(') parentheses++;
+    else if (word === ')' && parentheses > 0) parentheses--;
+    else if (isRoutine && word === 'BEGIN' && words[at + 1] === 'ATOMIC' || word === 'CASE' && blocks > 0) blocks++;
+    else if (word === 'END' && blocks > 0) blocks--;
+  }
+  return words.length;
+}
+
 /** Returns the calls that run a script: `{text, start, end, words}` for each statement. `words` are in upper case. */
 export function splitCalls(source) {
-  const groups = [[]];
-  for (const token of tokenize(source)) {
-    if (token.text === ';') groups.push([]);
-    else if (token.kind !== 'space' && token.kind !== 'comment') groups.at(-1).push(token);
+  const tokens = tokenize(source).filter(token => token.kind !== 'space' && token.kind !== 'comment');
+  const [words, calls] = [tokens.map(token => token.text.toUpperCase()), []];
+  for (let first = 0, after; first < tokens.length; first = after + 1) {
+    after = statementEnd(words, first);
+    if (after === first) continue;
+    const [start, end] = [tokens[first].start, tokens[after - 1].end];
+    calls.push({text: source.slice(start, end), start, end, words: words.slice(first, after)});
   }
-  return groups.filter(tokens => tokens.length > 0).map(tokens => {
-    const [start, end] = [tokens[0].start, tokens.at(-1).end];
-    return {text: source.slice(start, end), start, end, words: tokens.map(it => it.text.toUpperCase())};
-  });
+  return calls;
 }
 
 /** Returns the line and column of an offset, with an excerpt that points at it. */
@@ -86,7 +101,10 @@ export function unfilteredChange({words}) {
   return byDepth[0];
 }
 
-export const changesSchema = ({words}) => ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT'].includes(words[0]);
+const SCHEMA_VERBS = ['CREATE', 'ALTER', 'DROP', 'TRUNCATE', 'COMMENT', 'GRANT', 'REVOKE', 'REASSIGN'];
+
+/** Decides only what the page shows and reloads. */
+export const changesSchema = ({words}) => SCHEMA_VERBS.includes(words[0]);
 
 export function quoteName(name) {
   const isPlain = /^[a-z_][a-z0-9_]*$/.test(name) && !KEYWORDS.has(name.toUpperCase());

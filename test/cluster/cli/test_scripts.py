@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from harness import environment
+from harness import environment, splitting
 from harness.waiting import WAIT_S
 
 CODE = """
@@ -43,6 +43,17 @@ def test_a_very_long_line_is_split_in_linear_time():
 def test_a_byte_order_mark_is_stripped_only_at_the_start_of_a_file():
     text = "SELECT 'a\n\ufeffb'"
     assert statements("\ufeffSELECT 1;\n", "SELECT 'a\n", "\ufeffb';\n") == ["SELECT 1", text]
+
+
+def test_a_script_is_split_and_classified_by_the_rules_of_the_server():
+    code = """local script, found = require('picodata.script'), {}
+        for item in script.reader(true):all(script.parts(function() return io.read(7) end)) do
+            table.insert(found, {item.text, script.classify(item.text)})
+        end
+        io.write(require('json').encode(found)) os.exit(0)"""
+    words = ["tarantool", "-e", code]
+    out = subprocess.check_output(words, input=splitting.SCRIPT, env=environment(), text=True, timeout=WAIT_S)
+    assert json.loads(out) == splitting.CASES
 
 
 def migration(text):
@@ -116,3 +127,9 @@ def test_ordinary_comments_and_strings_are_not_markers(text):
 def test_normalization_drops_comments_and_layout_but_keeps_strings():
     text = "SELECT a, -- first\r\n\t b /* c */ FROM t WHERE s = ' -- x\r\n  y' ;\r\nSELECT 1-1"
     assert migration(text)["normalized"] == "SELECT a, b FROM t WHERE s = ' -- x\n  y';SELECT 1-1"
+
+
+def test_the_digest_of_a_migration_reads_quotes_as_earlier_releases_did():
+    text = r"SELECT $é$a   /* b */ c$é$, E'it''s \'   x \''"
+    file = migration(text)
+    assert (file["up"], file["normalized"]) == ([text], r"SELECT $é$a c$é$, E'it''s \' x \''")

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console.large_cluster import status_of_100
-from harness import PASSWORD, programs, wait_until
+from harness import PASSWORD, programs, splitting, wait_until
 from harness.http import with_http
 from harness.pg import make_certificate
 
@@ -119,6 +119,15 @@ def test_comments_and_strings_end_where_the_server_ends_them(cluster, console):
     }"""
     calls = console.open(cluster[0]).page.evaluate(split, "-- \u2028 DELETE FROM t;\nSELECT $é$;$é$; SELECT 1")
     assert calls == ["SELECT $é$;$é$", "SELECT 1"]
+
+
+def test_the_editor_splits_and_classifies_as_the_server_does(cluster, console):
+    split = """async text => {
+        const {changesSchema, splitCalls} = await import(`${location.origin}/console/lexer.js`);
+        return splitCalls(text).map(call => [call.text, changesSchema(call)]);
+    }"""
+    calls = console.open(cluster[0]).page.evaluate(split, splitting.SCRIPT)
+    assert calls == [[text, kind == "schema"] for text, kind in splitting.CASES]
 
 
 def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):

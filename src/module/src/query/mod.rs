@@ -32,6 +32,7 @@ mod scans;
 mod schedules_table;
 pub mod schema;
 pub mod scripts;
+pub mod splitting;
 pub mod statistics;
 mod transaction_tables;
 

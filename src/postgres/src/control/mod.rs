@@ -57,6 +57,28 @@ pub fn parse(text: &str) -> Option<Result<Control>> {
     Some(control.and_then(|control| end(&mut words).map(|()| control)))
 }
 
+/// What a statement means for the transaction of a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatementClass {
+    Begin,
+    Commit,
+    Rollback,
+    SchemaChange,
+    Other,
+}
+
+/// Classifies one statement. An invalid BEGIN counts, but an invalid COMMIT or ROLLBACK does not: after either, the
+/// next statements may be meant for a transaction.
+pub fn classify(statement: &str) -> StatementClass {
+    match parse(statement) {
+        Some(Ok(Control::Commit)) => StatementClass::Commit,
+        Some(Ok(Control::Rollback)) => StatementClass::Rollback,
+        _ if Words::new(statement).take_any(&["begin", "start"]) => StatementClass::Begin,
+        _ if is_schema_change(statement) => StatementClass::SchemaChange,
+        _ => StatementClass::Other,
+    }
+}
+
 /// Whether the text changes the catalog: tables and other objects, users, privileges or placement.
 pub fn is_schema_change(text: &str) -> bool {
     let mut words = Words::new(text);

@@ -8,6 +8,7 @@ use crate::front::cache::TEXT_BYTES_MAX;
 use light::planner::unsupported;
 use light::value::for_expressions;
 use model::{Result, Value};
+use postgres::words::Words;
 use std::borrow::Cow;
 
 /// The characters that stand for a literal in a key.
@@ -27,16 +28,10 @@ pub struct NormalizedText<'t> {
 
 /// Returns None unless the text begins like a query, an INSERT, an UPDATE, a DELETE or a MERGE. Otherwise returns
 /// whether it is one of the last four.
-pub fn is_dml_or_query(mut text: &str) -> Option<bool> {
-    loop {
-        text = text.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '(');
-        match text.as_bytes() {
-            [b'-', b'-', ..] => text = text.split_once('\n')?.1,
-            [b'/', b'*', ..] => text = text[2..].split_once("*/")?.1,
-            _ => break,
-        }
-    }
-    let word = &text[..text.bytes().take(8).take_while(u8::is_ascii_alphabetic).count()];
+pub fn is_dml_or_query(text: &str) -> Option<bool> {
+    let mut words = Words::new(text);
+    while words.take_symbol('(') {}
+    let word = words.peek();
     let is_one_of = |words: &[&str]| words.iter().any(|known| word.eq_ignore_ascii_case(known));
     let is_dml = is_one_of(&["insert", "update", "delete", "merge"]);
     (is_dml || is_one_of(&["select", "with", "values"])).then_some(is_dml)
@@ -244,6 +239,7 @@ mod tests {
         assert_eq!(is_dml_or_query("/* a */ -- b\n ((select 1))"), Some(false));
         assert_eq!(is_dml_or_query("Delete FROM t"), Some(true));
         assert_eq!(is_dml_or_query("CREATE USER a PASSWORD 'select'"), None);
+        assert_eq!(is_dml_or_query("/* /* */ select */ --\rDELETE FROM t"), Some(true));
         assert_eq!(is_dml_or_query("selection"), None);
     }
 

@@ -3,7 +3,7 @@
 use crate::id::hash;
 use crate::{DEFAULT_QUEUE, MILLISECOND_US, SECONDS_PER_DAY, Task, payload};
 use model::msgpack::Reader;
-use model::options::Options;
+use model::options::{Options, entries};
 use model::temporal::parse_timestamp;
 use model::{Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,12 @@ impl Submission {
 
     /// Parses the options of `submit`. Errors: `Argument`, `LimitExceeded`.
     pub fn read(map: &[u8]) -> Result<Submission> {
-        Self::of(&Options::read(Some(map), &[Self::SHARED_OPTIONS, Self::SUBMIT_OPTIONS, TaskPolicy::OPTIONS])?)
+        match Options::read(Some(map), &[Self::SHARED_OPTIONS, Self::SUBMIT_OPTIONS, TaskPolicy::OPTIONS]) {
+            Err(error) if entries(map)?.iter().any(|(name, _)| *name == "transaction") => {
+                Err(error.with_hint("pass the handle in the second argument: submit(task, {transaction = handle})"))
+            }
+            options => Self::of(&options?),
+        }
     }
 
     pub(crate) fn of(options: &Options<'_>) -> Result<Submission> {

@@ -8,6 +8,7 @@ import re
 
 import pytest
 
+from harness.errors import expect_error
 from harness.transactions import READ_COMMITTED, REPEATABLE_READ, REPLICASETS, SERIALIZABLE, keys_across, outcome
 from transactions.interleaving import Picodata, Postgres, Scenario
 from transactions.scripts import compare
@@ -234,3 +235,7 @@ def test_checks_do_not_walk_over_all_rows_that_the_transaction_has_deleted(db, c
     assert [session.sql("DELETE FROM files"), session.sql("DELETE FROM folders")] == [count, count]
     session.sql("COMMIT")
     assert db.sql("SELECT count(*) FROM folders") == [[0]]
+
+
+def test_a_handle_among_the_fields_of_a_task_is_refused_with_its_right_place(db):
+    assert "second argument" in expect_error("ARGUMENT", db.call, "task.submit", {"task": "x", "transaction": "1"})

@@ -371,7 +371,10 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn get(&mut self, layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             let bucket = bucket_of_stored(key)?;
-            self.guard.borrow_mut().begin_read(bucket)?;
+            match self.guard.borrow_mut().begin_read(bucket) {
+                Err(error) if error.code == Code::WrongBucket && self.store.has_snapshot(layout) => {}
+                checked => checked?,
+            }
             self.store.access(layout, RowRef::Key(key), false)?;
             if layout.is_replicated() {
                 self.unconfirmed.extend(self.unconfirmed(bucket).map(|doubts| (bucket, doubts)));

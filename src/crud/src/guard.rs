@@ -360,10 +360,15 @@ impl BucketGuard {
                 self.check_read(bucket, any_replica)?;
             }
         }
+        Ok(self.register_scan(ranges))
+    }
+
+    /// Like `begin_scan`, for a caller that has checked that the rows are here.
+    pub fn register_scan(&mut self, ranges: &[BucketRange]) -> ScanId {
         self.scans_opened += 1;
         let id = ScanId(self.scans_opened);
         self.scans.push((id, ranges.to_vec()));
-        Ok(id)
+        id
     }
 
     pub fn end_scan(&mut self, id: ScanId) {

@@ -32,6 +32,10 @@ pub trait Store {
     /// Errors: `RowLocked` when another transaction holds the row.
     fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool>;
 
+    /// Whether `get` reads a table at a snapshot, and checks by itself that the snapshot has the row's bucket.
+    fn has_snapshot(&self, _: &Layout) -> bool {
+        false
+    }
     /// Appends the tuple with this primary key, if there is one; returns whether there is one.
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool>;
     /// Like `get`, for a row that is about to be changed: a transaction locks it and gets its newest version.

@@ -157,7 +157,7 @@ unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
 /// Called by Lua only, on the tx thread.
 unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
     pg::begin_stop();
-    let _ = host::guard::catch_panic(admin::shutdown::run);
+    let _ = host::guard::catch_panic(|| admin::shutdown::run(pg::end_idle_sessions));
     let _ = host::guard::catch_panic(pg::finish_stop);
     let _ = host::guard::catch_panic(|| {
         bridge::shut_down();

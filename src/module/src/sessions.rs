@@ -6,6 +6,7 @@
 
 pub mod binding;
 pub mod connection;
+pub mod stopping;
 pub mod streams;
 
 pub use binding::check_not_bound;
@@ -34,8 +35,7 @@ const EXPIRY_PAUSE_MS: u64 = 100;
 pub struct Interactive {
     transaction: Rc<Transaction>,
     connection: u64,
-    /// Whether it was opened over IPROTO or HTTP, and the tracked work that opened it; see `on_stop`.
-    opened_by: (bool, Option<u64>),
+    opener: stopping::Opener,
     idle_timeout: Duration,
     /// When it ends unless another call comes; NEVER while a call runs.
     expires_at: Cell<Deadline>,
@@ -103,16 +103,18 @@ pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<C
     found.filter(is_own).map(|it| Some(CallScope::Client(it))).ok_or_else(|| no_such_transaction(id))
 }
 
+/// Returns the option `transaction` of a call, whose options are its last argument.
+fn handle_in(args: &[u8]) -> Option<TransactionId> {
+    let mut reader = model::msgpack::Reader::new(args);
+    (1..reader.array_len().ok()?).try_for_each(|_| reader.skip()).ok()?;
+    let mut pairs = (0..reader.map_len().ok()?).map_while(|_| reader.raw().ok().zip(reader.raw().ok()));
+    let text = |bytes| model::msgpack::Reader::new(bytes).str().ok();
+    text(pairs.find(|(key, _)| text(key) == Some("transaction"))?.1)?.parse().ok()
+}
+
 /// Aborts the transaction of a call whose arguments cannot be read, so that a pipelined COMMIT fails. Returns the error.
 pub fn fail_call(session: &Session, args: &[u8], error: Error) -> Error {
-    let find_handle = || {
-        let mut reader = model::msgpack::Reader::new(args);
-        (1..reader.array_len().ok()?).try_for_each(|_| reader.skip()).ok()?;
-        let mut pairs = (0..reader.map_len().ok()?).map_while(|_| reader.raw().ok().zip(reader.raw().ok()));
-        let text = |bytes| model::msgpack::Reader::new(bytes).str().ok();
-        text(pairs.find(|(key, _)| text(key) == Some("transaction"))?.1)?.parse().ok()
-    };
-    if let Ok(Some(scope)) = find(session, find_handle()) {
+    if let Ok(Some(scope)) = find(session, handle_in(args)) {
         _ = scope.fail::<()>(session, error.clone());
     }
     error
@@ -131,14 +133,6 @@ pub fn on_catalog_change(state: &catalog::State) {
             crate::host::inbox::post(move || abandon_all(&cause, |it| ids.binary_search(&it.transaction.id).is_ok()));
         }
     }
-}
-
-/// Rolls back the transactions that cannot commit any more, because a stopping instance refuses the calls of its clients.
-/// A program that is still running can finish the transaction that it has opened.
-pub fn on_stop() {
-    let running = drain::running_work();
-    let cause = transactions::intents::serialization_error("the transaction's instance is stopping");
-    abandon_all(&cause, |it| matches!(it.opened_by, (true, work) if work.is_none_or(|work| !running.contains(&work))));
 }
 
 /// Whether a call could belong to a transaction.
@@ -237,11 +231,7 @@ fn open_interactive(
     let interactive = Rc::new(Interactive {
         transaction,
         connection: session.origin().id,
-        opened_by: (
-            session.client_session().is_none()
-                && (session::is_connected() || drain::current_work_kind() == Some(drain::WorkKind::Client)),
-            drain::current_work(),
-        ),
+        opener: stopping::Opener::of(session),
         idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
         expires_at: Cell::new(Deadline::NEVER),
         ends_at,
@@ -356,6 +346,7 @@ impl Interactive {
         self.is_ended.set(true);
         OPEN.with_borrow_mut(|open| open.remove(&self.transaction.id));
         self.transaction.release(true);
+        drain::notify();
     }
 
     fn change_state(&self, statement: &Statement, control: Control, deadline: Deadline) -> Result<()> {
@@ -414,6 +405,7 @@ impl Interactive {
 fn abandon_all(cause: &Error, is_selected: impl Fn(&Interactive) -> bool) {
     let is_ended = |_: &TransactionId, it: &mut Rc<Interactive>| is_selected(it) && !it.transaction.is_committing();
     let ended: Vec<_> = OPEN.with_borrow_mut(|open| open.extract_if(.., is_ended).collect());
+    drain::notify();
     let (fibers, ended) = (ended.len().min(ROLLBACK_FIBERS_MAX), Rc::new(RefCell::new(ended)));
     for _ in 0..fibers {
         let (cause, ended) = (cause.clone(), Rc::clone(&ended));

@@ -37,8 +37,10 @@ pub enum Phase {
     /// Logins are refused.
     Starting,
     Serving,
-    /// Logins are refused, and sessions end when they are idle.
+    /// Logins are refused, and sessions end when they are idle outside a transaction.
     Draining,
+    /// Sessions also end when they are idle in a transaction.
+    Closing,
     /// All sessions end.
     Closed,
 }
@@ -81,9 +83,9 @@ impl Transport {
         self.read_before(Phase::Closed, frontend::decode).await
     }
 
-    /// Like `read`, for a session that has no unfinished work: it fails as soon as the instance begins to stop.
-    pub async fn read_idle(&mut self) -> Result<PgWireFrontendMessage, ReadError> {
-        self.read_before(Phase::Draining, frontend::decode).await
+    /// Like `read`, for a session between two statements, which a stopping instance ends earlier.
+    pub async fn read_idle(&mut self, is_in_transaction: bool) -> Result<PgWireFrontendMessage, ReadError> {
+        self.read_before(if is_in_transaction { Phase::Closing } else { Phase::Draining }, frontend::decode).await
     }
 
     /// Waits for the next message to begin, and returns its type without taking it.

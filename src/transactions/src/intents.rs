@@ -45,6 +45,10 @@ pub trait CommittedRows {
     fn bucket_here(&self, _: TableId, _: &[&[u8]]) -> Option<BucketId> {
         None
     }
+    /// As `Store::has_snapshot`.
+    fn has_snapshot(&self, _: &Layout) -> bool {
+        false
+    }
     /// The old versions of the table's rows in the transaction's snapshot; None at READ COMMITTED.
     fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>>;
     fn wait_confirmed(&self) -> Result<()>;
@@ -367,6 +371,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
 
     fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
         Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
+    }
+
+    fn has_snapshot(&self, layout: &Layout) -> bool {
+        self.committed.has_snapshot(layout)
     }
 
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {

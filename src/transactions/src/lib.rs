@@ -9,6 +9,7 @@ pub mod advisory;
 pub mod cascade;
 pub mod commit;
 pub mod deadlock;
+pub mod drain;
 pub mod held_tables;
 pub mod intents;
 pub mod locks;
@@ -16,5 +17,6 @@ pub mod participant;
 pub mod protocol;
 pub mod read_set;
 pub mod record;
+pub mod snapshot_buckets;
 
 pub use participant::{Participant, Participants, Phase};

@@ -180,7 +180,7 @@ pub enum Request {
     },
     /// Asks a coordinator which of these transactions it still runs.
     AreOpen(Vec<TransactionId>),
-    /// Waits until no transaction has locks on the receiver, and lets none begin there for a while.
+    /// Begins or continues the `drain` of a master. It times out unless that is complete, and is then sent again.
     Drain,
     Waits,
     /// Fails a wait, to break a deadlock.

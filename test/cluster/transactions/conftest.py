@@ -11,7 +11,7 @@ from harness.transactions import REPLICASETS, PostgresSession, Session, keys_acr
 def cluster(shared_factory):
     """Two replicasets of one instance each, with a table t."""
     cluster = shared_factory.cluster(2).start().wait_balanced()
-    # The tests choose keys by their replicasets, and a move ends the snapshots of its rows.
+    # The tests choose keys by their replicasets.
     cluster[0].call("set_setting", "balance", False)
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     return cluster

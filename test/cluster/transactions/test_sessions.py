@@ -529,20 +529,6 @@ def test_a_transaction_that_a_move_has_ended_does_not_go_on_at_the_new_owner(db,
         move_all_buckets(db, REPLICASETS[0], 1)
 
 
-def test_a_snapshot_fails_to_read_rows_that_have_moved(db, keys, connect):
-    reader = connect().begin(REPEATABLE_READ, idle_timeout=300)
-    assert values_of(reader) == [10, 20]
-    owned = db.replicaset(REPLICASETS[0])["buckets"]
-    try:
-        db.call("set_weight", REPLICASETS[0], 0)
-        wait_until(lambda: db.replicaset(REPLICASETS[0])["buckets"] < owned, "the first move")
-        db.sql("UPDATE t SET v = 0")
-        expect_error("CONFLICT", values_of, reader)
-        reader.sql("ROLLBACK")
-    finally:
-        move_all_buckets(db, REPLICASETS[0], 1)
-
-
 @pytest.mark.soak
 def test_a_transaction_above_256_mib_on_one_master_is_refused(db, keys, connect):
     db.sql("CREATE TABLE large (tenant INT, id INT, body TEXT, PRIMARY KEY (tenant, id)) DISTRIBUTED BY (tenant)")

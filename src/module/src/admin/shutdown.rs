@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Draining   the instance refuses its own clients and claims no tasks; it still serves other instances
+//!            the open transactions of its clients go on for `drain_timeout_ms`
 //! Paused     it refuses new programs until the running ones have ended; then it hands its replicaset over
 //!            compute tasks finish, or go back to their queues
 //! Closed     other instances are told to send nothing more; roles and procedures stop; the last requests are answered
@@ -16,6 +17,8 @@ use crate::node::{self, Node};
 use crate::query::fragments;
 use crate::roles;
 use crate::router::stopping;
+use crate::sessions;
+use crate::storage::transactions::draining;
 use crate::tasks;
 use catalog::{Setting, State};
 use consensus::{FollowerProgress, FollowerState};
@@ -30,7 +33,7 @@ const RAFT_MS: u64 = 1_000;
 const STEP: Duration = Duration::from_secs(1);
 const ROLES_MS: u64 = 2_000;
 const RELEASE_MS: u64 = 3_000;
-/// The seconds added to `role_drain_s` to get the shutdown timeout; more than all later shutdown steps take.
+/// The part of the shutdown timeout that no setting decides; more than all later shutdown steps take.
 /// docs/operating.md and the systemd unit depend on it.
 const MARGIN_S: usize = 20;
 
@@ -40,9 +43,9 @@ pub fn prepare(node: &'static Node) -> Result<()> {
     drain::start()?;
     let follow = move || -> Result<()> {
         loop {
-            let known_s = drain_s(&node.state());
-            internal::BOX_CFG.call_msgpack("set_shutdown_timeout", &encode(&[known_s + MARGIN_S])?)?;
-            node.wait_for(Deadline::NEVER, "role_drain_s", |state| (drain_s(state) != known_s).then_some(()))?;
+            let known_s = timeout_s(&node.state());
+            internal::BOX_CFG.call_msgpack("set_shutdown_timeout", &encode(&[known_s])?)?;
+            node.wait_for(Deadline::NEVER, "role_drain_s", |state| (timeout_s(state) != known_s).then_some(()))?;
         }
     };
     let run = move || {
@@ -53,20 +56,26 @@ pub fn prepare(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_shutdown_timeout", run).map(drop)
 }
 
+fn timeout_s(state: &State) -> usize {
+    drain_s(state) + draining::duration_ms_max(state).div_ceil(1_000) as usize + MARGIN_S
+}
+
 fn drain_s(state: &State) -> usize {
     state.settings.integer_as_usize(Setting::RoleDrainS)
 }
 
-/// Runs the shutdown; returns when the process may exit. Yields.
-pub fn run() -> Result<()> {
+/// Runs the shutdown; returns when the process may exit. Calls `end_idle_sessions` when the time for open transactions
+/// is over. Yields.
+pub fn run(end_idle_sessions: fn()) -> Result<()> {
     let node = node::get()?;
     // The cluster has given the work of an offline or expelled instance to others.
     let drain_s = if node.is_online(&node.state()) { drain_s(&node.state()) } else { 0 };
     let deadline = Deadline::after_ms(drain_s as u64 * 1_000);
     log::info!("stopping: running work has {drain_s} s to finish");
     drain::set_phase(Phase::Draining);
-    crate::sessions::on_stop();
     tasks::wake();
+    sessions::stopping::drain(deadline.min(Deadline::after_ms(draining::timeout_ms(&node.state()))));
+    end_idle_sessions();
     if let Some(computes) = tasks::compute::pool().filter(|pool| pool.is_busy(Deadline::after(STEP))) {
         // Step down before waiting for compute tasks: a process supervisor may kill the process before they finish.
         step_down(node, deadline);

@@ -1,16 +1,12 @@
 //! `picodata.switchover` and `picodata.set_setting`.
 
 use super::settings::size_in_mib;
-use crate::host::{Call, Deadline, logical_clock};
+use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
-use crate::storage::transactions::messages;
+use crate::storage::transactions::draining;
 use catalog::{Instance, Op, PlacementOp, Setting};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
-use transactions::protocol::Request;
-
-/// How long a switchover waits for the transactions that have locks on the master.
-const DRAIN_MS: u64 = 1_000;
 
 /// `picodata.switchover(replicaset[, instance])`: makes another in-sync member, or the named one, the master of a
 /// replicaset. Returns the name of the new master.
@@ -34,7 +30,8 @@ pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Switches a replicaset's master to the named member, or to any in-sync member, and waits for it. Returns the new
-/// master. The governor does not switch back from a master that `is_chosen` by an operator.
+/// master. The governor does not switch back from a master that `is_chosen` by an operator. The deadline does not
+/// include the wait for open transactions.
 ///
 /// Errors: `Conflict` when no member can take over, or the named one did not keep up; `Unknown` when the switchover is
 /// in the catalog but did not finish in time.
@@ -59,15 +56,12 @@ pub fn switch_master(
     if replicaset.master.as_ref() == Some(&to) {
         return Ok(to);
     }
-    if let Some(master) = replicaset.master.as_ref().filter(|_| logical_clock::is_shared()) {
-        // Transactions that take longer lose their locks, as in a failover.
-        _ = messages::ask(master, Request::Drain, Deadline::after_ms(DRAIN_MS.min((deadline.left_s() * 500.0) as u64)));
-    }
     let op = match is_chosen && state.has_tiers() {
         true => Op::Placement(PlacementOp::ChooseMaster { replicaset: name.clone(), master: to.clone() }),
         false => Op::HandOver { replicaset: name.clone(), to: to.clone() },
     };
     node.propose(op, deadline)?;
+    let deadline = Deadline::after_ms((deadline.left_s() * 1e3) as u64 + draining::duration_ms_max(&state));
     let master = node.wait_for(deadline, "the master to hand over", |state| {
         let replicaset = state.topology.replicasets.get(name)?;
         replicaset.master.clone().filter(|_| replicaset.master_term > before)

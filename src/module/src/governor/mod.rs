@@ -3,6 +3,7 @@
 //!
 //! It has no persistent state: the next leader starts by requesting reports from all instances again.
 
+mod draining;
 mod observer;
 pub mod report;
 mod steps;

@@ -3,7 +3,7 @@
 //! A handler leaves its result in the instance's `LocalStatus`, and the next report takes it to the leader. All these
 //! RPCs are idempotent.
 
-use super::APPLY_SCHEMA_RPC;
+use super::{APPLY_SCHEMA_RPC, draining};
 use crate::host::{Call, Deadline, WaitOutcome, failpoint};
 use crate::node::Node;
 use crate::node::propose;
@@ -21,6 +21,9 @@ const STEP_TIMEOUT_MS: u64 = 5_000;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn execute(node: &'static Node, step: &Step) -> Result<()> {
+    if let Step::Propose(entry) = step {
+        draining::drain_before(node, &entry.op);
+    }
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     match step {
         // Never forward to a new leader: it makes its own plan from its own observations.

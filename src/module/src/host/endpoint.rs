@@ -25,6 +25,9 @@ pub type Handler = fn(&mut Call<'_>) -> Result<()>;
 /// Checks that the caller may call the named function. Handlers check access to the objects in their arguments.
 pub type AccessCheck = fn(&Session, &str) -> Result<()>;
 
+/// Tells whether a call with these arguments belongs to an open transaction.
+pub type ContinuationCheck = fn(&Session, &[u8]) -> bool;
+
 /// Checks that the named function may be called in the transaction that the running fiber has open.
 pub type TransactionCheck = fn(&str) -> Result<()>;
 
@@ -63,8 +66,10 @@ impl Endpoint {
     /// Like `run`, for a client that has no IPROTO connection. A graceful shutdown treats it as if it had one.
     /// Calls with the same `session_id` belong to one connection.
     pub fn run_for_client(&self, session_id: u64, args: &[u8]) -> Result<Vec<u8>> {
-        let _tracked = self.work.get().map(drain::admit_remote).transpose()?;
-        self.run_in(|| Session::of_running_fiber().with_id(session_id), self.handler.get(), args)
+        let session = || Session::of_running_fiber().with_id(session_id);
+        let admit = |work| drain::admit_remote(work).or_else(|_| admit_continuation(&session(), args));
+        let _tracked = self.work.get().map(admit).transpose()?;
+        self.run_in(session, self.handler.get(), args)
     }
 
     /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
@@ -106,7 +111,8 @@ impl Endpoint {
 
     /// Checks access, then runs the handler.
     fn check_and_run(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
-        let _tracked = self.work.get().map(drain::admit).transpose()?;
+        let admit = |work| drain::admit(work).or_else(|_| admit_continuation(call.session, call.args));
+        let _tracked = self.work.get().map(admit).transpose()?;
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.access_check) {
             observer(call.session, self.name, call.args);
         }
@@ -163,8 +169,19 @@ thread_local! {
     static OBSERVER: Cell<Option<CallObserver>> = const { Cell::new(None) };
     static WRAPPER: Cell<Option<CallWrapper>> = const { Cell::new(None) };
     static RESTRICTION: Cell<Option<TransactionCheck>> = const { Cell::new(None) };
+    static CONTINUATION_CHECK: Cell<Option<ContinuationCheck>> = const { Cell::new(None) };
     static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
     static DETAILS_CHECK: Cell<Option<DetailsCheck>> = const { Cell::new(None) };
+}
+
+/// Sets or clears the check for the calls that a stopping instance still accepts.
+pub fn set_continuation_check(check: Option<ContinuationCheck>) {
+    CONTINUATION_CHECK.set(check);
+}
+
+#[cold]
+fn admit_continuation(session: &Session, args: &[u8]) -> Result<Option<drain::InFlightWorkGuard>> {
+    drain::admit_client(CONTINUATION_CHECK.get().is_some_and(|check| check(session, args)))
 }
 
 /// Sets the check that decides whether an RPC sends the details of its error.

@@ -9,13 +9,15 @@ use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber};
 use crate::net::protocol;
 use crate::node::Node;
 use crate::storage::tracker::{ChangeTracker, RowKey};
+use crate::storage::transactions::evictions::Eviction;
+use crate::storage::transactions::snapshots;
 use crate::storage::{self, Storage};
-use catalog::{Move, MoveId, Op, State};
+use catalog::{Move, MoveId, Op, Setting, State};
 use crud::row::bucket_of_stored;
 use model::msgpack::{Reader, write_bool};
 use model::{Code, Error, ReplicasetName, Result};
 use sharding::moves::{MovePhase, PullRequest, Source, SourceCommand, SourceState, Tenure};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 use wire::message::decode;
@@ -24,8 +26,6 @@ use wire::message::decode;
 const REFUSED_MS: u64 = 60_000;
 /// How long a move's RPC handler waits for writes in flight; shorter than its caller's timeout.
 const WAIT_MS: u64 = 5_000;
-/// How long a move waits for open transactions that have locks in its buckets.
-const LOCKS_WAIT_MS: u64 = 10_000;
 /// The number of tables on which change-tracking triggers are installed between two yields.
 const TABLES_PER_YIELD: usize = 20;
 
@@ -45,8 +45,8 @@ struct OutgoingMove {
     /// The time at which closed buckets reopen if the copy is not finished; None while they are open, or closed for
     /// good.
     closed_until: Cell<Option<Deadline>>,
-    /// The time from which transactions with locks in the buckets are aborted; None before the first attempt to close.
-    locks_end: Cell<Option<Deadline>>,
+    /// Begins with the first attempt to close the buckets.
+    eviction: OnceCell<Rc<Eviction>>,
     /// The error that refused a destination which accepts only whole buckets, cached until this deadline.
     refused: RefCell<Option<(Deadline, Error)>>,
 }
@@ -54,8 +54,8 @@ struct OutgoingMove {
 impl OutgoingMove {
     fn new(storage: &'static Storage, record: Move, machine: Source<RowKey, ()>) -> Rc<Self> {
         let copy = RefCell::new(MoveCopy::new(machine, record.buckets));
-        let (is_busy, is_behind, tracker, closed_until, locks_end, refused) = Default::default();
-        Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, locks_end, refused })
+        let (is_busy, is_behind, tracker, closed_until, eviction, refused) = Default::default();
+        Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, eviction, refused })
     }
 
     /// Returns the tracker, once it is sure to see every change that a scan starting now could miss.
@@ -78,12 +78,10 @@ impl OutgoingMove {
     ///
     /// Errors: `Timeout` when they do not end in time; the buckets are open again then.
     fn close(self: &Rc<Self>, closed_ms: u64) -> Result<()> {
+        self.eviction.get_or_init(|| Eviction::begin(self.record.buckets)).advance()?;
         let until = Deadline::after_ms(closed_ms);
         self.closed_until.set(Some(until));
-        let locks_end = self.locks_end.get().unwrap_or_else(|| Deadline::after_ms(LOCKS_WAIT_MS));
-        self.locks_end.set(Some(locks_end));
-        let aborts = locks_end.has_passed();
-        let closed = self.storage.pause_writes(self.record.id, self.record.buckets, aborts, until).and_then(|()| {
+        let closed = self.storage.pause_writes(self.record.id, self.record.buckets, until).and_then(|()| {
             // Reopen on a timer: the destination may never pull again.
             let outgoing = Rc::downgrade(self);
             fiber::spawn("pico_move_close", move || {
@@ -244,9 +242,14 @@ pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &R
     }
 }
 
-/// Deletes the moved rows once no scan needs them, and proposes the end of the move.
+/// Deletes the moved rows once no snapshot or scan needs them, and proposes the end of the move.
 fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     let record = &outgoing.record;
+    let timeout_ms = node.state().settings.integer_as_usize(Setting::MoveTimeoutS) as u64 * 1_000;
+    // A schema change waits for this deletion, and schema changes do not wait for transactions.
+    snapshots::await_readers_of(record.buckets, Deadline::after_ms(timeout_ms), || {
+        node.state().schema_change_blocks_moves()
+    });
     let work = || -> Result<()> {
         outgoing.storage.await_bucket_scans(record.buckets, Deadline::NEVER)?;
         failpoint::trigger("move.dropping");

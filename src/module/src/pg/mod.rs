@@ -79,9 +79,14 @@ pub fn on_started(has_succeeded: bool) {
     }
 }
 
-/// Refuses logins from now on, and ends each session once it is idle.
+/// Refuses logins from now on, and ends each session once it is idle outside a transaction.
 pub fn begin_stop() {
     advance(Phase::Draining);
+}
+
+/// Ends each session once it is idle, in a transaction too.
+pub fn end_idle_sessions() {
+    advance(Phase::Closing);
 }
 
 /// Ends the remaining sessions, and waits until their clients were told. Yields.

@@ -4,7 +4,7 @@
 
 use super::violations::with_key_as_detail;
 use crate::bridge::{self, threads};
-use crate::host::drain::{self, InFlightWorkGuard, WorkKind};
+use crate::host::drain::{self, WorkKind};
 use crate::host::session::Settings;
 use crate::host::{Deadline, Session, audit, endpoint, guard, inbox};
 use crate::query::activity::Registration;
@@ -171,7 +171,7 @@ impl Shared {
 
     /// Runs on a fiber.
     fn execute(&self, request: &Request, channel: &Arc<ResultChannel>) -> Result<StatementResult> {
-        let _tracked = admit(request.scope)?;
+        let _tracked = drain::admit_client(request.scope == Scope::Continue)?;
         let session = self.session_for(request)?;
         check_table_locks(&session, request.scope)?;
         let args = || {
@@ -247,14 +247,6 @@ fn check_table_locks(session: &Session, scope: Scope) -> Result<()> {
 
 fn sql_endpoint() -> Result<&'static endpoint::Endpoint> {
     endpoint::find(FUNCTION).ok_or_else(|| endpoint::not_registered_error(FUNCTION))
-}
-
-/// A stopping instance begins no transaction, but lets the open ones go on until their connections are idle.
-fn admit(scope: Scope) -> Result<Option<InFlightWorkGuard>> {
-    match scope {
-        Scope::Continue if drain::accepts(WorkKind::Request) => Ok(drain::track_work(WorkKind::Client)),
-        _ => drain::admit_remote(WorkKind::Client),
-    }
 }
 
 fn settings(variables: &Values, transaction: Option<TransactionId>) -> Settings {

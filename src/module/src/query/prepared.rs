@@ -155,9 +155,11 @@ impl Invocation<'_> {
             write_deadline: self.deadline,
         };
         let waits = !prepared.needs_recheck() || self.statement.transaction.has_snapshot();
+        let reads_snapshot = prepared.target().is_none() && self.statement.transaction.has_snapshot();
+        let read_routes = reads_snapshot.then(|| self.statement.read_routes()).transpose().map_err(refused)?;
         let host = StatementHost {
             router: router::get().map_err(refused)?,
-            snapshot,
+            snapshot: read_routes.as_deref().unwrap_or(snapshot),
             options,
             targets: RefCell::default(),
             statement: &self.statement.with_lock_waits(waits),

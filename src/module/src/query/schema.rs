@@ -54,6 +54,10 @@ impl CatalogSchema {
         Self { by: by.cloned(), client: client.cloned(), ..self.clone() }
     }
 
+    pub fn with_state(&self, state: State) -> Self {
+        Self { state: Arc::new(state), ..self.clone() }
+    }
+
     fn catalog_relation(&self, schema: &str, name: &str) -> Option<&'static Relation> {
         relations::resolve(&self.state, self.client.is_some(), schema, name)
     }
@@ -222,7 +226,7 @@ impl Schema for CatalogSchema {
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         let by = self.caller();
-        Ok(Arc::new(Self { state: Arc::new(self.state.with_change_applied(by.role, change)?), ..self.clone() }))
+        Ok(Arc::new(self.with_state(self.state.with_change_applied(by.role, change)?)))
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {

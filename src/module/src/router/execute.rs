@@ -1,7 +1,7 @@
 //! Sends one operation to the master of its bucket, and retries until it gets a response or the deadline passes.
 
 use super::coordinator::Statement;
-use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, outage, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, TableRoute, outage, peer};
 use crate::host::Deadline;
 use crate::node;
 use crate::storage;
@@ -26,6 +26,13 @@ pub struct Request<'a> {
     pub deadline: Deadline,
     /// The statement that the operation is part of; None for a crud call outside a transaction.
     pub within: Option<&'a Statement>,
+}
+
+impl Request<'_> {
+    /// The statement, if the operation reads the snapshot of its transaction.
+    fn snapshot_reader(&self) -> Option<&Statement> {
+        self.within.filter(|statement| !self.is_write && statement.transaction.has_snapshot())
+    }
 }
 
 /// The encoded response to a successful operation.
@@ -57,7 +64,7 @@ impl Router {
         let table = &request.route.layout.table;
         let is_open = request.within.is_some_and(Statement::is_open);
         if request.route.tier.is_some() && (!request.is_write || request.route.is_checked_by_masters || is_open) {
-            let mut known = request.route.bucket_owner(request.bucket);
+            let mut known = request.route.bucket_owner(request.bucket).filter(|_| request.snapshot_reader().is_none());
             let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
                 Some(target) => self.attempt(request, target),
                 None => self.attempt_with_current_catalog(request).map_err(AttemptFailure::NotSent)?,
@@ -75,7 +82,8 @@ impl Router {
 
     /// Makes an attempt using the current catalog. The outer error means that the request could not be sent.
     fn attempt_with_current_catalog(&self, request: &Request<'_>) -> Result<Result<Reply, AttemptFailure>> {
-        let (snapshot, original) = (self.snapshot(), &request.route.layout.table);
+        let snapshot = self.read_routes(request.snapshot_reader())?;
+        let original = &request.route.layout.table;
         snapshot.check_request(original)?;
         let route = snapshot.table_by_id(original.id)?;
         if !route.is_relocated_since(original) {
@@ -83,6 +91,11 @@ impl Router {
         }
         let (bucket, operation) = route.writer().rebucket_operation(request.operation)?;
         Ok(self.attempt(&Request { operation: &operation, ..*request }, &*snapshot.bucket_owner(bucket)?))
+    }
+
+    /// Returns the routes for a read that may be part of a statement.
+    pub(super) fn read_routes(&self, within: Option<&Statement>) -> Result<Rc<RoutingSnapshot>> {
+        within.map_or_else(|| Ok(self.snapshot()), Statement::read_routes)
     }
 
     /// Repeats `attempt` while it fails with transient errors, until the deadline.

@@ -175,6 +175,28 @@ impl RoutingSnapshot {
         self.table_by_id(original.id)?.layout.table.check_request_version(original.version)
     }
 
+    /// As `Router::route_for_encoded`.
+    fn route_for_encoded(&self, table: &Table) -> Result<Rc<TableRoute>> {
+        let route = self.check_request(table).and_then(|()| self.table_by_id(table.id))?;
+        route.check_not_relocated_since(table).map(|()| Rc::clone(route))
+    }
+
+    /// Returns the route to a replicaset, also to one that has given all its buckets away.
+    pub fn replicaset(&self, name: &ReplicasetName) -> Result<Rc<ReplicasetRoute>> {
+        if let Some(owner) = self.replicasets().find(|target| target.replicaset == *name) {
+            return Ok(Rc::clone(owner));
+        }
+        let node = crate::node::get()?;
+        let master = MasterResolver { me: &node.me.name, pool: &node.pool }.master_of(&node.state(), name)?;
+        Ok(Rc::new(ReplicasetRoute { replicaset: name.clone(), ranges: Vec::new(), master }))
+    }
+
+    /// Returns the routes of the same catalog version with other owners of buckets.
+    fn rebuilt_for(&self, state: &State) -> Result<Self> {
+        let node = crate::node::get()?;
+        Self::new(state, &MasterResolver { me: &node.me.name, pool: &node.pool }, &storage::get()?.tables(), self)
+    }
+
     fn new(
         state: &State,
         resolver: &MasterResolver<'_>,

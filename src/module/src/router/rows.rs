@@ -57,9 +57,7 @@ impl Router {
     ///
     /// Errors: `SchemaChanged` when they must be encoded again.
     pub(super) fn route_for_encoded(&self, table: &Table) -> Result<Rc<TableRoute>> {
-        let snapshot = self.snapshot();
-        let route = snapshot.check_request(table).and_then(|()| snapshot.table_by_id(table.id))?;
-        route.check_not_relocated_since(table).map(|()| Rc::clone(route))
+        self.snapshot().route_for_encoded(table)
     }
 
     /// Returns the route of the table that a statement was planned on.

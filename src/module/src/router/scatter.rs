@@ -157,8 +157,9 @@ impl Router {
         let order = selection.order(&route.layout)?;
         let selection = Rc::new(selection);
         let answers: Vec<FoundRows> = self.with_retries(deadline, false, || {
-            self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
-            let present = self.snapshot().table_by_id(table).cloned().map_err(AttemptFailure::NotSent)?;
+            let routes = self.read_routes(within).map_err(AttemptFailure::NotSent)?;
+            routes.check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
+            let present = routes.table_by_id(table).cloned().map_err(AttemptFailure::NotSent)?;
             let targets = targets(&present, &selection).map_err(AttemptFailure::NotSent)?;
             let (route, selection) = match present.is_relocated_since(&route.layout.table) {
                 true => (&*present, selection.rebucketed(&present.writer()).map_err(AttemptFailure::NotSent)?.into()),

@@ -98,7 +98,8 @@ impl Router {
         let after = cursor.after.as_ref().map(|(_, key)| key.iter().map(|part| part.to_vec()).collect());
         let selection = Selection { after, rows_max: Some(rows_max), ..Selection::default() };
         let page = self.with_retries(deadline, false, || {
-            let route = self.route_for_encoded(&original.layout.table).map_err(AttemptFailure::NotSent)?;
+            let route = statement.read_routes().and_then(|routes| routes.route_for_encoded(&original.layout.table));
+            let route = route.map_err(AttemptFailure::NotSent)?;
             let Some(range) = cursor.range(&route).map_err(AttemptFailure::NotSent)? else { return Ok(None) };
             let site = route.bucket_owner(range.first).map(AsRef::as_ref);
             let ranges = if site.is_some() { std::slice::from_ref(&range) } else { &[] };

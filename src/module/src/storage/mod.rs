@@ -439,14 +439,14 @@ impl Storage {
     }
 
     /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight and for the transactions
-    /// with locks in them. With `aborts`, transactions that are not prepared are ended instead.
+    /// with locks in them.
     ///
     /// Errors: `Timeout`, `NotReady`; the buckets are still closed then.
-    pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
+    pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
         self.closed.borrow_mut().insert(id, buckets);
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);
         self.reassigned.notify_all();
-        transactions::locks::await_unlocked(buckets, aborts, deadline)?;
+        transactions::locks::await_unlocked(buckets, deadline)?;
         let is_quiet = || (self.guard.borrow().writes_in_flight(buckets) == 0).then_some(());
         self.operation_ended.wait_until(deadline, "the last writes to buckets that move", is_quiet)?;
         // Rows that a failover could still undo here must not leave: the rest of their commit would be undone alone.

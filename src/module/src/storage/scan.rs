@@ -97,7 +97,7 @@ impl Storage {
         let mut buckets: Vec<BucketRange> =
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
-        let reading = if layout.is_sharded() { Some(self.begin_scan(&buckets)?) } else { None };
+        let reading = if layout.is_sharded() { Some(self.begin_visible_scan(&buckets, visibility)?) } else { None };
         visibility.old_versions(&layout, &buckets)?;
         visibility.record(|reads| reads.add_table(id));
         visibility.check_definitions(&self.served_tables())?;

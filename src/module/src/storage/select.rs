@@ -84,7 +84,7 @@ impl Storage {
         waited.map_err(
             |error| if error.code == Code::Timeout { Error { code: Code::RowLocked, ..error } } else { error },
         )?;
-        let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
+        let _reading = if layout.is_sharded() { Some(self.begin_visible_scan(buckets, visibility)?) } else { None };
         let found = self.search(layout, selection, buckets, count_only, visibility)?;
         if layout.is_replicated() {
             self.await_replicated(buckets)?;
@@ -146,6 +146,20 @@ impl Storage {
         self.check_lease();
         let id = self.guard.borrow_mut().begin_scan(buckets, false)?;
         Ok(ScanRegistration { storage: self, id })
+    }
+
+    /// Like `begin_scan`, for a scan that may read a snapshot.
+    pub(super) fn begin_visible_scan(
+        &'static self,
+        buckets: &[BucketRange],
+        visibility: &Visibility,
+    ) -> Result<ScanRegistration> {
+        match self.begin_scan(buckets) {
+            Err(refusal) if visibility.overrides(&refusal) => {
+                Ok(ScanRegistration { storage: self, id: self.guard.borrow_mut().register_scan(buckets) })
+            }
+            begun => begun,
+        }
     }
 }
 

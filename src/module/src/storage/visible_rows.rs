@@ -71,7 +71,10 @@ impl light::Storage for VisibleRows<'_> {
     }
 
     fn begin_read(&self, buckets: &[BucketRange], is_replicated: bool) -> Result<()> {
-        self.storage.guard.borrow_mut().begin_reads(buckets)?;
+        match self.storage.guard.borrow_mut().begin_reads(buckets) {
+            Err(refusal) if self.visibility.overrides(&refusal) => {}
+            checked => checked?,
+        }
         if is_replicated {
             self.storage.note_reads(buckets, &mut self.unconfirmed.borrow_mut());
         }

@@ -155,7 +155,7 @@ fn check_phase(phase: Phase) -> Result<()> {
     match phase {
         Phase::Serving => Ok(()),
         Phase::Starting => Err(Error::new(Code::NotReady, "the instance is starting")),
-        Phase::Draining | Phase::Closed => Err(Error::new(Code::NotReady, "the instance is stopping")),
+        Phase::Draining | Phase::Closing | Phase::Closed => Err(Error::new(Code::NotReady, "the instance is stopping")),
     }
 }
 

@@ -121,8 +121,9 @@ impl Session<'_> {
                 "idle-in-transaction",
             ),
         };
-        let Some(timeout) = timeout else { return self.transport.read_idle().await };
-        tokio::time::timeout(timeout, self.transport.read_idle()).await.unwrap_or_else(|_| {
+        let read = self.transport.read_idle(!matches!(self.transaction.idle_state(), SessionState::Idle));
+        let Some(timeout) = timeout else { return read.await };
+        tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
             let message = format!("terminating connection due to {name} timeout");
             Err(ReadError::Fatal(Error::precise(Code::Timeout, sqlstate, message)))
         })

@@ -88,8 +88,13 @@ pub struct InFlightWorkGuard(usize);
 impl Drop for InFlightWorkGuard {
     fn drop(&mut self) {
         RUNNING.with_borrow_mut(|running| running.remove(&self.0));
-        ENDED.get().filter(|_| is_stopping()).inspect(|ended| ended.notify_all());
+        notify();
     }
+}
+
+/// Makes a stop check again what it is waiting for.
+pub fn notify() {
+    ENDED.get().filter(|_| is_stopping()).inspect(|ended| ended.notify_all());
 }
 
 /// Tracks the work of the running fiber. None when it is part of work that is tracked already.
@@ -118,11 +123,23 @@ pub fn admit_remote(work: WorkKind) -> Result<Option<InFlightWorkGuard>> {
     }
 }
 
+/// Like `admit_remote`, for a client's call. A stopping instance lets open transactions go on.
+pub fn admit_client(is_in_transaction: bool) -> Result<Option<InFlightWorkGuard>> {
+    match is_in_transaction && accepts(WorkKind::Request) {
+        true => Ok(track_work(WorkKind::Client)),
+        false => admit_remote(WorkKind::Client),
+    }
+}
+
 /// Waits until the work that is running now has ended and `is_done` holds. Work that begins later does not count.
 /// Returns false when the deadline comes first.
 pub fn await_running(deadline: Deadline, is_done: impl Fn() -> bool) -> bool {
     let last = LAST_SERIAL.get();
     let is_running = || RUNNING.with_borrow(|running| running.values().any(|(_, number)| *number <= last));
-    let has_ended = || (!is_running() && is_done()).then_some(());
-    ENDED.get().is_none_or(|ended| ended.wait_until(deadline, "running work", has_ended).is_ok())
+    await_condition(deadline, || !is_running() && is_done())
+}
+
+/// Waits for a condition, which is checked after each `notify`. Returns false when the deadline comes first.
+pub fn await_condition(deadline: Deadline, is_done: impl Fn() -> bool) -> bool {
+    ENDED.get().is_none_or(|ended| ended.wait_until(deadline, "running work", || is_done().then_some(())).is_ok())
 }

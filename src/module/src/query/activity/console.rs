@@ -4,7 +4,7 @@
 //! statements mean what they mean in `picodata.sql`. It knows no protocol: the owner passes it texts from any thread.
 
 use super::{Registration, cancel_soon, closed_error};
-use crate::host::drain::{self, WorkKind};
+use crate::host::drain;
 use crate::host::session::Settings;
 use crate::host::{Session, audit, endpoint, guard, inbox};
 use crate::query::{self, running::RunningQuery};
@@ -119,7 +119,7 @@ impl Runner for SessionRunner<'_> {
 
     fn execute(&self, text: &str, transaction: Option<TransactionId>) -> Result<StatementResult> {
         self.client.activity.check()?;
-        let _tracked = drain::admit_remote(WorkKind::Client)?;
+        let _tracked = drain::admit_client(transaction.is_some())?;
         let session = self.session.with_settings(Settings { transaction, ..self.session.settings() });
         let _listed = RunningQuery::on_fiber(&session, text);
         let endpoint = endpoint::find(FUNCTION).ok_or_else(|| endpoint::not_registered_error(FUNCTION))?;

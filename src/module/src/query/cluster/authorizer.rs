@@ -42,6 +42,7 @@ impl Authorizer for ClusterAdapter {
             unreplicated_reads: has_read,
             statement: self.statement,
             snapshot: Arc::clone(&self.snapshot),
+            bucket_owners: self.bucket_owners.clone(),
             ..Self::default()
         })))
     }

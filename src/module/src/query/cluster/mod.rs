@@ -14,7 +14,7 @@ use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;
-use crate::router::coordinator::{Statement, StatementKey};
+use crate::router::coordinator::{BucketOwners, Statement, StatementKey};
 use crate::storage;
 use ::catalog::CasGuard;
 use model::access::ADMIN;
@@ -46,6 +46,8 @@ pub struct ClusterAdapter {
     fragment_context: Option<Context>,
     /// The snapshot of the query that is running.
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
+    /// The owners of buckets in the transaction's snapshot.
+    bucket_owners: Option<BucketOwners>,
     /// Set while several queries share `snapshot`: the tables that they may read.
     shared_tables: Mutex<Option<Vec<TableId>>>,
     avoids_lock_waits: AtomicBool,
@@ -96,7 +98,8 @@ impl UnreplicatedReads {
 impl ClusterAdapter {
     /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
     pub fn for_session(session: &Session, statement: &Statement) -> Result<Self> {
-        Ok(Self { statement: Some(statement.key()), ..Self::for_planning(session)? })
+        let bucket_owners = statement.transaction.bucket_owners();
+        Ok(Self { statement: Some(statement.key()), bucket_owners, ..Self::for_planning(session)? })
     }
 
     /// Like `for_session`, for a statement that does not run.

@@ -26,7 +26,11 @@ const PAUSE_MAX_MS: u64 = 200;
 #[async_trait]
 impl DataReader for ClusterAdapter {
     fn schema(&self) -> Arc<dyn Schema> {
-        self.admission.schema()
+        let schema = self.admission.schema();
+        match self.snapshot_owners().and_then(|owners| owners.applied_to(&schema.state)) {
+            Some(state) => Arc::new(schema.with_state(state)),
+            None => schema,
+        }
     }
 
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {

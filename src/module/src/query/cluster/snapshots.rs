@@ -2,7 +2,7 @@
 
 use super::ClusterAdapter;
 use crate::host::{Deadline, inbox, logical_clock};
-use crate::router::coordinator::{Statement, StatementSnapshot};
+use crate::router::coordinator::{BucketOwners, Statement, StatementSnapshot};
 use crate::router::{self, MasterRoute, ReplicasetRoute, RoutingSnapshot};
 use model::{Code, Error, ReplicasetName, Result, TableId};
 use sql::cluster::QueryReads;
@@ -65,15 +65,14 @@ pub(super) enum Place {
     Here(TableId),
 }
 
-fn target_of(routes: &RoutingSnapshot, place: &Place) -> Option<Rc<ReplicasetRoute>> {
-    let is_there = |target: &&Rc<ReplicasetRoute>| match place {
-        Place::Master(replicaset) => target.replicaset == *replicaset,
-        Place::Here(table) => {
-            matches!(target.master, Some(MasterRoute::Local))
-                && routes.table_by_id(*table).is_ok_and(|it| it.tier.is_some())
+fn target_of(routes: &RoutingSnapshot, place: &Place) -> Result<Option<Rc<ReplicasetRoute>>> {
+    match place {
+        Place::Master(replicaset) => routes.replicaset(replicaset).map(Some),
+        Place::Here(table) if routes.table_by_id(*table).is_ok_and(|it| it.tier.is_some()) => {
+            Ok(routes.replicasets().find(|target| matches!(target.master, Some(MasterRoute::Local))).cloned())
         }
-    };
-    routes.replicasets().find(is_there).cloned()
+        Place::Here(_) => Ok(None),
+    }
 }
 
 impl ClusterAdapter {
@@ -86,6 +85,14 @@ impl ClusterAdapter {
     pub(super) fn has_shared_snapshot(&self) -> bool {
         self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner).is_some()
             && self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// The owners of buckets that the next query must be planned for, if its snapshot exists already.
+    pub(super) fn snapshot_owners(&self) -> Option<BucketOwners> {
+        if !self.has_shared_snapshot() {
+            return self.bucket_owners.clone();
+        }
+        Some(self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.0.as_ref()?.owners.clone())
     }
 
     pub(super) async fn pin_snapshot(&self, mut reads: QueryReads, deadline: Instant) -> Result<()> {
@@ -118,7 +125,7 @@ impl ClusterAdapter {
         let (statement, own) = (self.statement, self.fragment_context);
         move || {
             let Some(statement) = statement else { return Ok(own) };
-            let target = target_of(&router::get()?.snapshot(), &place);
+            let target = target_of(&router::get()?.snapshot(), &place)?;
             let context = statement.statement()?.read_context(target.as_deref(), snapshot, Deadline::after_ms(COPY_MS));
             context.map_err(|failure| failure.error().clone())
         }

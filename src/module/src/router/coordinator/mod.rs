@@ -18,11 +18,13 @@ mod probes;
 pub mod registry;
 mod requests;
 mod snapshot;
+mod snapshot_routes;
 mod staging;
 
 pub use locking::await_turn;
 pub use requests::{Site, WorkOptions};
 pub use snapshot::StatementSnapshot;
+pub use snapshot_routes::BucketOwners;
 
 use crate::host::{Deadline, clock, logical_clock};
 use crate::node::{self, propose};
@@ -32,7 +34,7 @@ use model::access::ADMIN;
 use model::{
     Code, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, TransactionModes, sqlstate,
 };
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -61,6 +63,7 @@ pub struct Transaction {
     members: RefCell<BTreeMap<InstanceName, Member>>,
     /// The snapshot of the whole transaction, once it is taken.
     snapshot: Cell<Option<SnapshotRef>>,
+    snapshot_routes: OnceCell<snapshot_routes::SnapshotRoutes>,
     snapshots_taken: Cell<u32>,
     /// The snapshot that a backup reads.
     exported: Cell<Option<SnapshotRef>>,
@@ -127,6 +130,7 @@ impl Transaction {
             state: Cell::new("active"),
             members: RefCell::default(),
             snapshot: Cell::new(None),
+            snapshot_routes: OnceCell::new(),
             snapshots_taken: Cell::new(0),
             exported: Cell::new(None),
             has_run_statement: Cell::new(false),

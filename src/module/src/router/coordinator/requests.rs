@@ -33,7 +33,7 @@ pub struct WorkOptions {
 }
 
 impl Member {
-    fn is_known_there(&self) -> bool {
+    pub(super) fn is_known_there(&self) -> bool {
         self.holdings != Holdings::default()
     }
 }

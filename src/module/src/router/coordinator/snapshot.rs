@@ -3,24 +3,30 @@
 //! The instances are *pinned* first: each starts to keep old versions, and answers with its clock. The snapshot's
 //! timestamp is the largest answer, so it includes every commit that was acknowledged before.
 
-use super::{Site, Statement, Transaction};
+use super::snapshot_routes::{BucketOwners, SnapshotRoutes};
+use super::{Member, Site, Statement, Transaction};
 use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, fiber, logical_clock};
-use crate::router::{self, ReplicasetRoute};
+use crate::node;
+use crate::router::{self, MasterRoute, ReplicasetRoute};
 use crate::storage::transactions::messages::{self, TARGETS_MAX};
+use catalog::{Instance, State};
 use crud::retry::AttemptFailure;
 use model::{Code, Error, InstanceName, Result, TableId, Timestamp, TransactionId};
-use std::rc::Rc;
+use transactions::drain;
 use transactions::protocol::{Context, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
 
 const UNPIN_MS: u64 = 1_000;
 /// How long a transaction's snapshot waits for a master before it leaves it out.
 const PIN_MS: u64 = 3_000;
+/// How long this instance may take to apply the Raft entries that a transaction's snapshot includes.
+const CATCH_UP_MS: u64 = 1_000;
 
 /// The snapshot of one statement. Dropping it ends it.
 pub struct StatementSnapshot {
     id: TransactionId,
     pub reference: SnapshotRef,
+    pub owners: BucketOwners,
     pinned: Vec<InstanceName>,
 }
 
@@ -43,6 +49,20 @@ fn pin(name: &InstanceName, request: Request, deadline: Deadline) -> PinResult {
     }
 }
 
+fn refusal_code(answer: &PinResult) -> Option<Code> {
+    if let Err(AttemptFailure::Refused(error, _)) = answer { Some(error.code) } else { None }
+}
+
+/// Whether a replicaset is between the two masters of a planned change.
+fn is_switching_over(state: &State, target: &ReplicasetRoute) -> bool {
+    let deposed = state.topology.replicasets.get(&target.replicaset).and_then(|it| it.deposed.as_ref());
+    deposed.and_then(|name| state.topology.instances.get(name)).is_some_and(Instance::is_online)
+}
+
+fn timeout_error() -> Error {
+    Error::new(Code::Timeout, "timed out taking the transaction's snapshot")
+}
+
 impl Transaction {
     pub fn has_snapshot(&self) -> bool {
         self.snapshot.get().is_some()
@@ -58,7 +78,7 @@ impl Statement {
         (number, tables, is_partial): (u32, Option<Vec<TableId>>, bool),
         deadline: Deadline,
     ) -> Result<Vec<(InstanceName, PinResult)>> {
-        let me = &crate::node::get()?.me.name;
+        let me = &node::get()?.me.name;
         let mut members: Vec<(InstanceName, Request)> = Vec::new();
         for (name, member) in sites.iter().filter_map(|site| self.member_at(*site).ok()) {
             if members.iter().all(|(known, _)| *known != name) {
@@ -88,11 +108,11 @@ impl Statement {
     ) -> Result<StatementSnapshot> {
         let transaction = &self.transaction;
         transaction.snapshots_taken.update(|count| count + 1);
-        let number = transaction.snapshots_taken.get();
+        let (number, owners) = (transaction.snapshots_taken.get(), BucketOwners::of(&node::get()?.state()));
         let answers = self.pin_all(sites, (number, Some(tables), false), deadline)?;
         let at = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).max().copied().unwrap_or_default();
         let pinned = answers.iter().map(|(name, _)| name.clone()).collect();
-        let snapshot = StatementSnapshot { id: transaction.id, reference: SnapshotRef { number, at }, pinned };
+        let snapshot = StatementSnapshot { id: transaction.id, reference: SnapshotRef { number, at }, owners, pinned };
         for (_, answer) in answers {
             match answer {
                 Err(AttemptFailure::Refused(error, _)) => return Err(self.classify(error).error().clone()),
@@ -115,52 +135,79 @@ impl Statement {
     /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
-        let (router, me, refusals_end) = (router::get()?, &crate::node::get()?.me.name, Deadline::after_ms(PIN_MS));
-        let all_targets = || router.snapshot().replicasets().cloned().collect::<Vec<Rc<ReplicasetRoute>>>();
-        let (mut targets, mut is_partial, mut attempts) = (all_targets(), false, 0);
+        let (node, transaction) = (node::get()?, &self.transaction);
         while !deadline.has_passed() {
-            let is_left_out = self.transaction.members.borrow().get(me).is_some_and(|member| member.is_left_out);
-            let sites: Vec<Site<'_>> =
-                targets.iter().map(|target| Some(&**target)).chain((!is_left_out).then_some(None)).collect();
+            let owners = BucketOwners::of(&node.state());
+            let Some(snapshot) = self.deliver_timestamp(self.pin_masters(deadline)?)? else { continue };
+            node.raft.wait_applied(snapshot.at.index, deadline.min(Deadline::after_ms(CATCH_UP_MS)));
+            // A move that has ended meanwhile may be on either side of the snapshot.
+            if !owners.are_current(&node.state()) {
+                continue;
+            }
+            transaction.snapshot.set(Some(snapshot));
+            _ = transaction.snapshot_routes.set(SnapshotRoutes::new(owners));
+            let is_ordered = || super::locking::owner_of_value(&[]).is_none_or(|owner| self.has_pinned(&owner));
+            transaction.global_rows.is_unordered.set(transaction.is_serializable() && !is_ordered());
+            return self.check();
+        }
+        Err(timeout_error())
+    }
+
+    fn has_pinned(&self, target: &ReplicasetRoute) -> bool {
+        let is_there = |it: &Member| !it.is_left_out && it.replicaset.as_ref() == Some(&target.replicaset);
+        self.transaction.members.borrow().values().any(is_there)
+    }
+
+    /// Pins the transaction's snapshot on this instance and on the masters, and leaves out those that do not serve.
+    fn pin_masters(&self, deadline: Deadline) -> Result<Vec<(InstanceName, PinResult)>> {
+        let (router, node, members) = (router::get()?, node::get()?, &self.transaction.members);
+        let (mut refusals_end, mut is_partial, mut attempts) = (Deadline::after_ms(PIN_MS), false, 0);
+        while !deadline.has_passed() {
+            // A master of an earlier attempt may be a replica by now.
+            for member in members.borrow_mut().values_mut().filter(|it| !it.is_known_there()) {
+                member.replicaset = None;
+            }
+            let (routes, state) = (router.snapshot(), node.state());
+            let is_left_out = |site: &Site<'_>| {
+                let name = match site.and_then(|target| target.master.as_ref()) {
+                    Some(MasterRoute::Remote(_, name)) => name,
+                    _ => &node.me.name,
+                };
+                members.borrow().get(name).is_some_and(|member| member.is_left_out)
+            };
+            let sites = routes.replicasets().map(|target| Some(&**target)).chain([None]);
+            let sites: Vec<Site<'_>> = sites.filter(|site| !is_left_out(site)).collect();
             let until = deadline.min(Deadline::after_ms(PIN_MS));
             let answers = self.pin_all(&sites, (TRANSACTION_SNAPSHOT, None, is_partial), until)?;
             answers.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = true));
             // A master that refuses is about to renew its lease, or to be replaced.
-            let is_refused = answers.iter().any(|(_, answer)| matches!(answer, Err(AttemptFailure::Refused(..))));
+            let refusals = || answers.iter().filter_map(|(_, answer)| refusal_code(answer));
+            if refusals().any(|code| code == drain::REFUSAL) {
+                refusals_end = Deadline::after_ms(PIN_MS);
+            }
+            let is_refused =
+                refusals().next().is_some() || routes.replicasets().any(|it| is_switching_over(&state, it));
             attempts += 1;
-            if is_refused && !is_partial && router.pause_before_restart(attempts, refusals_end.min(deadline)) {
-                targets = all_targets();
+            if is_refused
+                && (router.pause_before_restart(attempts, refusals_end.min(deadline)) || deadline.has_passed())
+            {
                 continue;
             }
             for (name, answer) in &answers {
                 self.change_member(name, |member| member.is_left_out = answer.is_err());
             }
-            let (count, members) = (targets.len(), self.transaction.members.borrow().clone());
-            let pinned =
-                || answers.iter().filter(|(_, answer)| answer.is_ok()).filter_map(|(name, _)| members.get(name));
-            targets.retain(|target| pinned().any(|member| member.replicaset.as_ref() == Some(&target.replicaset)));
+            if is_partial || routes.replicasets().all(|target| self.has_pinned(target)) {
+                return Ok(answers);
+            }
             // The others must now wait for their prepared transactions, whose home may be one that has not answered.
-            if targets.len() < count && !std::mem::replace(&mut is_partial, true) {
-                continue;
-            }
-            if self.deliver_timestamp(answers)? {
-                let is_pinned = |owner: Rc<ReplicasetRoute>| {
-                    let is_there =
-                        |it: &super::Member| !it.is_left_out && it.replicaset.as_ref() == Some(&owner.replicaset);
-                    self.transaction.members.borrow().values().any(is_there)
-                };
-                let is_unordered =
-                    self.transaction.is_serializable() && !super::locking::owner_of_value(&[]).is_none_or(is_pinned);
-                self.transaction.global_rows.is_unordered.set(is_unordered);
-                return self.check();
-            }
+            is_partial = true;
         }
-        Err(Error::new(Code::Timeout, "timed out taking the transaction's snapshot"))
+        Err(timeout_error())
     }
 
-    /// Fixes the timestamp of the transaction's snapshot. Returns false if a master wants it to be taken again.
-    fn deliver_timestamp(&self, answers: Vec<(InstanceName, PinResult)>) -> Result<bool> {
-        let (id, me) = (self.transaction.id, &crate::node::get()?.me.name);
+    /// Fixes the timestamp of the transaction's snapshot. Returns None if a master wants it to be taken again.
+    fn deliver_timestamp(&self, answers: Vec<(InstanceName, PinResult)>) -> Result<Option<SnapshotRef>> {
+        let (id, me) = (self.transaction.id, &node::get()?.me.name);
         let pinned: Vec<_> = answers.into_iter().filter_map(|(name, answer)| Some((name, answer.ok()?))).collect();
         let at = pinned.iter().map(|(_, at)| *at).max().unwrap_or_else(logical_clock::now);
         let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at };
@@ -170,13 +217,12 @@ impl Statement {
         let requests = behind.iter().map(|name| (name.clone(), Request::SetTimestamp { id, snapshot })).collect();
         let delivered = messages::ask_all(requests, Deadline::after_ms(PIN_MS))?;
         if delivered.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code == Code::NotReady)) {
-            return Ok(false);
+            return Ok(None);
         }
         for (name, _) in behind.iter().zip(delivered).filter(|(_, answer)| answer.is_err()) {
             self.change_member(name, |member| member.is_left_out = true);
         }
-        self.transaction.snapshot.set(Some(snapshot));
-        Ok(true)
+        Ok(Some(snapshot))
     }
 
     /// Returns what a fragment of a query needs to read at a site; None if it reads the newest committed rows.

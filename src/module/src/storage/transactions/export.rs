@@ -146,6 +146,7 @@ impl Export {
     ) -> Result<Self> {
         buckets.iter().try_for_each(|range| storage.guard.borrow().check_no_missing_data(*range))?;
         let kept_buckets = (!buckets.is_empty()).then(|| storage.begin_scan(&buckets)).transpose()?;
+        pinned.has_opened_all_scans.set(true);
         let (view, served) = (&pinned.rows.view, storage.served_tables());
         let memory_bytes = node::get()?.config.memtx_memory_bytes as usize;
         view.borrow_mut().read_once(read_view::BYTES_MAX.max(memory_bytes / MEMORY_DIVISOR));

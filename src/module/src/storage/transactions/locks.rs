@@ -345,17 +345,12 @@ pub fn check_restored() -> Result<()> {
 }
 
 /// Waits until no transaction has locks in these buckets, or could still decide a commit if they are the last ones
-/// here. With `aborts`, it first ends those that are not prepared.
+/// here.
 ///
 /// Errors: `Timeout`; `NotReady` on a new master that has not yet restored the locks of prepared transactions.
-pub fn await_unlocked(buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
+pub fn await_unlocked(buckets: BucketRange, deadline: Deadline) -> Result<()> {
     check_restored()?;
     let Some(all) = existing() else { return Ok(()) };
-    if aborts {
-        let holders =
-            all.participants.borrow().locks.in_buckets(buckets).flat_map(|it| &it.holders).map(|(id, _)| *id).collect();
-        all.abort_unprepared(holders);
-    }
     // A replicaset without buckets may be expelled, and then nobody could tell the outcome of its transactions.
     let are_last = storage::get()?.guard.borrow().are_all_readable(&[buckets]);
     let is_free = || all.participants.borrow().locks.in_buckets(buckets).next().is_none();

@@ -7,6 +7,8 @@ pub mod commit;
 pub mod deadlocks;
 pub mod definitions;
 mod delivery;
+pub mod draining;
+pub mod evictions;
 pub mod export;
 pub mod history;
 pub mod listing;
@@ -27,15 +29,13 @@ use foldhash::HashMap;
 use model::{Code, Error, Result, TransactionId};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use transactions::commit::Holdings;
 use transactions::protocol::{Context, Request, Response};
 use transactions::{Participant, Participants, Phase};
 
 /// The number of rows or locks that are handled between two yields.
 const ROWS_PER_SLICE: BatchSize = BatchSize(1_024);
-/// How long a master that has let its transactions end waits to be deposed.
-const SWITCHOVER_MS: u64 = 500;
 
 /// The transactions that this instance takes part in. There is one per process, on the tx thread.
 pub struct Transactions {
@@ -49,8 +49,8 @@ pub struct Transactions {
     deliveries: delivery::Deliveries,
     /// Grows whenever all transactions are forgotten, so that a fiber that has waited can tell.
     epoch: Cell<u64>,
-    /// Until then no transaction gets its first lock here, because this master is about to be replaced.
-    draining_until: Cell<Deadline>,
+    drain: RefCell<Option<draining::RunningDrain>>,
+    evictions: RefCell<Vec<Weak<evictions::Eviction>>>,
     /// Fires when a transaction ends or changes its phase.
     changed: Event,
     maintenance: WorkSignal,
@@ -82,10 +82,11 @@ pub fn get() -> Result<&'static Transactions> {
         tracked: RefCell::default(),
         aborted: RefCell::default(),
         waits: locks::Waits::new()?,
-        snapshots: snapshots::Snapshots::default(),
+        snapshots: snapshots::Snapshots::new()?,
         deliveries: delivery::Deliveries::default(),
         epoch: Cell::new(0),
-        draining_until: Cell::new(Deadline::after_ms(0)),
+        drain: RefCell::default(),
+        evictions: RefCell::default(),
         changed: Event::new()?,
         maintenance: WorkSignal::new()?,
     }));
@@ -295,13 +296,15 @@ impl Transactions {
         }
     }
 
-    /// Lets the transactions with locks end before a switchover, and keeps others from taking locks meanwhile.
-    ///
-    /// Errors: `Timeout`.
-    fn drain(&self, deadline: Deadline) -> Result<()> {
-        self.draining_until.set(Deadline::after_ms((deadline.left_s() * 1e3) as u64 + SWITCHOVER_MS));
-        let is_free = || self.participants.borrow().locks.is_empty().then_some(());
-        self.changed.wait_until(deadline, "transactions with locks", is_free)
+    /// Prepares for the locks that a new master restores. Snapshots and intents of global tables stay valid.
+    fn reset_for_restore(&self) {
+        self.drain.take();
+        if !self.participants.borrow().locks.is_empty()
+            || self.participants.borrow().has_commits()
+            || !self.deliveries.is_empty()
+        {
+            self.reset();
+        }
     }
 
     /// Forgets all transactions, because this instance has become or stopped being the master.
@@ -313,7 +316,7 @@ impl Transactions {
             self.snapshots.unpin(id, 0..=u32::MAX);
         }
         self.tracked.take();
-        self.draining_until.set(Deadline::after_ms(0));
+        self.drain.take();
         self.deliveries.reset(BTreeMap::new());
         self.changed.notify_all();
     }
@@ -333,7 +336,7 @@ pub fn on_catalog_change(state: &catalog::State, has_lost_mastership: bool) {
     if has_lost_mastership {
         all.reset();
     }
-    all.snapshots.on_buckets_changed();
+    all.snapshots.on_buckets_changed(state.index);
     all.on_masters_changed(state);
 }
 

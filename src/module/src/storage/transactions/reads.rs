@@ -10,7 +10,7 @@ use crud::ordered_key::{AFTER_ALL, KeyFormat};
 use crud::overlay::{MergeCursor, SharedOverlay, Version, seek_position};
 use crud::read_view::ReadView;
 use crud::scan::{Direction, IndexCursor};
-use model::{Engine, Result, TableId, Timestamp, TransactionId, Validity};
+use model::{Code, Engine, Error, Result, TableId, Timestamp, TransactionId, Validity};
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -78,6 +78,12 @@ impl Visibility {
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.is_latest() && existing().is_none_or(|all| !all.participants.borrow().has_commits())
+    }
+
+    /// Whether a read goes on after this refusal by the bucket guard. A snapshot keeps the buckets that move away, and
+    /// `old_versions` checks that it has them.
+    pub fn overrides(&self, refusal: &Error) -> bool {
+        refusal.code == Code::WrongBucket && self.snapshot.is_some()
     }
 
     pub fn read_view(&self) -> Option<&Rc<RefCell<ReadView>>> {

@@ -73,7 +73,7 @@ pub(super) fn require_restore() {
 
 fn restore_records() -> Result<()> {
     use crate::local::notes::DECISIONS_SPACE;
-    super::existing().into_iter().for_each(Transactions::reset);
+    super::existing().into_iter().for_each(Transactions::reset_for_restore);
     // Data of an older format gets the spaces only when this instance can write.
     if !storage::spaces::has_index(DECISIONS_SPACE.0, 0)? {
         return Ok(());

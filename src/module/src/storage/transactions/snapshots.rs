@@ -6,7 +6,8 @@
 use super::Transactions;
 use super::export::NextChunk;
 use super::history::{self, Coverage, SnapshotView};
-use crate::host::{Deadline, logical_clock};
+use crate::host::{Deadline, Event, logical_clock};
+use crate::node::raft::applied::applied_index;
 use crate::storage::{self, TableSet, watching};
 use crud::Layout;
 use crud::overlay::SharedOverlay;
@@ -19,16 +20,19 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
+use transactions::drain::Resource;
 use transactions::intents::serialization_error;
 use transactions::participant::{Horizon, ReadScope, lost_error};
 use transactions::protocol::{Context, SnapshotRef, TRANSACTION_SNAPSHOT};
+use transactions::snapshot_buckets::SnapshotBuckets;
 
 /// How long a table keeps its trigger after its last use, so that it is not set again for each transaction.
 const LINGER_MS: u64 = 2_000;
 /// How long a snapshot that lacks a replicaset waits for prepared transactions.
 const IN_DOUBT_MS: u64 = 500;
+/// How long a master with moves may take to apply the Raft entries that a snapshot includes.
+const CATCH_UP_MS: u64 = 1_000;
 
-#[derive(Default)]
 pub(super) struct Snapshots {
     pinned: RefCell<BTreeMap<(TransactionId, u32), Rc<PinnedSnapshot>>>,
     /// The readable buckets, until they may have changed.
@@ -39,15 +43,17 @@ pub(super) struct Snapshots {
     watched_set: RefCell<Weak<TableSet>>,
     /// The timestamp of the last commit here that the Raft log has decided.
     pub last_raft_commit: Cell<Timestamp>,
+    /// Fires when the catalog changes, and when a snapshot of moved buckets ends.
+    changed: Event,
 }
 
 pub struct PinnedSnapshot {
     pub(super) rows: Rc<SnapshotView>,
     is_serializable: bool,
     is_of_transaction: bool,
-    /// The buckets that have been here ever since the pin.
-    buckets: RefCell<Rc<[BucketRange]>>,
-    has_lost_buckets: Cell<bool>,
+    buckets: RefCell<SnapshotBuckets>,
+    /// Whether it has opened all the scans that it will run. These keep the rows that they need.
+    pub(super) has_opened_all_scans: Cell<bool>,
     /// The scans of a backup, between two of its requests.
     pub(super) export: RefCell<Option<NextChunk>>,
 }
@@ -74,9 +80,8 @@ impl PinnedSnapshot {
         })?;
         let versions = versions.filter(|versions| versions.borrow().layout().table.version == table.version);
         let changed = || self.unusable(&format!("table \"{}\" was changed after the snapshot was taken", table.name));
-        let own = self.buckets.borrow();
-        let is_here = |range: &BucketRange| own.iter().any(|own| own.first <= range.first && range.last <= own.last);
-        if layout.is_sharded() && !buckets.iter().all(is_here) {
+        let (own, at) = (self.buckets.borrow(), self.rows.view.borrow().timestamp());
+        if layout.is_sharded() && !buckets.iter().all(|range| own.has_rows(*range, at)) {
             return Err(self.unusable(&format!("rows of table \"{}\" moved after the snapshot was taken", table.name)));
         }
         versions.ok_or_else(changed)
@@ -84,30 +89,31 @@ impl PinnedSnapshot {
 
     /// Errors: `Conflict` when rows that were read here may have been changed elsewhere.
     pub(super) fn check_no_buckets_lost(&self) -> Result<()> {
-        if self.has_lost_buckets.get() { Err(self.unusable("rows moved after the snapshot was taken")) } else { Ok(()) }
+        if self.buckets.borrow().has_departures() {
+            Err(self.unusable("rows moved after the snapshot was taken"))
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl Snapshots {
+    pub fn new() -> Result<Self> {
+        let (pinned, readable, watched, watched_set, last_raft_commit) = Default::default();
+        Ok(Self { pinned, readable, watched, watched_set, last_raft_commit, changed: Event::new()? })
+    }
+
     fn readable(&self) -> Rc<[BucketRange]> {
         let find = || storage::get().map(|storage| storage.guard.borrow().readable()).unwrap_or_default().into();
         Rc::clone(self.readable.borrow_mut().get_or_insert_with(find))
     }
 
-    pub fn on_buckets_changed(&self) {
+    /// Called while the entries up to `index` are being applied. Any of them may have changed an owner.
+    pub fn on_buckets_changed(&self, index: u64) {
         self.readable.take();
-        for snapshot in self.pinned.borrow().values() {
-            let (before, now) = (Rc::clone(&snapshot.buckets.borrow()), self.readable());
-            let common = |own: &BucketRange| {
-                let overlapping = now.iter().filter(|range| range.overlaps(*own));
-                overlapping
-                    .map(|it| BucketRange::new(it.first.max(own.first), it.last.min(own.last)))
-                    .collect::<Vec<_>>()
-            };
-            let kept: Rc<[BucketRange]> = before.iter().flat_map(common).collect();
-            snapshot.has_lost_buckets.update(|has_lost| has_lost || kept != before);
-            snapshot.buckets.replace(kept);
-        }
+        let last_index = applied_index().min(index.saturating_sub(1));
+        self.pinned.borrow().values().for_each(|it| it.buckets.borrow_mut().set_owned(&self.readable(), last_index));
+        self.changed.notify_all();
     }
 
     pub fn find(&self, id: TransactionId, number: u32) -> Option<Rc<PinnedSnapshot>> {
@@ -124,6 +130,9 @@ impl Snapshots {
             pinned.range(keys.clone()).next().map(|(key, _)| *key).and_then(|key| pinned.remove_entry(&key))
         {
             snapshot.rows.end(lost_error());
+            if snapshot.buckets.borrow().has_departures() {
+                self.changed.notify_all();
+            }
         }
     }
 
@@ -169,6 +178,27 @@ impl Snapshots {
     }
 }
 
+/// Waits a while to learn which of this master's moves had ended at a timestamp. A master that lags for longer serves
+/// the snapshot without those buckets.
+fn await_ended_moves(at: Timestamp, deadline: Deadline) -> Result<()> {
+    if storage::get()?.has_unserved_rows.get() {
+        _ = super::await_applied(at, deadline.min(Deadline::after_ms(CATCH_UP_MS)));
+    }
+    Ok(())
+}
+
+/// Waits for the snapshots that may read the rows of buckets that have moved away. Those that remain at the deadline,
+/// or once `is_urgent` holds, lose these rows.
+pub fn await_readers_of(moved: BucketRange, deadline: Deadline, is_urgent: impl Fn() -> bool) {
+    let Some(all) = super::existing() else { return };
+    let pinned = &all.snapshots.pinned;
+    let is_reader =
+        |it: &Rc<PinnedSnapshot>| !it.has_opened_all_scans.get() && it.buckets.borrow().needs_rows_of(moved);
+    let is_over = || (is_urgent() || !pinned.borrow().values().any(is_reader)).then_some(());
+    _ = all.snapshots.changed.wait_until(deadline, "snapshots of buckets that moved", is_over);
+    pinned.borrow().values().for_each(|it| it.buckets.borrow_mut().forget_rows_of(moved));
+}
+
 impl Transactions {
     /// Starts a snapshot, and returns a timestamp above every commit that was acknowledged before.
     pub(super) fn pin(
@@ -178,7 +208,11 @@ impl Transactions {
         (as_master, is_partial): (bool, bool),
         deadline: Deadline,
     ) -> Result<Timestamp> {
+        // An earlier attempt at the same snapshot must not count as something that the transaction holds.
+        self.snapshots.unpin(context.id, number..=number);
+        self.check_admitted(context.id, Resource::Snapshots)?;
         let (_request, storage) = (self.enter(context)?, storage::get()?);
+        await_ended_moves(logical_clock::now(), deadline)?;
         // The home of a prepared transaction may have acknowledged it with a timestamp that is not known here yet. A
         // snapshot of all tables asks all masters, so it asks that home too, unless it is partial.
         let arrival = Horizon::Latest(logical_clock::now());
@@ -203,9 +237,10 @@ impl Transactions {
         let undecided = || Error::new(Code::Conflict, "a commit to a table was in doubt when the snapshot was taken");
         in_doubt.into_iter().for_each(|table| view.invalidate_table(table, undecided()));
         let rows = SnapshotView::begin(view, coverage, is_serializable);
-        let buckets = RefCell::new(if is_master { self.snapshots.readable() } else { Rc::from([]) });
-        let (has_lost_buckets, export) = Default::default();
-        let snapshot = PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_lost_buckets, export };
+        let buckets = SnapshotBuckets::new(if is_master { self.snapshots.readable() } else { Rc::from([]) }).into();
+        let (has_opened_all_scans, export) = Default::default();
+        let snapshot =
+            PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_opened_all_scans, export };
         self.snapshots.unpin(context.id, number..=number);
         self.snapshots.pinned.borrow_mut().insert((context.id, number), Rc::new(snapshot));
         Ok(logical_clock::now())
@@ -235,11 +270,15 @@ impl Transactions {
     ///
     /// Errors: `NotReady` when the snapshot must be taken again; as `snapshot`.
     pub(super) fn set_timestamp(&self, id: TransactionId, snapshot: SnapshotRef) -> Result<()> {
-        let is_serializable = self.snapshot(id, snapshot)?.is_serializable;
+        let pinned = self.snapshot(id, snapshot)?;
         let is_between =
             self.raft_commit_from(snapshot.at).is_some() || self.snapshots.last_raft_commit.get() > snapshot.at;
-        if is_serializable && is_between {
+        if pinned.is_serializable && is_between {
             return Err(Error::new(Code::NotReady, "a transaction that changes global tables is committing"));
+        }
+        await_ended_moves(snapshot.at, Deadline::NEVER)?;
+        if !pinned.buckets.borrow().is_complete(snapshot.at) {
+            return Err(Error::new(Code::NotReady, "buckets have moved while the snapshot was taken"));
         }
         Ok(())
     }

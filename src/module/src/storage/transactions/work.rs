@@ -20,6 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use transactions::drain::Resource;
 use transactions::intents::{Attempt, CommittedRows, Interruption, RowEvent};
 use transactions::locks::LockName;
 use transactions::protocol::{ChangedRow, Context, LockPolicy, RowLocks, TRANSACTION_SNAPSHOT, Work, WorkResult};
@@ -89,7 +90,8 @@ impl CommittedRows for BoxRows<'_> {
 
     fn check_lockable(&self, bucket: BucketId) -> Result<()> {
         let guard = self.storage.guard.borrow();
-        if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }
+        if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }?;
+        self.all.check_not_evicted(self.context.id, bucket)
     }
 
     fn bucket_here(&self, table: TableId, sharding_key: &[&[u8]]) -> Option<BucketId> {
@@ -97,10 +99,13 @@ impl CommittedRows for BoxRows<'_> {
         writer.bucket_of_stored_values(sharding_key).ok().filter(|bucket| self.check_lockable(*bucket).is_ok())
     }
 
-    fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>> {
-        let is_of_transaction = self.context.snapshot.is_some_and(|it| it.number == TRANSACTION_SNAPSHOT);
+    fn has_snapshot(&self, layout: &Layout) -> bool {
         // The rows of new tasks are the only ones that a transaction writes to an internal table.
-        if is_of_transaction && !layout.table.is_internal() {
+        self.context.snapshot.is_some_and(|it| it.number == TRANSACTION_SNAPSHOT) && !layout.table.is_internal()
+    }
+
+    fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>> {
+        if self.has_snapshot(layout) {
             self.visibility.old_versions(layout, &[BucketRange::new(bucket, bucket)])
         } else {
             Ok(None)
@@ -143,8 +148,8 @@ impl Transactions {
         commits: bool,
         deadline: Deadline,
     ) -> Result<WorkResult> {
-        if !commits && !self.draining_until.get().has_passed() && !self.holdings(context.id).has_locks {
-            return Err(Error::new(Code::NotReady, "the replicaset is changing its master"));
+        if !commits {
+            self.check_admitted(context.id, Resource::Locks)?;
         }
         loop {
             let _request = self.enter(context)?;

@@ -1,0 +1,80 @@
+//! Sends the reads of a snapshot to the replicasets that owned their buckets when it was taken.
+//!
+//! The source of a move keeps the rows for such snapshots. Writes and locks always go to the present owner, which lacks
+//! the snapshot's version of a moved row, and so reports a serialization failure.
+
+use super::{Statement, Transaction};
+use crate::node;
+use crate::router::{self, RoutingSnapshot};
+use catalog::op::FORMAT_12;
+use catalog::{Placement, Shared, State};
+use model::Result;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// The owners of all buckets at the time of a snapshot.
+#[derive(Clone)]
+pub struct BucketOwners(Shared<Placement>);
+
+impl BucketOwners {
+    pub fn of(state: &State) -> Self {
+        Self(state.placement.clone())
+    }
+
+    pub fn are_current(&self, state: &State) -> bool {
+        self.0.version == state.placement.version
+    }
+
+    /// Returns the catalog with these owners in place of the present ones; None if it is to be used as it is.
+    pub fn applied_to(&self, state: &State) -> Option<State> {
+        // Older builds do not keep moved rows.
+        if self.are_current(state) || state.format < FORMAT_12 {
+            return None;
+        }
+        let mut earlier = Placement::clone(&state.placement);
+        for (tier, entry) in &mut earlier.maps {
+            let Some(old) = self.0.maps.get(tier).filter(|old| old.map.buckets() == entry.map.buckets()) else {
+                continue;
+            };
+            // A replicaset that has deleted its last rows may be gone, and a read would wait for its master.
+            if old.map.ranges().iter().all(|range| state.needs_replicaset(&range.replicaset)) {
+                entry.clone_from(old);
+            }
+        }
+        Some(State { placement: Shared::new(earlier), ..state.clone() })
+    }
+}
+
+pub(super) struct SnapshotRoutes {
+    owners: BucketOwners,
+    /// The routes to them, for one version of the catalog.
+    cached: RefCell<Option<Rc<RoutingSnapshot>>>,
+}
+
+impl SnapshotRoutes {
+    pub fn new(owners: BucketOwners) -> Self {
+        Self { owners, cached: RefCell::default() }
+    }
+}
+
+impl Transaction {
+    /// The owners of buckets in the snapshot of the whole transaction, if it has one.
+    pub fn bucket_owners(&self) -> Option<BucketOwners> {
+        self.snapshot_routes.get().map(|it| it.owners.clone())
+    }
+}
+
+impl Statement {
+    /// Returns the routes for reads that take no locks.
+    pub fn read_routes(&self) -> Result<Rc<RoutingSnapshot>> {
+        let present = router::get()?.snapshot();
+        let Some(SnapshotRoutes { owners, cached }) = self.transaction.snapshot_routes.get() else {
+            return Ok(present);
+        };
+        if let Some(routes) = cached.borrow().as_ref().filter(|routes| routes.version == present.version) {
+            return Ok(Rc::clone(routes));
+        }
+        let Some(state) = owners.applied_to(&node::get()?.state()) else { return Ok(present) };
+        Ok(Rc::clone(cached.borrow_mut().insert(Rc::new(present.rebuilt_for(&state)?))))
+    }
+}

@@ -1,0 +1,89 @@
+//! Lets the transactions of this master end before it is replaced, by the rules of `transactions::drain`.
+//!
+//! The governor repeats its request until the drain is complete, and then deposes the master. If the requests stop and
+//! nothing follows, the master admits all transactions again.
+
+use super::{Transactions, deadlocks};
+use crate::host::{Deadline, clock};
+use crate::node;
+use catalog::{Setting, State};
+use model::{Error, Result, TransactionId};
+use std::collections::BTreeSet;
+use transactions::commit::Holdings;
+use transactions::drain::{Drain, Holders, REFUSAL, Resource};
+
+/// How long a drain outlasts the last request for it.
+const LEASE_MS: u64 = 2_000;
+
+pub(super) struct RunningDrain {
+    rules: Drain,
+    expires_at: Deadline,
+    /// Whether it has refused a transaction since it last looked for blockers.
+    has_refused: bool,
+}
+
+/// How long a planned operation waits for one transaction.
+pub fn timeout_ms(state: &State) -> u64 {
+    state.settings.integer_as_usize(Setting::DrainTimeoutMs) as u64
+}
+
+/// How long both stages of a drain may take.
+pub fn duration_ms_max(state: &State) -> u64 {
+    2 * timeout_ms(state)
+}
+
+fn now_ms() -> u64 {
+    (clock::now_s() * 1e3) as u64
+}
+
+impl Holders for Transactions {
+    fn all(&self) -> BTreeSet<TransactionId> {
+        self.participants.borrow().iter().map(|(id, _)| id).filter(|id| self.holds_anything(*id)).collect()
+    }
+
+    fn holds_anything(&self, id: TransactionId) -> bool {
+        let is_running = self.tracked.borrow().get(&id).is_some_and(|tracked| tracked.requests > 0);
+        is_running || self.holdings(id) != Holdings::default() || self.has_snapshot(id)
+    }
+
+    fn has_snapshot(&self, id: TransactionId) -> bool {
+        self.snapshots.has_any(id)
+    }
+}
+
+impl Transactions {
+    fn with_drain<T>(&self, work: impl FnOnce(&mut RunningDrain) -> T) -> Option<T> {
+        let mut drain = self.drain.borrow_mut();
+        drain.take_if(|it| it.expires_at.has_passed());
+        drain.as_mut().map(work)
+    }
+
+    /// Handles `Request::Drain`.
+    ///
+    /// Errors: `Timeout`.
+    pub(super) fn drain(&self, deadline: Deadline) -> Result<()> {
+        let expires_at = Deadline::after_ms((deadline.left_s() * 1e3) as u64 + LEASE_MS);
+        if self.with_drain(|it| it.expires_at = expires_at).is_none() {
+            let rules = Drain::begin(self, now_ms(), timeout_ms(&node::get()?.state()));
+            self.drain.replace(Some(RunningDrain { rules, expires_at, has_refused: false }));
+        }
+        if self.with_drain(|it| std::mem::take(&mut it.has_refused)) == Some(true) {
+            let waits = deadlocks::collect_waits()?;
+            self.with_drain(|it| it.rules.find_blockers(&waits));
+        }
+        let is_complete = || self.with_drain(|it| it.rules.advance(self, now_ms())).unwrap_or(true).then_some(());
+        self.changed.wait_until(deadline, "open transactions", is_complete)
+    }
+
+    /// Errors: `REFUSAL` when the transaction must wait for the next master.
+    pub(super) fn check_admitted(&self, id: TransactionId, resource: Resource) -> Result<()> {
+        let check = |drain: &mut RunningDrain| {
+            if self.holds_anything(id) || drain.rules.admit(id, resource) {
+                return Ok(());
+            }
+            drain.has_refused = true;
+            Err(Error::new(REFUSAL, "the replicaset is changing its master"))
+        };
+        self.with_drain(check).unwrap_or(Ok(()))
+    }
+}

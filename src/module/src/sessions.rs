@@ -225,6 +225,7 @@ fn open_interactive(
         return Err(Error::new(Code::LimitExceeded, format!("this instance has {TRANSACTIONS_MAX} open transactions")));
     }
     let (transaction, settings) = (Transaction::new(session.user(), true)?, session.settings());
+    transaction.record_statement(session, session.client_session().map(|it| it.identity.peer), "BEGIN");
     transaction.set_modes(modes)?;
     let statement = transaction.begin_call();
     statement.end_call(statement.open(deadline), deadline)?;

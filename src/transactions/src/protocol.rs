@@ -248,6 +248,17 @@ pub struct TransactionInfo {
     pub isolation: model::IsolationLevel,
     pub state: String,
     pub started_us: i64,
+    /// Only from format 12 on, because older builds cannot decode it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statement: Option<StatementInfo>,
+}
+
+/// The running or the latest SQL statement of a transaction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StatementInfo {
+    pub client: Option<String>,
+    pub text: String,
+    pub started_us: i64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -12,7 +12,9 @@ const ORDERS = {'Longest': 'max_ms', 'Mean': 'mean_ms', 'Total time': 'total_ms'
 const STATE_TONES = {active: 'good', aborted: 'bad', committing: 'accent'};
 
 const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT ${ROWS_MAX}`;
-const WAITS = `SELECT * FROM _pico_lock WHERE NOT granted ORDER BY transaction_id LIMIT ${ROWS_MAX}`;
+const WAITS = `SELECT l.*, t.client, t.statement, t.statement_started_at
+  FROM _pico_lock l LEFT JOIN _pico_transaction t ON t.id = l.transaction_id
+  WHERE NOT l.granted ORDER BY l.transaction_id LIMIT ${ROWS_MAX}`;
 const SESSIONS = `SELECT pid, usename, application_name, client_addr, client_port, xact_start, state_change, state,
   wait_event_type, query FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' ORDER BY xact_start LIMIT ${ROWS_MAX}`;
 // Without the filter, the console's own queries would fill the list of an idle cluster.
@@ -43,11 +45,12 @@ function transactions(rows, waits, cancel) {
   return table(rows, [
     ['Id', it => code(it.id)],
     ['User', it => it.user_name],
+    ['Client', it => it.client],
     ['Instance', it => it.coordinator],
     ['Isolation', it => it.isolation],
     ['Began', it => relative(it.started_at)],
-    ['State', it => [badge(it.state, STATE_TONES[it.state]), ' ', blockers.has(it.id) && badge('blocking', 'warn')],
-      'wide'],
+    ['State', it => [badge(it.state, STATE_TONES[it.state]), ' ', blockers.has(it.id) && badge('blocking', 'warn')]],
+    ['Last statement', it => code(it.statement), 'wide'],
     ['Action', it => button('Roll back', () => stop(it), {'aria-label': `Roll back ${it.id}`}), 'action'],
   ], {key: it => it.id, none: 'No transaction is open.'});
 }
@@ -55,11 +58,14 @@ function transactions(rows, waits, cancel) {
 function lockWaits(rows) {
   return table(rows, [
     ['Waiting', it => code(it.transaction_id)],
+    ['Client', it => it.client],
     ['Blocked by', it => code(it.blocked_by)],
     ['Table', it => it.table_name],
     ['Mode', it => it.mode],
     ['Instance', it => it.instance],
-    ['Key', it => code(it.key), 'wide'],
+    ['Key', it => code(it.key)],
+    ['Statement began', it => relative(it.statement_started_at)],
+    ['Statement', it => code(it.statement), 'wide'],
   ], {key: it => `${it.transaction_id} ${it.instance} ${it.key}`, none: 'No transaction is waiting for a lock.'});
 }
 

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console.client import Api, code_of
-from harness import wait_until
+from harness import transactions, wait_until
 from harness.http import with_http
 
 INCREMENT = "UPDATE t SET n = n + 1 WHERE id = 1"
@@ -230,3 +230,18 @@ def test_activity_shows_the_statements_and_clients_of_a_lock_wait(one, holder, p
     rows = console.panel("Busy sessions").get_by_role("row").filter(has_text="127.0.0.1:")
     expect(rows.filter(has_text="waiting for a lock")).to_contain_text(INCREMENT)
     expect(rows.filter(has_text="idle in transaction")).to_contain_text("FOR UPDATE")
+
+
+def test_activity_shows_the_statements_and_clients_of_transactions_over_iproto(one, pool, console):
+    console.log_in(one)
+    holder = transactions.Session(one).begin()
+    try:
+        holder.sql("SELECT * FROM t WHERE id = 1 FOR SHARE")
+        pool.submit(transactions.Session(one).sql, INCREMENT)
+        wait_for_waiter(one)
+        console.go("Activity")
+        blocking = console.panel("Transactions").get_by_role("row").filter(has_text="blocking")
+        expect(blocking.filter(has_text="127.0.0.1:")).to_contain_text("FOR SHARE")
+        expect(console.panel("Lock waits").get_by_role("row").filter(has_text="127.0.0.1:")).to_contain_text(INCREMENT)
+    finally:
+        holder.sql("ROLLBACK")

@@ -86,6 +86,9 @@ pub const TRANSACTIONS: SystemTable = SystemTable::own(
         ("isolation", TEXT),
         ("state", TEXT),
         ("started_at", ColumnType::TimestampTz),
+        ("client", TEXT),
+        ("statement", TEXT),
+        ("statement_started_at", ColumnType::TimestampTz),
     ],
     |_, _| Vec::new(),
 );

@@ -224,7 +224,7 @@ fn run_statement(
     channel: Channel<'_>,
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    activity::attach(session, statement)?;
+    activity::attach(session, statement, text.0)?;
     let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
         let cluster = ClusterAdapter::for_session(session, statement)?;
         run_on_threads(sql, session, text, params, cluster, channel, deadline)

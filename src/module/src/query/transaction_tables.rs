@@ -32,7 +32,11 @@ pub fn transaction_rows(user_filter: Option<RoleId>) -> Result<Vec<Vec<Value>>> 
         // Users created outside picodata act as `admin`.
         let user = state.access.roles.get(&it.user).map_or("admin", |role| &role.name);
         let texts = [&it.id.to_string(), it.coordinator.as_str(), user, it.isolation.name(), &it.state];
-        texts.map(|text| Value::Text(text.into())).into_iter().chain([Value::TimestampTz(it.started_us)]).collect()
+        let statement = it.statement.map_or([Value::Null, Value::Null, Value::Null], |last| {
+            [last.client.map_or(Value::Null, Value::Text), Value::Text(last.text), Value::TimestampTz(last.started_us)]
+        });
+        let texts = texts.map(|text| Value::Text(text.into()));
+        texts.into_iter().chain([Value::TimestampTz(it.started_us)]).chain(statement).collect()
     };
     Ok(transactions(user_filter)?.into_iter().map(row).collect())
 }

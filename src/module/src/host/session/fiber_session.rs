@@ -1,6 +1,7 @@
 //! The Tarantool session of the running fiber, which is either a client's connection or an internal fiber, and the user
 //! that the fiber acts as.
 
+use crate::host::lua::internal;
 use crate::host::{Space, fiber};
 use model::Result;
 use model::access::{ROLE_ID_FIRST, ROLE_ID_STEP};
@@ -8,8 +9,10 @@ use model::msgpack::{write_array_len, write_uint};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_int};
+use std::net::SocketAddr;
 use tlua::AsLua;
 use tlua::ffi::{self as lua, lua_CFunction, lua_State};
+use wire::message::{decode, encode};
 
 unsafe extern "C-unwind" {
     fn lua_tocfunction(l: *mut lua_State, index: c_int) -> Option<lua_CFunction>;
@@ -74,6 +77,12 @@ pub fn is_connected() -> bool {
 /// The descriptor of the connection that the running fiber works for, while it is open.
 pub fn socket() -> Option<u64> {
     call_getter(&SOCKET, c"fd").filter(|socket| *socket > 0)
+}
+
+/// The address of the client of a Tarantool session, if that has an open TCP connection.
+pub fn peer_of(id: u64) -> Option<SocketAddr> {
+    let answer = internal::AUTHENTICATION.call_msgpack("peer", &encode(&[id]).ok()?).ok()?;
+    decode::<Vec<&str>>(&answer).ok()?.first()?.parse().ok()
 }
 
 /// Returns the id of the logged-in user (`box.session.uid()`, which ignores setuid). That is `admin` for internal

@@ -6,7 +6,7 @@
 
 mod fiber_session;
 
-pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, socket, user_exists};
+pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, peer_of, socket, user_exists};
 
 use crate::host::audit::{self, Client};
 use crate::host::context;

@@ -139,12 +139,13 @@ pub fn track<T>(session: &Session, execute: impl FnOnce() -> Result<T>) -> Resul
     })
 }
 
-/// Records the transaction in which a session's statement begins to run.
+/// Records the transaction in which a session's statement begins to run, and the statement in that transaction.
 ///
 /// Errors: `Cancelled` if the statement is cancelled already; the cause, if the session is terminated.
-pub fn attach(session: &Session, statement: &Statement) -> Result<()> {
-    let Some(pid) = session.pid() else { return Ok(()) };
-    let entry = find(pid).ok_or_else(closed_error)?;
+pub fn attach(session: &Session, statement: &Statement, text: &str) -> Result<()> {
+    let entry = session.pid().map(|pid| find(pid).ok_or_else(closed_error)).transpose()?;
+    statement.transaction.record_statement(session, entry.as_ref().map(|it| it.client.identity.peer), text);
+    let Some(entry) = entry else { return Ok(()) };
     entry.transaction.replace(Rc::downgrade(&statement.transaction));
     entry.client.activity.check()
 }

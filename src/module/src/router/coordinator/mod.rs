@@ -11,6 +11,7 @@ mod commit;
 mod constraints;
 mod export;
 mod global_rows;
+mod last_statement;
 mod locking;
 mod moves;
 mod nested;
@@ -60,6 +61,7 @@ pub struct Transaction {
     last_program: Cell<u32>,
     pub lock_timeout: Cell<Option<Duration>>,
     pub state: Cell<&'static str>,
+    last_statement: RefCell<Option<last_statement::LastStatement>>,
     members: RefCell<BTreeMap<InstanceName, Member>>,
     /// The snapshot of the whole transaction, once it is taken.
     snapshot: Cell<Option<SnapshotRef>>,
@@ -128,6 +130,7 @@ impl Transaction {
             last_program: Cell::new(0),
             lock_timeout: Cell::new(None),
             state: Cell::new("active"),
+            last_statement: RefCell::default(),
             members: RefCell::default(),
             snapshot: Cell::new(None),
             snapshot_routes: OnceCell::new(),

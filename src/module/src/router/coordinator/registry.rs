@@ -1,13 +1,18 @@
 //! The transactions that this instance coordinates, as participants and operators ask about them.
 
 use super::Transaction;
-use crate::host::clock;
+use crate::host::{clock, fiber};
 use crate::node;
+use catalog::op::FORMAT_12;
 use model::{Code, Error, Result, TransactionId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use transactions::protocol::{Request, Response, TransactionInfo};
+
+/// The number of transactions, oldest first, that are listed with their statements.
+const STATEMENTS_MAX: usize = 1_000;
+const STATEMENTS_PER_YIELD: usize = 32;
 
 thread_local! {
     static LAST: Cell<u64> = const { Cell::new(0) };
@@ -53,7 +58,7 @@ pub fn open_ages_s() -> Vec<f64> {
 pub fn handle(request: Request) -> Result<Result<Response>, Box<Request>> {
     Ok(match request {
         Request::AreOpen(ids) => Ok(Response::Open(ids.into_iter().filter(|id| find_running(*id).is_some()).collect())),
-        Request::Transactions => list().map(Response::Transactions),
+        Request::Transactions => list().and_then(with_statements).map(Response::Transactions),
         Request::Cancel { id, user } => {
             let transaction = find_running(id).filter(|transaction| user.is_none_or(|user| user == transaction.user));
             let cancelled = transaction.filter(|transaction| !transaction.is_committing()).map(|transaction| {
@@ -78,6 +83,21 @@ fn list() -> Result<Vec<TransactionInfo>> {
         isolation: transaction.isolation.get(),
         state: transaction.state.get().into(),
         started_us: transaction.started_us,
+        statement: None,
     };
     Ok(all.iter().filter(|it| !it.is_ended.get()).filter(is_listed).map(describe).collect())
+}
+
+fn with_statements(mut listed: Vec<TransactionInfo>) -> Result<Vec<TransactionInfo>> {
+    if node::get()?.state().format < FORMAT_12 {
+        return Ok(listed);
+    }
+    for (count, info) in (1..=STATEMENTS_MAX).zip(&mut listed) {
+        let last = find(info.id).and_then(|transaction| transaction.last_statement.borrow().clone());
+        info.statement = last.map(|last| last.describe());
+        if count % STATEMENTS_PER_YIELD == 0 {
+            fiber::sleep_zero();
+        }
+    }
+    Ok(listed)
 }

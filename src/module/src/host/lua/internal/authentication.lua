@@ -155,4 +155,10 @@ function authentication.client()
     return address and {box.session.user(), address} or {}
 end
 
+--- Returns the address of a connection's client; nothing if it is closed.
+function authentication.peer(session_id)
+    local exists, address = pcall(box.session.peer, session_id)
+    return exists and {address} or {}
+end
+
 return authentication

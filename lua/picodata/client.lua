@@ -63,7 +63,7 @@ function client.status(connection, options)
     return status
 end
 
--- The error of a statement whose connection is lost. console_transaction.lua reads its fields.
+-- The error of a statement whose connection is lost. The console reads its fields.
 local ConnectionLost = {
     __tostring = function(failure)
         if not failure.was_sent then return 'the connection is lost; the statement was not sent' end
@@ -83,7 +83,7 @@ local function cancel_statement(connection, session_id, handle)
             return connection:call('picodata.cancel', {query.id})
         end
     end
-    -- A short statement is not listed, even while it waits for a lock.
+    -- Without a console session, a short statement is not listed, even while it waits for a lock.
     if handle and connection:call('picodata.cancel', {handle}) then return true end
     error('the statement cannot be cancelled', 0)
 end
@@ -97,15 +97,18 @@ function client.session(address)
         local opened = client.connect(address)
         connection, session_id, used_at = opened, opened:call('picodata.queries').session, clock.monotonic()
     end
-    local function execute(text, params, options)
+    local function call(name, ...)
         if not connection:is_connected() then raise_connection_lost(false) end
-        handle = options and options.transaction
-        local ok, result = pcall(connection.call, connection, 'picodata.sql', {text, params, options})
+        local ok, result = pcall(connection.call, connection, name, {...})
         used_at = clock.monotonic()
         if ok then return result end
         local is_network_error = type(result) ~= 'cdata' or not codes.is_own(result.code or 0)
         if is_network_error and not connection:is_connected() then raise_connection_lost(true) end
         error(result, 0)
+    end
+    local function execute(text, params, options)
+        handle = options and options.transaction
+        return call('picodata.sql', text, params, options)
     end
     local function reconnect()
         local is_recent = clock.monotonic() - used_at < IDLE_S_MAX
@@ -119,6 +122,7 @@ function client.session(address)
     connect()
     return {
         execute = execute,
+        execute_in_session = function(text, options) return call('picodata.console_sql', text, options) end,
         status = function() return client.status(connection) end,
         cancel = function() return cancel_statement(client.connect(address), session_id, handle) end,
         reconnect = reconnect,

@@ -4,6 +4,7 @@
 -- where statements run: `picodata.console()` passes local functions, and the CLI passes calls over a connection.
 
 local clock = require('clock')
+local console_session = require('picodata.console_session')
 local console_transaction = require('picodata.console_transaction')
 local fio = require('fio')
 local line_editor = require('picodata.line_editor')
@@ -35,21 +36,27 @@ local INDEXES = [[
     SELECT name, columns, is_unique, is_primary FROM _pico_index WHERE table_name = '%s'
     ORDER BY is_primary DESC, name]]
 
+-- Returns an error in the form that a console session gives it. One of `picodata.sql` has its position only in its
+-- message, counted from the statement, which begins at `start` if it is in a script.
+local function fields_of(err, start)
+    if type(err) == 'table' and err.message then return err end
+    if type(err) ~= 'cdata' then return {message = tostring(err)} end
+    local message, count = err.message:gsub(' at line (%d+), column (%d+)', function(line, column)
+        if line == '1' then column = column + (start.column or 0) end
+        return (' at line %d, column %d'):format(line + start.line - 1, column)
+    end, start and 1 or 0)
+    return {code = err.code, message = message, is_located = count > 0}
+end
+
 -- Prints an error with its position in the script. `source` is the file name, empty for a script without one, and nil
--- for interactive input. The server counts lines from the beginning of the statement, so its position is adjusted.
-local function print_error(err, item, source)
-    local text = type(err) == 'cdata' and err.message or tostring(err)
-    local code = type(err) == 'cdata' and err.code and (' %d'):format(err.code) or ''
-    local position = ''
+-- for interactive input.
+local function print_error(failure, item, source)
+    local err, position = fields_of(failure, source and item), ''
+    local code = err.code and (' %d'):format(err.code) or ''
     if source then
-        local count
-        text, count = text:gsub(' at line (%d+), column (%d+)', function(line, column)
-            if line == '1' then column = column + item.column end
-            return (' at line %d, column %d'):format(line + item.line - 1, column)
-        end, 1)
-        position = (source ~= '' and ' in ' .. source or '') .. (count == 0 and (' at line %d'):format(item.line) or '')
+        position = (source ~= '' and ' in ' .. source or '') .. (err.is_located and '' or ' at line ' .. item.line)
     end
-    io.stderr:write(('ERROR%s%s: %s\n'):format(code, position, text))
+    io.stderr:write(('ERROR%s%s: %s\n'):format(code, position, err.message))
 end
 
 -- One console session. `failed` is set after any error, and `finished` when the user quits.
@@ -59,7 +66,13 @@ Session.__index = Session
 local function new_session(options)
     local session = setmetatable({options = options, settings = {}}, Session)
     session.execute_text = function(...) return session:request(options.execute, ...) end
-    session.transaction = console_transaction.new(session.execute_text, options.dry_run)
+    local function use_handles()
+        session.transaction = console_transaction.new(session.execute_text, options.dry_run)
+        return session.transaction
+    end
+    local function send(...) return session:request(options.execute_in_session, ...) end
+    local has_session = options.execute_in_session and not options.dry_run
+    session.transaction = has_session and console_session.new(send, use_handles) or use_handles()
     if options.cancel then terminal.on_interrupt(function() session:interrupt() end) end
     return session
 end
@@ -67,8 +80,8 @@ end
 -- At a prompt, replaces a lost connection and returns whether it did. A transaction keeps its connection, so that none
 -- of its statements runs outside it. A script stops instead, because nobody would check its last statement.
 function Session:reconnect()
-    if not self.is_interactive or not self.options.reconnect or self.transaction.handle then return false end
-    return self.options.reconnect()
+    if not self.is_interactive or not self.options.reconnect then return false end
+    return not self.transaction:needs_connection() and self.options.reconnect()
 end
 
 -- Calls one of the functions in the options, once.
@@ -113,12 +126,12 @@ function Session:execute(item, source)
     end
     if parameter then
         -- An open transaction is told too, because this overrides its SET LOCAL.
-        if parameter.name ~= 'lock_timeout' or not transaction.handle then return self:set(parameter) end
+        if parameter.name ~= 'lock_timeout' or not transaction:takes_parameters() then return self:set(parameter) end
         self.settings.lock_timeout = parameter.seconds
     end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
-    local ok, result, tag, is_gathered = pcall(transaction.run, transaction, item, self.settings)
+    local ok, result, tag, is_gathered = pcall(transaction.run, transaction, item, self.settings, source ~= nil)
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
     if not ok then return self:fail(result, transaction.failed_item, source) end
@@ -282,6 +295,7 @@ end
 --- where the user has seen the errors.
 --
 -- options.execute    function(text, params, opts) -> the result of picodata.sql, or raises
+-- options.execute_in_session  function(text, opts) -> the result of picodata.console_sql, or raises; optional
 -- options.status     function() -> the result of picodata.status
 -- options.cancel     function() that cancels the running statement; optional, enables Ctrl-C handling
 -- options.reconnect  function() -> whether it replaced a lost connection, or raises; optional

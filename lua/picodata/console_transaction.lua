@@ -1,4 +1,5 @@
--- The transaction of a console session: sends each statement with the handle that BEGIN returned.
+-- The transaction of a console that has no session (console_session.lua): on an older instance, in a dry run, and in
+-- `picodata.console()`. Sends each statement with the handle that BEGIN returned.
 --
 -- `state` is nil outside of a transaction, or:
 --   open        statements are sent with the handle
@@ -30,8 +31,22 @@ local function is_connection_lost(failure)
     return type(failure) == 'table' and failure.is_connection_lost
 end
 
+--- Returns a failure within a transaction, or what it means if it is the loss of the connection. `is_end` is true for
+--- COMMIT and ROLLBACK, whose outcome is unknown once they are sent.
+function console_transaction.explain(failure, is_end)
+    if not is_connection_lost(failure) or is_end and failure.was_sent then return failure end
+    return 'the connection was lost, and the transaction was rolled back; '
+        .. (is_end and 'nothing was committed' or 'statements are refused until ROLLBACK')
+end
+
+--- The idle timeout of a transaction, given the session's parameters.
+function console_transaction.idle_timeout(settings)
+    return settings.idle_in_transaction_session_timeout or IDLE_TIMEOUT_S
+end
+
 local Transaction = {}
 Transaction.__index = Transaction
+console_transaction.Transaction = Transaction
 
 --- `execute` is `picodata.sql` or a call of it. With `is_dry_run`, statements are explained and transactions refused.
 function console_transaction.new(execute, is_dry_run)
@@ -41,6 +56,16 @@ end
 --- The character by which the prompt shows the state.
 function Transaction:mark()
     return MARKS[self.state] or ''
+end
+
+--- Whether the server has a transaction that would end with the connection.
+function Transaction:needs_connection()
+    return self.handle ~= nil
+end
+
+--- Whether the server has a transaction that must be told of a SET.
+function Transaction:takes_parameters()
+    return self:needs_connection()
 end
 
 -- Rolls back what the server has, if anything, and enters a state without a handle.
@@ -89,10 +114,7 @@ function Transaction:finish(item, kind, options)
     if ok or code_of(result) == codes.UNKNOWN then self.handle = nil end
     -- A call that was refused has not ended the transaction on the server.
     self:discard()
-    if not ok and is_connection_lost(result) and not result.was_sent then
-        result = 'the connection was lost, and the transaction was rolled back; nothing was committed'
-    end
-    if not ok then error(result, 0) end
+    if not ok then error(console_transaction.explain(result, true), 0) end
     return result, kind
 end
 
@@ -112,12 +134,10 @@ function Transaction:send(item, kind, options)
     if kind == 'COMMIT' or kind == 'ROLLBACK' then return self:finish(item, kind, options) end
     local ok, result = pcall(self.execute, item.text, {}, options)
     self.state = ok and 'open' or 'failed'
-    if not ok and is_connection_lost(result) then
-        self.state, self.handle = 'lost', nil
-        error('the connection was lost, and the transaction was rolled back; statements are refused until ROLLBACK', 0)
-    elseif not ok then
-        if code_of(result) == codes.NO_SUCH_TRANSACTION then self.state, self.handle = 'lost', nil end
-        error(result, 0)
+    if not ok then
+        local is_lost = is_connection_lost(result) or code_of(result) == codes.NO_SUCH_TRANSACTION
+        if is_lost then self.state, self.handle = 'lost', nil end
+        error(console_transaction.explain(result, false), 0)
     end
     if item.text:find('^[Ss][Ee][Tt]%s') and item.text:lower():find('lock_timeout', 1, true) then
         self.has_lock_timeout = true
@@ -144,8 +164,7 @@ function Transaction:run(item, settings)
     if self.state == 'lost' then return self:refuse(kind) end
     if self.state then return self:send(item, kind, options) end
     if kind == 'BEGIN' then
-        local idle_timeout = settings.idle_in_transaction_session_timeout or IDLE_TIMEOUT_S
-        return self:begin(item, {timeout = options.timeout, idle_timeout = idle_timeout})
+        return self:begin(item, {timeout = options.timeout, idle_timeout = console_transaction.idle_timeout(settings)})
     end
     return self.execute((self.is_dry_run and 'EXPLAIN ' or '') .. item.text, {}, next(options) and options)
 end

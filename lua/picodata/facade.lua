@@ -23,6 +23,7 @@ local FUNCTIONS = {
     {'sql', 'text[, params[, opts]]', 'runs one SQL statement, or BEGIN; ...; COMMIT; parameters are written ? or $1.'
         .. ' Options: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout.'
         .. ' Returns {metadata, rows} or {row_count}; BEGIN also returns the handle for the option transaction'},
+    {'console_sql', 'text[, opts]', 'runs a statement of the command `picodata sql` in the session of its connection'},
     {'queries', '', 'lists the running statements with their ids, and the resources open on each instance'},
     {'cancel', 'id', 'cancels a statement listed by picodata.queries(), or a transaction listed in _pico_transaction;'
         .. ' returns false if it has finished'},

@@ -32,6 +32,7 @@ const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
     ("picodata.options", start::functions::serve_options, access::allow_any_user),
     ("picodata.help", start::functions::serve_help, access::allow_any_user),
     ("picodata.sql", query::serve_sql, access::defer_to_handler),
+    ("picodata.console_sql", query::activity::prompt::serve_console_sql, access::allow_any_user),
     ("picodata.queries", query::running::serve_list, access::allow_any_user),
     ("picodata.cancel", query::running::serve_cancel, access::allow_any_user),
     ("picodata.reset_statements", query::statistics::serve_reset, access::require_operator),

@@ -144,6 +144,7 @@ unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
     _ = host::guard::catch_panic(|| {
         let connection = host::session::id();
         sessions::on_disconnect(connection);
+        query::activity::prompt::on_disconnect(connection);
         query::fragments::on_disconnect(connection);
         Ok(())
     });

@@ -14,6 +14,8 @@
 //! ```
 
 use crate::control::{self, Control, StatementClass};
+use crate::excerpt::{LineColumn, move_location};
+use crate::joined::JoinedStatements;
 use crate::split::Statements;
 use crate::words::Words;
 use model::{Code, Error, Result, TransactionId, sqlstate};
@@ -24,6 +26,9 @@ const DEFERRED_BYTES_MAX: usize = 1 << 20;
 /// Runs the statements of a block.
 pub trait Runner {
     type Output;
+
+    /// Where the running statement begins in its script. Errors name lines of that script.
+    fn start(&self) -> LineColumn;
 
     /// Runs a BEGIN.
     fn begin(&self, text: &str) -> Result<TransactionId>;
@@ -55,8 +60,8 @@ pub enum Block {
         /// Whether a schema change may come next: the block may write, and has had no statement.
         may_defer: bool,
     },
-    /// The schema changes so far, each with its semicolon.
-    Deferring(String),
+    /// The schema changes so far.
+    Deferring(JoinedStatements),
     /// An error has occurred. ROLLBACK TO can reopen the block.
     Failed(TransactionId),
     /// The transaction is gone. The statements that were meant for it are refused, so that none commits by itself.
@@ -75,7 +80,10 @@ impl Block {
 
     /// Runs one statement. An error fails the block; only a valid COMMIT or ROLLBACK ends it.
     pub fn run<R: Runner>(&mut self, text: &str, runner: &R) -> Result<Outcome<R::Output>> {
-        self.dispatch(text, runner).inspect_err(|_| match self.transaction() {
+        // The error of a deferred statement has no position in this text, and is located already.
+        let locate =
+            |error: Error| if error.position().is_some() { move_location(error, 1, runner.start()) } else { error };
+        self.dispatch(text, runner).map_err(locate).inspect_err(|_| match self.transaction() {
             Some(transaction) => {
                 runner.abort(transaction);
                 *self = Self::Failed(transaction);
@@ -85,7 +93,17 @@ impl Block {
         })
     }
 
-    fn transaction(&self) -> Option<TransactionId> {
+    /// Reconciles the block with what its client believes, which differs after a lost session or a lost request. If
+    /// only one of them has a transaction, nothing of it is committed.
+    pub fn reconcile(&mut self, is_client_in_transaction: bool, runner: &impl Runner) {
+        if !is_client_in_transaction {
+            self.end(runner);
+        } else if *self == Self::None {
+            *self = Self::Lost;
+        }
+    }
+
+    pub fn transaction(&self) -> Option<TransactionId> {
         match *self {
             Self::Open { transaction, .. } | Self::Failed(transaction) => Some(transaction),
             _ => None,
@@ -129,18 +147,18 @@ impl Block {
     }
 
     fn defer(&mut self, statement: &str, runner: &impl Runner) -> Result<()> {
-        let mut changes = if let Self::Deferring(changes) = self { std::mem::take(changes) } else { String::new() };
-        if changes.len() + statement.len() > DEFERRED_BYTES_MAX {
+        let mut changes =
+            if let Self::Deferring(changes) = self { std::mem::take(changes) } else { JoinedStatements::default() };
+        if changes.text().len() + statement.len() > DEFERRED_BYTES_MAX {
             let message = format!("the schema changes of a transaction exceed {DEFERRED_BYTES_MAX} bytes");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("divide them among several transactions"));
         }
         let is_grant = |text| Words::new(text).take_any(&["grant", "revoke"]);
-        if !changes.is_empty() && is_grant(&changes) != is_grant(statement) {
+        if !changes.text().is_empty() && is_grant(changes.text()) != is_grant(statement) {
             let error = Error::new(Code::Unsupported, "a transaction with GRANT or REVOKE cannot have other changes");
             return Err(error.with_hint("run ROLLBACK, and change the privileges in a transaction of their own"));
         }
-        // The statement may end with a line comment.
-        changes.extend([statement, "\n;"]);
+        changes.push(statement, runner.start());
         self.end(runner);
         *self = Self::Deferring(changes);
         Ok(())
@@ -149,7 +167,9 @@ impl Block {
     fn commit<R: Runner>(&self, text: &str, runner: &R) -> Result<R::Output> {
         match self {
             Self::Open { transaction, .. } => runner.execute(text, Some(*transaction)),
-            Self::Deferring(changes) => runner.execute(changes, None).map_err(Error::without_position),
+            Self::Deferring(changes) => {
+                runner.execute(changes.text(), None).map_err(|error| changes.locate(error).without_position())
+            }
             _ => Err(failed_error("this COMMIT has committed nothing")),
         }
     }
@@ -197,6 +217,10 @@ mod tests {
     impl Runner for Database {
         type Output = ();
 
+        fn start(&self) -> LineColumn {
+            (1, 1)
+        }
+
         fn begin(&self, _: &str) -> Result<TransactionId> {
             assert_eq!(self.uncommitted.replace(Some(Vec::new())), None);
             Ok(TransactionId::default())
@@ -239,7 +263,7 @@ mod tests {
             ("a|wrong|COMMIT", "none none! none!", "a"),
             ("BEGIN|a|b|COMMIT", "open open open none", "a|b"),
             ("BEGIN|a|GRANT b|c|COMMIT", "open open failed! failed! none!", ""),
-            ("BEGIN|DROP a;|DROP b --|END", "open open open none", "DROP a\n;DROP b --\n;"),
+            ("BEGIN|DROP a;|DROP b --|END", "open open open none", "DROP a\n;\nDROP b --"),
             ("BEGIN|DROP a|b|COMMIT", "open open failed! none!", ""),
             ("BEGIN|DROP a|DROP wrong|COMMIT", "open open open none!", ""),
             ("BEGIN READ ONLY|DROP a|COMMIT", "open failed! none!", ""),

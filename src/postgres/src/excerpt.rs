@@ -29,6 +29,11 @@ fn location_text((line, column): LineColumn) -> String {
     format!(" at line {line}, column {column}")
 }
 
+/// Whether the message names a line and a column. One that is rewritten to hide a password may have lost them.
+pub fn names_location(error: &Error) -> bool {
+    error.location().is_some_and(|at| error.message.contains(&location_text(at)))
+}
+
 /// Returns the message without its line, column and excerpt, if it ends with those.
 pub fn without_location(error: &Error) -> &str {
     let location = error.location().filter(|_| error.message.ends_with('^'));

@@ -70,7 +70,7 @@ macro_rules! trampolines {
 
 // picodata.*
 trampolines! {
-    import_rows export_rows
+    import_rows export_rows console_sql
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
     reset_statements rotate_secret
     load sizes

@@ -80,7 +80,7 @@ function sessions(rows) {
     ['State', state],
     ['Since', it => relative(it.state_change)],
     ['Last statement', it => code(it.query), 'wide'],
-  ], {key: it => it.pid, none: 'No session of the editor or the PostgreSQL port is in a transaction.'});
+  ], {key: it => it.pid, none: 'No session of the editor, the prompt or the PostgreSQL port is in a transaction.'});
 }
 
 /** System tables leave out the instances that do not answer. */

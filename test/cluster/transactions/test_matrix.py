@@ -307,7 +307,7 @@ COVERED_BY = {
     "switchover": "switchover",
     "stop": "recover",
     "bucket_move": "balance expel set_labels set_weight",
-    "sql": "sql call role.call role.deploy role.rollback role.drop",
+    "sql": "sql console_sql call role.call role.deploy role.rollback role.drop",
     "crud": r"crud.(insert|replace|upsert)(_object)?(_many)? crud.update crud.delete",
     "task": "task.(run|submit|retry|finish) schedule.(run|set)",
     "import": "import_rows",

@@ -157,6 +157,8 @@ fn time_s(operation: Operation) -> f64 {
 }
 
 const NIL: u8 = 0xc0;
+/// Its handler admits and measures each statement itself, as a call of `picodata.sql`.
+const CONSOLE_FUNCTION: &str = "picodata.console_sql";
 /// The name prefix of the RPCs between instances.
 pub const PEER_PREFIX: &str = "picodata.peer.";
 /// The size limits of a reply without its frame: to another instance, which accepts no longer frames, and to a client,
@@ -236,7 +238,7 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
                 access_check,
                 name,
                 is_for_peers,
-                work: Cell::new(access_check.map(|_| WorkKind::Client)),
+                work: Cell::new(access_check.filter(|_| name != CONSOLE_FUNCTION).map(|_| WorkKind::Client)),
                 operation: Cell::new(None),
             }))
         });
@@ -251,8 +253,9 @@ pub fn set_work_kind(name: &str, work: WorkKind) {
 
 /// Starts counting the calls of all user-facing functions in the metrics.
 pub fn measure_calls() {
+    let is_measured = |name| is_user_callable(name) && name != CONSOLE_FUNCTION;
     ENDPOINTS.with_borrow(|endpoints| {
-        for endpoint in endpoints.values().filter(|endpoint| is_user_callable(endpoint.name)) {
+        for endpoint in endpoints.values().filter(|endpoint| is_measured(endpoint.name)) {
             endpoint.operation.set(Some(Operation::of_function(endpoint.name)));
         }
     });

@@ -6,7 +6,8 @@ use crate::host::Session;
 use crate::host::audit::{self, Client};
 use crate::host::session::SessionOrigin;
 use crate::node;
-use crate::query::activity::{self, console::ConsoleSession};
+use crate::query::activity;
+use crate::query::activity::console::{ConsoleSession, StatementOptions};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::{Error, Result};
@@ -48,7 +49,7 @@ impl Console for HttpConsole {
         let (user, session, statement) = (self.user.clone(), Arc::clone(&self.session), Arc::clone(&text));
         let run = move || {
             check_logged_in(&user)?;
-            Ok(match session.run(&statement)? {
+            Ok(match session.run(&statement, StatementOptions::default())? {
                 Outcome::Executed(result) => Some(result.into_map()),
                 Outcome::Done => Some(StatementResult::Count(0).into_map()),
                 Outcome::Deferred => None,

@@ -13,6 +13,7 @@ use model::msgpack::{write_array_len, write_str};
 use model::{Error, Result, TransactionId};
 use postgres::activity::SessionState;
 use postgres::console::{Block, Outcome, Runner};
+use postgres::excerpt::LineColumn;
 use postgres::session::ClientSession;
 use sql::result::StatementResult;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,6 +31,16 @@ struct State {
     block: Block,
     /// None once the session is closed.
     registration: Option<Registration>,
+}
+
+/// What a client sends with a statement.
+#[derive(Clone, Copy, Default)]
+pub struct StatementOptions {
+    pub settings: Settings,
+    /// Where the statement begins in its script.
+    pub start: Option<LineColumn>,
+    /// Whether the client means it for a transaction; see `Block::reconcile`.
+    pub is_in_transaction: Option<bool>,
 }
 
 impl ConsoleSession {
@@ -51,9 +62,12 @@ impl ConsoleSession {
     }
 
     /// Runs the announced statement on a fiber of the tx thread. Yields.
-    pub fn run(&self, text: &str) -> Result<Outcome<StatementResult>> {
-        let runner = SessionRunner { session: self.state().session.clone(), client: &self.client };
+    pub fn run(&self, text: &str, options: StatementOptions) -> Result<Outcome<StatementResult>> {
+        let runner = SessionRunner { session: self.state().session.clone(), client: &self.client, options };
         let mut block = std::mem::replace(&mut self.state().block, Block::Lost);
+        if let Some(is_in_transaction) = options.is_in_transaction {
+            block.reconcile(is_in_transaction, &runner);
+        }
         let outcome = block.run(text, &runner);
         self.state().block = block;
         if self.is_ended() {
@@ -61,6 +75,19 @@ impl ConsoleSession {
             self.close();
         }
         outcome
+    }
+
+    pub fn user(&self) -> u32 {
+        self.state().session.user()
+    }
+
+    /// Whether a transaction block is open or has failed.
+    pub fn has_block(&self) -> bool {
+        self.state().block != Block::None
+    }
+
+    pub fn transaction(&self) -> Option<TransactionId> {
+        self.state().block.transaction()
     }
 
     /// Returns the state of the transaction block.
@@ -105,22 +132,14 @@ impl ConsoleSession {
 struct SessionRunner<'c> {
     session: Session,
     client: &'c ClientSession,
+    options: StatementOptions,
 }
 
-impl Runner for SessionRunner<'_> {
-    type Output = StatementResult;
-
-    fn begin(&self, text: &str) -> Result<TransactionId> {
-        match self.execute(text, None)? {
-            StatementResult::Begun(transaction) => Ok(transaction),
-            _ => Err(Error::internal("BEGIN has returned no transaction")),
-        }
-    }
-
-    fn execute(&self, text: &str, transaction: Option<TransactionId>) -> Result<StatementResult> {
+impl SessionRunner<'_> {
+    fn call(&self, text: &str, settings: Settings) -> Result<StatementResult> {
         self.client.activity.check()?;
-        let _tracked = drain::admit_client(transaction.is_some())?;
-        let session = self.session.with_settings(Settings { transaction, ..self.session.settings() });
+        let _tracked = drain::admit_client(settings.transaction.is_some())?;
+        let session = self.session.with_settings(settings);
         let _listed = RunningQuery::on_fiber(&session, text);
         let endpoint = endpoint::find(FUNCTION).ok_or_else(|| endpoint::not_registered_error(FUNCTION))?;
         let args = || {
@@ -131,6 +150,27 @@ impl Runner for SessionRunner<'_> {
         };
         let run = || guard::catch_panic(|| query::execute(&session, text, &[]));
         audit::with_client(session.origin().client.clone(), || endpoint.observe(&session, args, run))
+    }
+}
+
+impl Runner for SessionRunner<'_> {
+    type Output = StatementResult;
+
+    fn start(&self) -> LineColumn {
+        self.options.start.unwrap_or((1, 1))
+    }
+
+    fn begin(&self, text: &str) -> Result<TransactionId> {
+        match self.call(text, self.options.settings)? {
+            StatementResult::Begun(transaction) => Ok(transaction),
+            _ => Err(Error::internal("BEGIN has returned no transaction")),
+        }
+    }
+
+    fn execute(&self, text: &str, transaction: Option<TransactionId>) -> Result<StatementResult> {
+        // A transaction has the lock timeout of its BEGIN, or of its own SET.
+        let lock_timeout = self.options.settings.lock_timeout.filter(|_| transaction.is_none());
+        self.call(text, Settings { transaction, lock_timeout, idle_timeout: None, ..self.options.settings })
     }
 
     fn abort(&self, transaction: TransactionId) {

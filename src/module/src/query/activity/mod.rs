@@ -7,6 +7,7 @@
 
 pub mod cluster;
 pub mod console;
+pub mod prompt;
 pub mod views;
 
 pub use cluster::cancel_request;

@@ -3,7 +3,7 @@
 //! The *coordinator* is the instance that a client talks to. A *participant* is a master on which the transaction has
 //! locks, uncommitted rows (*intents*) or a snapshot. The *home* is the participant that decides whether it commits.
 //!
-//! The crate `module` supplies box, fibers and connections; the tests supply rows in memory.
+//! The crate `module` supplies box, fibers and connections; the simulator and the tests supply their own.
 
 pub mod advisory;
 pub mod cascade;
@@ -18,5 +18,6 @@ pub mod protocol;
 pub mod read_set;
 pub mod record;
 pub mod snapshot_buckets;
+pub mod steps;
 
 pub use participant::{Participant, Participants, Phase};

@@ -3,9 +3,8 @@
 //!
 //! Rows of global tables have no locks: a row that another transaction has changed meanwhile is a `Conflict` at COMMIT.
 
-use super::commit::{Participant, send_steps};
 use super::{Member, Statement, WorkOptions};
-use crate::host::{Deadline, failpoint, fiber, logical_clock};
+use crate::host::{Deadline, fiber, logical_clock};
 use crate::node;
 use crate::router::{self, global};
 use crate::storage::transactions::definitions::{check_held, hold};
@@ -23,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use transactions::held_tables::HeldTable;
 use transactions::intents::serialization_error;
-use transactions::protocol::{ChangedRow, Home, Request, Work};
+use transactions::protocol::{ChangedRow, Request, Work};
 
 /// How long the coordinator tells the participants of a commit. They also find its outcome by themselves.
 const FINISH_MS: u64 = 60_000;
@@ -191,39 +190,8 @@ impl Statement {
         rows.net_changes()?.values().try_for_each(TableChanges::check)
     }
 
-    /// Prepares all members that have locks, and then proposes the entry that decides.
-    pub(super) fn commit_through_raft(&self, members: &[Participant], deadline: Deadline) -> Result<()> {
-        let (id, node) = (self.transaction.id, node::get()?);
-        let prepares: Vec<&Participant> = members.iter().filter(|(_, member)| member.holdings.has_locks).collect();
-        let prepared = (!prepares.is_empty()).then(|| PreparedTransaction { id, index: node.raft.applied() });
-        let steps = prepares.iter().map(|(name, _)| (name.clone(), Request::Prepare { id, home: Some(Home::RaftLog) }));
-        failpoint::trigger("commit.preparing");
-        send_steps(steps.collect(), deadline)?;
-        failpoint::trigger("commit.prepared");
-        let readers: Vec<&Participant> = members.iter().filter(|(_, member)| member.holdings.has_reads).collect();
-        self.confirm(&readers, logical_clock::now(), true, deadline)?;
-        failpoint::trigger("commit.confirmed");
-        let committed = self.propose_global_rows(prepared, deadline);
-        if committed.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
-            self.transaction.may_have_committed.set(true);
-            prepares.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = false));
-        }
-        let index = committed?;
-        failpoint::trigger("commit.decided");
-        let replicasets: Vec<_> = prepares.iter().filter_map(|(_, member)| member.replicaset.clone()).collect();
-        if !replicasets.is_empty() {
-            _ = fiber::spawn("pico_finish", move || {
-                finish(id, index, replicasets);
-                _ = finish_abandoned(index);
-            });
-        }
-        global::await_written(index, deadline)?;
-        self.await_rows_applied(&prepares, Timestamp::of_entry(index), deadline);
-        Ok(())
-    }
-
     /// Returns the index of the entry that has committed the rows.
-    fn propose_global_rows(&self, prepared: Option<PreparedTransaction>, deadline: Deadline) -> Result<u64> {
+    pub(super) fn propose_global_rows(&self, prepared: Option<PreparedTransaction>, deadline: Deadline) -> Result<u64> {
         let (node, tables) = (node::get()?, self.transaction.global_rows.net_changes()?);
         loop {
             let (state, mut writes) = (node.state(), Vec::new());
@@ -253,6 +221,13 @@ fn await_entry(index: u64, deadline: Deadline) -> Result<()> {
         true => Ok(()),
         false => Err(Error::new(Code::Timeout, "timed out waiting for earlier writes to a global table")),
     }
+}
+
+pub(super) fn spawn_finish(id: TransactionId, index: u64, replicasets: Vec<ReplicasetName>) {
+    _ = fiber::spawn("pico_finish", move || {
+        finish(id, index, replicasets);
+        _ = finish_abandoned(index);
+    });
 }
 
 /// Tells the participants of a commit, and then removes its outcome from the catalog.

@@ -6,11 +6,11 @@
 pub mod commit;
 pub mod deadlocks;
 pub mod definitions;
-mod delivery;
 pub mod draining;
 pub mod evictions;
 pub mod export;
 pub mod history;
+pub mod host;
 pub mod listing;
 pub mod locks;
 pub mod messages;
@@ -26,12 +26,16 @@ use crate::host::failpoint::BatchSize;
 use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
 use crate::node;
 use foldhash::HashMap;
+use host::{OnFiber, TIMEOUTS, run};
 use model::{Code, Error, Result, TransactionId};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::{Rc, Weak};
+use std::rc::Weak;
 use transactions::commit::Holdings;
 use transactions::protocol::{Context, Request, Response};
+use transactions::steps::delivery::Deliveries;
+use transactions::steps::participant as steps;
+use transactions::steps::recovery::{ObsoleteRecords, Tracked};
 use transactions::{Participant, Participants, Phase};
 
 /// The number of rows or locks that are handled between two yields.
@@ -41,12 +45,13 @@ const ROWS_PER_SLICE: BatchSize = BatchSize(1_024);
 pub struct Transactions {
     participants: RefCell<Participants>,
     /// What this module adds to each participant.
-    tracked: RefCell<HashMap<TransactionId, Tracked>>,
+    tracked: RefCell<HashMap<TransactionId, Tracked<Deadline>>>,
     /// Those that the maintenance must end.
     aborted: RefCell<Vec<TransactionId>>,
     waits: locks::Waits,
     snapshots: snapshots::Snapshots,
-    deliveries: delivery::Deliveries,
+    deliveries: Deliveries,
+    obsolete_records: ObsoleteRecords,
     /// Grows whenever all transactions are forgotten, so that a fiber that has waited can tell.
     epoch: Cell<u64>,
     drain: RefCell<Option<draining::RunningDrain>>,
@@ -54,18 +59,6 @@ pub struct Transactions {
     /// Fires when a transaction ends or changes its phase.
     changed: Event,
     maintenance: WorkSignal,
-}
-
-struct Tracked {
-    /// The number of its requests that are running.
-    requests: usize,
-    /// When its coordinator or its home is next asked about it, and when it is given up without an answer.
-    check_at: Deadline,
-    expires_at: Deadline,
-    /// Makes barriers of the storage wait for it, from the start of its commit.
-    in_flight: Option<Rc<()>>,
-    /// Since when its home has not answered.
-    in_doubt_since_s: Option<f64>,
 }
 
 thread_local! {
@@ -83,7 +76,8 @@ pub fn get() -> Result<&'static Transactions> {
         aborted: RefCell::default(),
         waits: locks::Waits::new()?,
         snapshots: snapshots::Snapshots::new()?,
-        deliveries: delivery::Deliveries::default(),
+        deliveries: Deliveries::default(),
+        obsolete_records: ObsoleteRecords::default(),
         epoch: Cell::new(0),
         drain: RefCell::default(),
         evictions: RefCell::default(),
@@ -117,7 +111,7 @@ impl Drop for RunningRequest {
 impl Transactions {
     /// Handles a request to a participant.
     pub fn serve(&'static self, request: Request, deadline: Deadline) -> Result<Response> {
-        let done = |()| Response::Done;
+        let (host, done) = (&OnFiber(self), |()| Response::Done);
         match request {
             Request::Work { context, policy, work, commits } => {
                 self.run_work(&context, policy, &work, commits, deadline).map(Response::Work)
@@ -135,19 +129,15 @@ impl Transactions {
             Request::RollbackTo { context, command, keeps_locks } => {
                 self.rollback_to(&context, command, keeps_locks, deadline).map(done)
             }
-            Request::Release { id, may_have_committed: true }
-                if matches!(self.phase(id), Some(Phase::Prepared { .. })) =>
-            {
-                Ok(Response::Done)
-            }
-            Request::Release { id, .. } => self.release(id).map(done),
-            Request::Prepare { id, home } => self.prepare(id, home, deadline).map(Response::Timestamp),
-            Request::Confirm { id, at, validates } => self.confirm(id, at, validates, deadline).map(done),
+            Request::Release { id, may_have_committed: true } => run(steps::release_unprepared(host, id)).map(done),
+            Request::Release { id, .. } => run(steps::release(host, id)).map(done),
+            Request::Prepare { id, home } => run(steps::prepare(host, id, home, deadline)).map(Response::Timestamp),
+            Request::Confirm { id, at, validates } => run(steps::confirm(host, id, at, validates, deadline)).map(done),
             Request::Decide { id, at, participants } => {
-                self.decide(id, at, participants, deadline).map(Response::Timestamp)
+                run(steps::decide(host, id, at, participants, deadline)).map(Response::Timestamp)
             }
-            Request::Finish { id, at } => self.finish(id, at, deadline).map(done),
-            Request::Outcome { id } => self.outcome(id).map(Response::Outcome),
+            Request::Finish { id, at } => run(steps::finish(host, id, at, deadline)).map(done),
+            Request::Outcome { id } => run(steps::outcome(host, id)).map(Response::Outcome),
             Request::Drain => self.drain(deadline).map(done),
             Request::Waits => Ok(Response::Waits(self.list_waits()?)),
             Request::FailWait { id, number } => {
@@ -205,14 +195,14 @@ impl Transactions {
         if context.command < participant.command_min { Err(rolled_back_error()) } else { Ok(participant.position()) }
     }
 
-    fn track(&self, id: TransactionId, change: impl FnOnce(&mut Tracked)) {
+    fn track(&self, id: TransactionId, change: impl FnOnce(&mut Tracked<Deadline>)) {
         let mut tracked = self.tracked.borrow_mut();
         if tracked.is_empty() {
             self.resume_maintenance();
         }
         change(tracked.entry(id).or_insert_with(|| Tracked {
             requests: 0,
-            check_at: Deadline::after_ms(recovery::CHECK_MS),
+            check_at: Deadline::after_ms(TIMEOUTS.check_ms),
             expires_at: Deadline::NEVER,
             in_flight: None,
             in_doubt_since_s: None,

@@ -1,31 +1,22 @@
-//! Ends the transactions that nobody else will end.
-//!
-//! A transaction that is not prepared lives as long as its coordinator says that it is open. A prepared one asks its
-//! home for the outcome, and keeps its locks for as long as the home has no master. A new master restores the prepared
-//! transactions and the decisions of its replicaset before it serves.
+//! Restores the prepared transactions and the decisions on a new master, and schedules the rounds of
+//! `transactions::steps::recovery`.
 
-use super::{ROWS_PER_SLICE, Transactions, messages, records};
+use super::host::{OnFiber, TIMEOUTS, run};
+use super::{ROWS_PER_SLICE, Transactions, records};
 use crate::host::{Deadline, clock, fiber};
 use crate::node;
 use crate::node::progress::InDoubt;
-use crate::storage::{self, BoxStore};
-use catalog::{InstanceState, Op};
+use crate::storage;
+use catalog::InstanceState;
 use model::msgpack::Reader;
-use model::{ReplicasetName, Result, TableId, Timestamp, TransactionId};
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use model::{ReplicasetName, Result, TableId, TransactionId};
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use transactions::Phase;
-use transactions::protocol::{Home, Outcome, Request, Response};
 use transactions::record::{PreparedHead, restore_entry};
+use transactions::steps::recovery::{restore_head, run_round};
 
-/// How often the coordinator of a transaction is asked about it, and how long a prepared one waits before it asks.
-pub(super) const CHECK_MS: u64 = 1_000;
-/// How long a transaction outlives the first question that its coordinator did not answer.
-const SILENCE_MS: u64 = 3_000;
-/// The pause between rounds of maintenance, and so between two questions to a home.
-const ROUND_MS: u64 = 25;
 const FULL_ROUND_MS: u64 = 250;
-const APPLY_MS: u64 = 10_000;
 /// The list of transactions in doubt travels with every report to the Raft leader.
 const IN_DOUBT_LISTED_MAX: usize = 100;
 
@@ -35,22 +26,6 @@ thread_local! {
     static NEXT_FULL_ROUND: Cell<Deadline> = Cell::new(Deadline::after_ms(0));
     /// The sum of the terms of all masters, which changes with any of them.
     static MASTER_TERMS: Cell<u64> = const { Cell::new(0) };
-    /// The aborted transactions whose records are not deleted yet: an earlier master left them unfinished, or the
-    /// deletion has failed.
-    static OBSOLETE: RefCell<BTreeSet<TransactionId>> = const { RefCell::new(BTreeSet::new()) };
-}
-
-pub(super) fn add_obsolete_record(id: TransactionId) {
-    OBSOLETE.with_borrow_mut(|ids| ids.insert(id));
-}
-
-/// Errors: any Tarantool error. The maintenance then tries again.
-pub(super) fn delete_obsolete_records() -> Result<()> {
-    while let Some(id) = OBSOLETE.with_borrow(|ids| ids.first().copied()) {
-        BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))?;
-        OBSOLETE.with_borrow_mut(|ids| ids.remove(&id));
-    }
-    Ok(())
 }
 
 /// Restores the state of two-phase commit on an instance that is about to become the master.
@@ -68,7 +43,7 @@ pub fn is_restored() -> bool {
 
 pub(super) fn require_restore() {
     IS_RESTORED.set(false);
-    OBSOLETE.take();
+    super::existing().into_iter().for_each(|all| all.obsolete_records.reset(BTreeSet::new()));
 }
 
 fn restore_records() -> Result<()> {
@@ -83,7 +58,7 @@ fn restore_records() -> Result<()> {
         return Ok(());
     }
     let all = super::get()?;
-    OBSOLETE.set(prepared.iter().filter(|(_, head)| head.is_none()).map(|(id, _)| *id).collect());
+    all.obsolete_records.reset(prepared.iter().filter(|(_, head)| head.is_none()).map(|(id, _)| *id).collect());
     for (id, head) in prepared {
         head.map_or(Ok(()), |head| all.restore_prepared(id, head))?;
     }
@@ -120,13 +95,11 @@ impl Transactions {
             // The space may not exist yet, and then nothing can write to it.
             _ = self.snapshots.watch(layout.table.id);
         }
-        self.participants.borrow_mut().mark(id, head.prepared_at)?;
-        // The earlier master may have applied some rows of a large transaction.
-        self.participants.borrow_mut().get(id)?.is_partly_applied = true;
-        self.participants.borrow_mut().get(id)?.is_decided_by_raft = head.home == Home::RaftLog;
+        restore_head(&mut self.participants.borrow_mut(), id, head)?;
         let in_flight = Some(storage.in_flight.begin_transaction());
         self.track(id, |tracked| (tracked.check_at, tracked.in_flight) = (Deadline::after_ms(0), in_flight));
-        self.set_phase(id, Phase::Prepared { home: head.home })
+        self.changed.notify_all();
+        Ok(())
     }
 
     /// Puts the transactions whose home does not answer into the status that this instance reports.
@@ -173,7 +146,8 @@ impl Transactions {
     /// The body of the fiber that checks on transactions while there are any.
     pub(super) fn run_maintenance(&'static self) {
         while !fiber::is_cancelled() {
-            self.maintenance.wait_until(if IS_IDLE.get() { Deadline::NEVER } else { Deadline::after_ms(ROUND_MS) });
+            let next_round = if IS_IDLE.get() { Deadline::NEVER } else { Deadline::after_ms(TIMEOUTS.round_ms) };
+            self.maintenance.wait_until(next_round);
             if let Err(error) = self.check_transactions() {
                 log::debug!("transactions: {error}");
             }
@@ -181,13 +155,12 @@ impl Transactions {
             super::history::trim();
             let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.held_tables.contains(table));
             let is_watching = self.snapshots.unwatch_idle(has_locks);
-            let has_records = !self.deliveries.is_empty() || OBSOLETE.with_borrow(|ids| !ids.is_empty());
+            let has_records = !self.deliveries.is_empty() || !self.obsolete_records.is_empty();
             IS_IDLE.set(!is_watching && !has_records && self.participants.borrow().is_empty());
         }
     }
 
     fn check_transactions(&'static self) -> Result<()> {
-        let mut by_coordinator: BTreeMap<_, Vec<TransactionId>> = BTreeMap::new();
         let is_full_round = NEXT_FULL_ROUND.get().has_passed();
         let has_passed = |id: &TransactionId| self.tracked.borrow().get(id).is_some_and(|it| it.check_at.has_passed());
         // There may be very many open transactions, so most rounds look only at those that commit.
@@ -200,101 +173,6 @@ impl Transactions {
             false => self.participants.borrow().commits().map(|(id, ..)| id).filter(has_passed).collect(),
         };
         due.append(&mut self.aborted.borrow_mut());
-        due.sort_unstable();
-        due.dedup();
-        for (at, id) in due.into_iter().enumerate() {
-            if (at + 1).is_multiple_of(ROWS_PER_SLICE.get()) {
-                fiber::sleep_zero();
-            }
-            match self.phase(id) {
-                Some(Phase::Active | Phase::Marked) => by_coordinator.entry(id.coordinator).or_default().push(id),
-                Some(Phase::Prepared { home }) => self.spawn_check(vec![id], move |_| self.ask_home(id, &home))?,
-                Some(Phase::Ending) | None => self.end(id),
-                Some(Phase::Writing) => {}
-            }
-        }
-        by_coordinator.into_values().try_for_each(|ids| self.spawn_check(ids, |ids| self.ask_coordinator(ids)))?;
-        if storage::get()?.check_serving().is_err() {
-            return Ok(());
-        }
-        self.continue_deliveries()?;
-        if is_full_round { delete_obsolete_records() } else { Ok(()) }
+        run(run_round(&OnFiber(self), due, is_full_round))
     }
-
-    /// Runs a check on a fiber of its own, because an instance may hang. It returns the pause before the next one.
-    fn spawn_check(
-        &'static self,
-        ids: Vec<TransactionId>,
-        check: impl FnOnce(&[TransactionId]) -> u64 + 'static,
-    ) -> Result<()> {
-        let schedule = move |ids: &[TransactionId], at: Deadline| {
-            let mut tracked = self.tracked.borrow_mut();
-            ids.iter().for_each(|id| tracked.get_mut(id).into_iter().for_each(|tracked| tracked.check_at = at));
-        };
-        let spawned = fiber::spawn("pico_check", move || {
-            schedule(&ids, Deadline::NEVER);
-            let pause_ms = check(&ids);
-            schedule(&ids, Deadline::after_ms(pause_ms));
-        });
-        spawned.map(drop)
-    }
-
-    fn ask_coordinator(&'static self, ids: &[TransactionId]) -> u64 {
-        let (expires_at, answer) = (Deadline::after_ms(SILENCE_MS), open_at_coordinator(ids));
-        let is_abandoned = |id: TransactionId| {
-            let mut tracked = self.tracked.borrow_mut();
-            let Some(tracked) = tracked.get_mut(&id) else { return false };
-            let Some(open) = &answer else {
-                tracked.expires_at = tracked.expires_at.min(expires_at);
-                return tracked.expires_at.has_passed();
-            };
-            tracked.expires_at = Deadline::NEVER;
-            open.binary_search(&id).is_err()
-        };
-        self.abort_unprepared(ids.iter().copied().filter(|id| is_abandoned(*id)).collect());
-        if answer.is_some() { CHECK_MS } else { CHECK_MS / 4 }
-    }
-
-    fn ask_home(&self, id: TransactionId, home: &Home) -> u64 {
-        let ask = |master| messages::ask(&master, Request::Outcome { id }, Deadline::after_ms(CHECK_MS));
-        let answer = match home {
-            Home::RaftLog => outcome_in_raft_log(id).map(Response::Outcome),
-            Home::Replicaset(home) if has_members(home) => messages::master_of(home).and_then(ask),
-            // A replicaset is expelled only without decisions, or by an operator who has given up its data.
-            Home::Replicaset(_) => Ok(Response::Outcome(Outcome::Aborted)),
-        };
-        let resolved = answer.and_then(|answer| match answer {
-            Response::Outcome(Outcome::Committed(at)) => self.finish(id, at, Deadline::after_ms(APPLY_MS)),
-            Response::Outcome(Outcome::Aborted) => self.release(id),
-            _ => Ok(()),
-        });
-        if let Some(tracked) = self.tracked.borrow_mut().get_mut(&id) {
-            if let (Err(error), None) = (&resolved, tracked.in_doubt_since_s) {
-                log::warn!("transaction {id} is in doubt and keeps its locks: {error}");
-            }
-            tracked.in_doubt_since_s = resolved.is_err().then(|| tracked.in_doubt_since_s.unwrap_or_else(clock::now_s));
-        }
-        ROUND_MS
-    }
-}
-
-/// Returns those of one coordinator's transactions that it still runs, in their order; None if it does not answer.
-fn open_at_coordinator(ids: &[TransactionId]) -> Option<Vec<TransactionId>> {
-    let coordinator = node::get().ok()?.state().topology.instance_by_raft_id(ids.first()?.coordinator)?.name.clone();
-    match messages::ask(&coordinator, Request::AreOpen(ids.to_vec()), Deadline::after_ms(CHECK_MS)) {
-        Ok(Response::Open(open)) => Some(open),
-        _ => None,
-    }
-}
-
-/// Finds the outcome of a transaction that changes global tables. If its coordinator has gone, an entry of this
-/// participant makes sure that the coordinator's, which may be on its way, is rejected.
-fn outcome_in_raft_log(id: TransactionId) -> Result<Outcome> {
-    let node = node::get()?;
-    let committed = || node.state().global_commits.commit_index(id).map(Timestamp::of_entry).map(Outcome::Committed);
-    if committed().is_some() || open_at_coordinator(&[id]).is_some_and(|open| !open.is_empty()) {
-        return Ok(committed().unwrap_or(Outcome::Open));
-    }
-    node.propose(Op::AbortTransaction { id }, Deadline::after_ms(CHECK_MS))?;
-    Ok(committed().unwrap_or(Outcome::Aborted))
 }

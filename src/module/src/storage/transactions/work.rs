@@ -1,6 +1,7 @@
 //! Runs a part of a statement for a transaction: over its intents instead of box, and again after each wait.
 
 use super::definitions::{hold, truncation_of};
+use super::host::{OnFiber, run};
 use super::locks::VinylWrite;
 use super::reads::Visibility;
 use super::{Transactions, probe};
@@ -24,6 +25,7 @@ use transactions::drain::Resource;
 use transactions::intents::{Attempt, CommittedRows, Interruption, RowEvent};
 use transactions::locks::LockName;
 use transactions::protocol::{ChangedRow, Context, LockPolicy, RowLocks, TRANSACTION_SNAPSHOT, Work, WorkResult};
+use transactions::steps::participant::{decide, release};
 
 /// Rows up to this size fit in a tuple under any configuration that works at all.
 const TUPLE_BYTES_SAFE: usize = 4 << 10;
@@ -167,11 +169,11 @@ impl Transactions {
                 true if !result.events.is_empty() => {
                     Err(Error::new(Code::NeedsTransaction, "the write affects a constraint"))
                 }
-                true => self.decide(context.id, None, Vec::new(), deadline).map(|_| result),
+                true => run(decide(&OnFiber(self), context.id, None, Vec::new(), deadline)).map(|_| result),
                 // The answer may come from rows that the lock's last holder has not replicated yet.
                 false => acks::await_visible_rows_replicated().map(|()| result),
             });
-            self.release(context.id)?;
+            run(release(&OnFiber(self), context.id))?;
             // Nobody has seen anything of a statement that is a transaction by itself, so it can run again.
             if !matches!(&result, Err(error) if error.code == Code::Deadlock) {
                 return result;

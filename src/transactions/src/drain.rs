@@ -8,6 +8,7 @@
 //! | locks | all that hold something | always |
 //!
 //! A refused transaction may hold a lock elsewhere that an awaited one needs. It is then admitted, and awaited too.
+//! So is one that another master's drain awaits: otherwise each drain could wait for one that the other refuses.
 
 use crate::deadlock::Wait;
 use model::{Code, TransactionId};
@@ -63,11 +64,18 @@ impl Drain {
         }
     }
 
-    /// Finds the transactions that the awaited ones wait for, directly or not, in the waits of all masters.
-    pub fn find_blockers(&mut self, waits: &[Wait]) {
+    pub fn awaited(&self) -> Vec<TransactionId> {
+        self.awaited.iter().copied().collect()
+    }
+
+    /// Finds the transactions that delay a drain: those that other masters await, and those that any awaited one waits
+    /// for, directly or not, in the waits of all masters.
+    pub fn find_blockers(&mut self, waits: &[Wait], awaited_elsewhere: &[TransactionId]) {
         let mut graph: BTreeMap<_, Vec<TransactionId>> = BTreeMap::new();
         waits.iter().for_each(|wait| graph.entry(wait.waiter).or_default().extend(&wait.blockers));
         let mut waiters: Vec<_> = graph.keys().copied().filter(|id| self.awaited.contains(id)).collect();
+        waiters.extend(awaited_elsewhere);
+        self.blockers.extend(awaited_elsewhere);
         while let Some(waiter) = waiters.pop() {
             let blockers = graph.remove(&waiter).unwrap_or_default();
             self.blockers.extend(&blockers);
@@ -147,7 +155,7 @@ mod tests {
         };
         let mut drain = Drain::begin(&[(1, Locks)], 0, 100);
         assert!(!drain.advance(&[(1, Locks)], 0));
-        drain.find_blockers(&[(1, 2), (2, 3), (4, 5)].map(wait));
+        drain.find_blockers(&[(1, 2), (2, 3), (4, 5)].map(wait), &[]);
         assert!(drain.admit(id(3), Locks) && !drain.admit(id(5), Locks));
         assert!(!drain.advance(&[(3, Locks)], 10));
         assert!(drain.advance(&[], 20));

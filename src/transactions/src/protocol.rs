@@ -202,6 +202,8 @@ pub enum Request {
         id: TransactionId,
         command: u32,
     },
+    /// Lists the transactions that the receiver's drain waits for. Since format 12.
+    Awaited,
 }
 
 /// The result of a part of a statement.

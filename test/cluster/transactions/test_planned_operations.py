@@ -82,6 +82,21 @@ def test_a_switchover_admits_a_transaction_that_an_awaited_one_waits_for(db, key
     assert db.sql(ALL) == [[11], [22], [30]]
 
 
+def test_two_switchovers_admit_the_transactions_of_each_other(cluster, db, keys, connect):
+    writers, switches = [connect().begin(), connect().begin()], []
+    old = {cluster.master_of(name).name for name in REPLICASETS}
+    for writer, key, name in zip(writers, keys[:2], REPLICASETS, strict=True):
+        writer.sql(ADD, key)
+        operator = connect()
+        switches.append(operator.start(operator.call, "switchover", name))
+        wait_refused(connect(), "READ COMMITTED", key)
+    for writer, key in zip(writers, (keys[3], keys[2]), strict=True):
+        writer.sql("INSERT INTO t VALUES (?, 0)", key)
+    assert [writer.sql("COMMIT") for writer in writers] == [0, 0]
+    assert {switched() for switched in switches} == {instance.name for instance in cluster} - old
+    assert db.sql(ALL) == [[11], [21], [0], [0]]
+
+
 def test_a_new_master_keeps_the_global_rows_of_its_clients(cluster, db, connect):
     (replica,) = set(db.replicaset(REPLICASETS[0])["in_sync"]) - {cluster.master_of(REPLICASETS[0]).name}
     session = connect(next(instance for instance in cluster if instance.name == replica)).begin()

@@ -3,17 +3,21 @@
 //! The governor repeats its request until the drain is complete, and then deposes the master. If the requests stop and
 //! nothing follows, the master admits all transactions again.
 
-use super::{Transactions, deadlocks};
+use super::{Transactions, deadlocks, messages};
 use crate::host::{Deadline, clock};
 use crate::node;
+use catalog::op::FORMAT_12;
 use catalog::{Setting, State};
 use model::{Error, Result, TransactionId};
 use std::collections::BTreeSet;
 use transactions::commit::Holdings;
 use transactions::drain::{Drain, Holders, REFUSAL, Resource};
+use transactions::protocol::{Request, Response};
 
 /// How long a drain outlasts the last request for it.
 const LEASE_MS: u64 = 2_000;
+/// How long a drain waits for the answers of other masters.
+const ANSWER_MS: u64 = 100;
 
 pub(super) struct RunningDrain {
     rules: Drain,
@@ -34,6 +38,18 @@ pub fn duration_ms_max(state: &State) -> u64 {
 
 fn now_ms() -> u64 {
     (clock::now_s() * 1e3) as u64
+}
+
+/// Returns the transactions that the drains of other masters wait for.
+fn collect_awaited() -> Result<Vec<TransactionId>> {
+    let node = node::get()?;
+    if node.state().format < FORMAT_12 {
+        return Ok(Vec::new());
+    }
+    let others = messages::masters()?.into_iter().filter(|master| *master != node.me.name);
+    let requests = others.map(|master| (master, Request::Awaited)).collect();
+    let answers = messages::ask_all(requests, Deadline::after_ms(ANSWER_MS))?.into_iter();
+    Ok(answers.flat_map(|answer| if let Ok(Response::Open(ids)) = answer { ids } else { Vec::new() }).collect())
 }
 
 impl Holders for Transactions {
@@ -68,11 +84,15 @@ impl Transactions {
             self.drain.replace(Some(RunningDrain { rules, expires_at, has_refused: false }));
         }
         if self.with_drain(|it| std::mem::take(&mut it.has_refused)) == Some(true) {
-            let waits = deadlocks::collect_waits()?;
-            self.with_drain(|it| it.rules.find_blockers(&waits));
+            let (waits, awaited) = (deadlocks::collect_waits()?, collect_awaited()?);
+            self.with_drain(|it| it.rules.find_blockers(&waits, &awaited));
         }
         let is_complete = || self.with_drain(|it| it.rules.advance(self, now_ms())).unwrap_or(true).then_some(());
         self.changed.wait_until(deadline, "open transactions", is_complete)
+    }
+
+    pub(super) fn awaited_by_drain(&self) -> Vec<TransactionId> {
+        self.with_drain(|it| it.rules.awaited()).unwrap_or_default()
     }
 
     /// Errors: `REFUSAL` when the transaction must wait for the next master.

@@ -139,6 +139,7 @@ impl Transactions {
             Request::Finish { id, at } => run(steps::finish(host, id, at, deadline)).map(done),
             Request::Outcome { id } => run(steps::outcome(host, id)).map(Response::Outcome),
             Request::Drain => self.drain(deadline).map(done),
+            Request::Awaited => Ok(Response::Open(self.awaited_by_drain())),
             Request::Waits => Ok(Response::Waits(self.list_waits()?)),
             Request::FailWait { id, number } => {
                 self.waits.fail(id, Some(number), deadlocks::deadlock_error());

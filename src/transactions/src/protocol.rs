@@ -7,6 +7,7 @@ use model::{Timestamp, TransactionId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use sharding::BucketRange;
 
 /// A snapshot that a coordinator has pinned on some instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,6 +205,11 @@ pub enum Request {
     },
     /// Lists the transactions that the receiver's drain waits for. Since format 12.
     Awaited,
+    /// Takes the rows of buckets away from snapshots. They had moved by the Raft entry `index`. Since format 12.
+    ReleaseMovedRows {
+        buckets: BucketRange,
+        index: u64,
+    },
 }
 
 /// The result of a part of a statement.

@@ -246,9 +246,11 @@ pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &R
 fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     let record = &outgoing.record;
     let timeout_ms = node.state().settings.integer_as_usize(Setting::MoveTimeoutS) as u64 * 1_000;
-    // A schema change waits for this deletion, and schema changes do not wait for transactions.
+    // Schema changes and relocations wait for this deletion, and they do not wait for transactions.
     snapshots::await_readers_of(record.buckets, Deadline::after_ms(timeout_ms), || {
-        node.state().schema_change_blocks_moves()
+        let state = node.state();
+        let is_relocating = state.placement.relocation.as_ref().is_some_and(|it| it.involves(&record.tier));
+        is_relocating || state.schema_change_blocks_moves()
     });
     let work = || -> Result<()> {
         outgoing.storage.await_bucket_scans(record.buckets, Deadline::NEVER)?;

@@ -63,7 +63,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");
-    spaces::create_or_update(table)
+    rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update(table))
 }
 
 fn makes_durable(change: &SchemaChange) -> bool {

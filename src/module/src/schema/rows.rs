@@ -7,10 +7,12 @@ use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage;
+use crate::storage::transactions::snapshots;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
 use model::{Code, Engine, Error, Result};
+use sharding::MovePhase;
 use std::sync::Arc;
 
 /// The most rows and bytes that are validated or backfilled between two yields.
@@ -63,6 +65,25 @@ pub fn await_moves(node: &Node) -> Result<()> {
     let are_gone =
         |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
     node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)
+}
+
+/// Builds indexes. A duplicate may be among the outdated rows that moves have left here, so after one it has those
+/// deleted and builds again. Otherwise snapshots can go on reading them.
+pub fn retry_without_moved_rows(node: &Node, change: SchemaChangeId, build: impl Fn() -> Result<()>) -> Result<()> {
+    let state = node.state();
+    let here = &state.topology.instance(&node.me.name)?.replicaset;
+    let moves = || state.placement.moves.values().filter(|it| it.from == *here && it.phase == MovePhase::Finished);
+    match build() {
+        Err(error) if error.code == Code::DuplicateKey && moves().next().is_some() => {}
+        built => return built,
+    }
+    moves().for_each(|it| snapshots::release_moved_rows(it.buckets));
+    node.wait_for(Deadline::NEVER, "moves to be cleaned up", |now| {
+        let are_gone = moves().all(|it| !now.placement.moves.contains_key(&it.id));
+        (are_gone || check_change_is_pending(node, change).is_err()).then_some(())
+    })?;
+    check_change_is_pending(node, change)?;
+    build()
 }
 
 /// Errors: `SchemaChanged` when the change is over.

@@ -4,12 +4,16 @@
 //! them. Holds and moves take turns in the order of their arrival: a hold waits for the moves that the catalog had when
 //! it was requested, and later moves wait for the hold. Neither can starve the other.
 
+use super::transactions::messages;
 use crate::host::Deadline;
-use crate::node;
+use crate::node::{self, Node};
+use catalog::op::FORMAT_12;
 use catalog::{MoveId, State};
 use model::{Code, Error, Result};
+use sharding::MovePhase;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use transactions::protocol::Request;
 
 struct Hold {
     earlier_moves: Vec<MoveId>,
@@ -41,8 +45,24 @@ pub fn acquire(id: i64, wait_until: Deadline, expires: Deadline) -> Result<()> {
     let incoming = state.placement.moves.values().filter(|m| m.to == *replicaset);
     let hold = Hold { earlier_moves: incoming.map(|m| m.id).collect(), expires, is_in_use: false };
     let earlier = with_live_holds(|holds| holds.entry(id).or_insert(hold).earlier_moves.clone());
+    earlier.iter().try_for_each(|id| release_source_rows(node, *id, wait_until))?;
     let have_ended = |state: &State| earlier.iter().all(|id| !state.placement.moves.contains_key(id)).then_some(());
     node.wait_for(wait_until, "the end of a bucket move", have_ended)
+}
+
+/// Waits for the copy of a move, and tells its source not to keep the rows for snapshots, which could take minutes.
+fn release_source_rows(node: &Node, id: MoveId, deadline: Deadline) -> Result<()> {
+    let is_copied = |state: &State| state.placement.moves.get(&id).is_none_or(|m| m.phase != MovePhase::Copying);
+    node.wait_for(deadline, "the end of a bucket move", |state| is_copied(state).then_some(()))?;
+    let state = node.state();
+    if let Some(record) = state.placement.moves.get(&id).filter(|m| m.phase == MovePhase::Finished)
+        && state.format >= FORMAT_12
+    {
+        let request = Request::ReleaseMovedRows { buckets: record.buckets, index: state.index };
+        // A master that has failed has lost its snapshots too.
+        _ = messages::master_of(&record.from).and_then(|master| messages::ask(&master, request, deadline));
+    }
+    Ok(())
 }
 
 /// Runs a function under a hold.

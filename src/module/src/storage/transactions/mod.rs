@@ -141,6 +141,11 @@ impl Transactions {
             Request::Drain => self.drain(deadline).map(done),
             Request::Awaited => Ok(Response::Open(self.awaited_by_drain())),
             Request::Waits => Ok(Response::Waits(self.list_waits()?)),
+            Request::ReleaseMovedRows { buckets, index } => {
+                node::get()?.raft.wait_applied(index, deadline);
+                snapshots::release_moved_rows(buckets);
+                Ok(Response::Done)
+            }
             Request::FailWait { id, number } => {
                 self.waits.fail(id, Some(number), deadlocks::deadlock_error());
                 Ok(Response::Done)

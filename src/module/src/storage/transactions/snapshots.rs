@@ -196,7 +196,14 @@ pub fn await_readers_of(moved: BucketRange, deadline: Deadline, is_urgent: impl 
         |it: &Rc<PinnedSnapshot>| !it.has_opened_all_scans.get() && it.buckets.borrow().needs_rows_of(moved);
     let is_over = || (is_urgent() || !pinned.borrow().values().any(is_reader)).then_some(());
     _ = all.snapshots.changed.wait_until(deadline, "snapshots of buckets that moved", is_over);
-    pinned.borrow().values().for_each(|it| it.buckets.borrow_mut().forget_rows_of(moved));
+    release_moved_rows(moved);
+}
+
+/// Takes the rows of buckets that have moved away from all snapshots, so that they can be deleted.
+pub fn release_moved_rows(moved: BucketRange) {
+    let Some(all) = super::existing() else { return };
+    all.snapshots.pinned.borrow().values().for_each(|it| it.buckets.borrow_mut().forget_rows_of(moved));
+    all.snapshots.changed.notify_all();
 }
 
 impl Transactions {

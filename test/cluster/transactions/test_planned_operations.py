@@ -128,6 +128,23 @@ def test_a_stopping_instance_lets_the_transactions_of_all_clients_end(cluster, d
     assert db.sql(ALL) == [[11], [21], [30], [40]]
 
 
+def test_a_master_without_a_successor_lets_transactions_end_before_it_stops(cluster, db, keys, connect):
+    name = next(name for name in REPLICASETS if db.name not in db.in_sync(name))
+    master, key = cluster.master_of(name), keys[REPLICASETS.index(name)]
+    (replica,) = (cluster.by_name(member) for member in db.in_sync(name) if member != master.name)
+    replica.stop()
+    wait_until(lambda: all(replica.name not in it.in_sync(name) for it in (db, master)), "the replica to leave")
+    writer = connect(db).begin()
+    writer.sql(ADD, key)
+    master.process.send_signal(signal.SIGTERM)
+    wait_refused(connect(db), "READ COMMITTED", key)
+    assert (writer.sql(ADD, key), writer.sql("COMMIT"), master.exit_code()) == (1, 0, 0)
+    master.start()
+    replica.start()
+    cluster.wait_ready()
+    assert db.sql("SELECT sum(v) FROM t") == [[32]]
+
+
 def test_a_snapshot_reads_moved_rows_until_a_schema_change_needs_them_gone(cluster, db, keys, connect):
     moved, kept, inserted, _ = keys
     rows = [[moved, 10], [kept, 20]]

@@ -86,7 +86,8 @@ pub fn run(end_idle_sessions: fn()) -> Result<()> {
     }
     step_down(node, deadline);
 
-    let notified = stopping::notify_online_instances(node, Deadline::after(STEP));
+    let notify = || stopping::notify_online_instances(node, Deadline::after(STEP));
+    let notified = if node.master_term().is_some() { draining::drain_and_close(deadline, notify) } else { notify() };
     drain::set_phase(Phase::Closed);
     if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
         log::warn!("stopping: {error}");

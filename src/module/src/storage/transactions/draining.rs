@@ -8,7 +8,7 @@ use crate::host::{Deadline, clock};
 use crate::node;
 use catalog::op::FORMAT_12;
 use catalog::{Setting, State};
-use model::{Error, Result, TransactionId};
+use model::{Code, Error, Result, TransactionId};
 use std::collections::BTreeSet;
 use transactions::commit::Holdings;
 use transactions::drain::{Drain, Holders, REFUSAL, Resource};
@@ -18,6 +18,8 @@ use transactions::protocol::{Request, Response};
 const LEASE_MS: u64 = 2_000;
 /// How long a drain waits for the answers of other masters.
 const ANSWER_MS: u64 = 100;
+/// How often a master that drains itself looks for blockers and for the end of a stage.
+const ROUND_MS: u64 = 100;
 
 pub(super) struct RunningDrain {
     rules: Drain,
@@ -34,6 +36,17 @@ pub fn timeout_ms(state: &State) -> u64 {
 /// How long both stages of a drain may take.
 pub fn duration_ms_max(state: &State) -> u64 {
     2 * timeout_ms(state)
+}
+
+/// Drains this instance without the governor, because it stops and has no successor. Refuses new transactions until
+/// `close` returns. Later ones, such as those of roles that stop, are admitted again.
+pub fn drain_and_close<T>(deadline: Deadline, close: impl FnOnce() -> T) -> T {
+    let Some(all) = super::existing() else { return close() };
+    let round = || all.drain(deadline.min(Deadline::after_ms(ROUND_MS)));
+    while !deadline.has_passed() && round().is_err_and(|error| error.code == Code::Timeout) {}
+    let closed = close();
+    all.drain.take();
+    closed
 }
 
 fn now_ms() -> u64 {

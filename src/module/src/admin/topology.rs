@@ -1,12 +1,17 @@
 //! `picodata.switchover` and `picodata.set_setting`.
 
 use super::settings::size_in_mib;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, logical_clock};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
-use crate::storage::transactions::draining;
+use crate::storage::transactions::{draining, messages};
+use catalog::op::FORMAT_12;
 use catalog::{Instance, Op, PlacementOp, Setting};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
+use transactions::protocol::Request;
+
+/// How long the caller of a switchover drains the master itself, before format 12.
+const DRAIN_MS: u64 = 1_000;
 
 /// `picodata.switchover(replicaset[, instance])`: makes another in-sync member, or the named one, the master of a
 /// replicaset. Returns the name of the new master.
@@ -55,6 +60,11 @@ pub fn switch_master(
     };
     if replicaset.master.as_ref() == Some(&to) {
         return Ok(to);
+    }
+    // The Raft leader may run an older build, whose governor does not drain.
+    if let Some(master) = replicaset.master.as_ref().filter(|_| state.format < FORMAT_12 && logical_clock::is_shared())
+    {
+        _ = messages::ask(master, Request::Drain, Deadline::after_ms(DRAIN_MS.min((deadline.left_s() * 500.0) as u64)));
     }
     let op = match is_chosen && state.has_tiers() {
         true => Op::Placement(PlacementOp::ChooseMaster { replicaset: name.clone(), master: to.clone() }),

@@ -292,12 +292,13 @@ def plain_rows():
 class Database:
     """The running cluster. Each request goes to the next instance, over a new connection."""
 
-    def __init__(self, cluster, made):
-        self.cluster, self.made = cluster, made
+    def __init__(self, cluster, made, passwords=PASSWORDS):
+        self.cluster, self.made, self.passwords = cluster, made, passwords
         self._instances = itertools.cycle(cluster)
 
     def call(self, function, *args, user="admin"):
-        with contextlib.closing(next(self._instances).connect(user, PASSWORDS[user], timeout_s=120)) as connection:
+        password = self.passwords[user]
+        with contextlib.closing(next(self._instances).connect(user, password, timeout_s=120)) as connection:
             result = connection.call(function, args)
         return result[0] if len(result) else None
 

@@ -219,17 +219,16 @@ impl<C: CommittedRows> Attempt<'_, C> {
         is_absent_locked: bool,
     ) -> Result<Option<Option<Rc<[u8]>>>> {
         let row = self.row(table, RowRef::Key(key))?;
-        // A transaction that is committing may be acknowledged already, so its locks are waited for.
-        let is_running = |id| self.participants.borrow().find(id).is_some_and(|other| other.prepared_at.is_none());
-        if wait == LockWait::SkipLocked && self.blockers(&row, mode).into_iter().any(is_running) {
+        if wait == LockWait::SkipLocked && self.has_running_blocker(&row, mode) {
             return Ok(None);
         }
         if is_absent_locked { self.lock_key(&row, mode) } else { self.lock_existing(&row, mode) }.map(Some)
     }
 
-    fn blockers(&self, row: &Row, mode: LockMode) -> Vec<TransactionId> {
+    fn has_running_blocker(&self, row: &Row, mode: LockMode) -> bool {
         let participants = self.participants.borrow();
-        participants.locks.get(&row.lock_name()).map_or_else(Vec::new, |lock| lock.nearest_blockers(self.id, mode))
+        let blockers = participants.locks.get(&row.lock_name()).map(|lock| lock.nearest_blockers(self.id, mode));
+        blockers.into_iter().flatten().any(|other| !participants.is_finishing(other))
     }
 
     /// Replaces the newest version of a locked row.
@@ -390,9 +389,11 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         let row = self.row(space, RowRef::Tuple(tuple))?;
         // A row that nobody is deleting is a duplicate at once, even if it is locked, unless reads must lock.
         // Most keys are new, so box is asked first: that spares them the searches of locks and intents.
+        let is_arriving =
+            self.participants.borrow().awaited_commit(space, ReadScope::Key(&row.key), self.horizon).is_some();
         let is_there = !self.locks_reads
-            && (self.is_serializable || self.committed.get(space, 0, &row.stored_key)?.is_some())
-            && self.blockers(&row, LockMode::KeyShare).is_empty()
+            && (self.is_serializable || is_arriving || self.committed.get(space, 0, &row.stored_key)?.is_some())
+            && !self.has_running_blocker(&row, LockMode::KeyShare)
             && self.read(&row)?.is_some()
             && self.old_version(&row)?.is_none();
         match is_there || self.lock_key(&row, LockMode::Update)?.is_some() {

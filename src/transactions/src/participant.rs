@@ -313,6 +313,12 @@ impl Participants {
         is_gone
     }
 
+    /// Whether a transaction is committing, or releasing its locks. Its client may know already that it has ended, so
+    /// even NOWAIT and SKIP LOCKED wait for those locks.
+    pub fn is_finishing(&self, id: TransactionId) -> bool {
+        self.find(id).is_some_and(|it| it.prepared_at.is_some() || it.phase == Phase::Ending)
+    }
+
     pub fn has_commits(&self) -> bool {
         !self.committing.is_empty()
     }

@@ -80,11 +80,11 @@ impl Transactions {
         let what = || format!("a lock on a row of table \"{}\"", table_name(name));
         if policy.wait != LockWait::Wait {
             // A commit may be acknowledged before it has released its locks here.
-            let is_committing =
-                |other| self.participants.borrow().find(other).is_some_and(|it| it.prepared_at.is_some());
+            let is_finishing = |other| self.participants.borrow().is_finishing(other);
+            let until = deadline.min(Deadline::after_ms(COMMIT_WAIT_MS));
             let blockers = self.participants.borrow().locks.get(name).map(|lock| lock.nearest_blockers(id, mode));
-            if let Some(other) = blockers.into_iter().flatten().find(|other| is_committing(*other))
-                && self.await_commit(other, deadline.min(Deadline::after_ms(COMMIT_WAIT_MS))).is_ok()
+            if let Some(other) = blockers.into_iter().flatten().find(|other| is_finishing(*other))
+                && self.changed.wait_until(until, "a commit", || (!is_finishing(other)).then_some(())).is_ok()
             {
                 return Ok(());
             }

@@ -137,6 +137,14 @@ pub enum Defect {
     ForgetsPrepared,
     /// The reads of a serializable transaction are not validated.
     SkipsValidation,
+    /// Children follow each update of their parent's key, and not the net change of the command.
+    FollowsIntermediateKeys,
+    /// A new child does not lock its parent.
+    LeavesParentUnlocked,
+    /// A master confirms the locks of rows that have moved to another tier.
+    KeepsLocksAcrossTiers,
+    /// The seal of a relocation does not wait for the commits under way.
+    SwitchesDuringCommits,
 }
 
 /// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.

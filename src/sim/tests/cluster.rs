@@ -88,6 +88,16 @@ fn invariants_hold_with_transactions() {
     let reads = counts.unpinned_reads.min(counts.statement_reads).min(counts.transaction_reads);
     let rare = counts.unknown.min(counts.recovered).min(total.moves).min(3 * counts.deadlocks);
     assert!(count < 100 || commits > 3 * count && reads > 10 * count && rare > count, "{total:?}");
+    assert!(count < 100 || counts.large > count && counts.cascades > count / 2, "{total:?}");
+}
+
+#[test]
+fn invariants_hold_with_transactions_during_moves_between_tiers() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200).div_ceil(5));
+    let options = |seed| Options { has_transactions: true, has_tiers: true, ..Options::new(seed) };
+    let total = run_seeds(first, count, |seed, is_traced| run(Options { is_traced, ..options(seed) }));
+    let rarest = total.seals.min(total.transactions.across_relocations).min(total.transactions.two_phase);
+    assert!(count < 40 || rarest > count, "{total:?}");
 }
 
 #[test]

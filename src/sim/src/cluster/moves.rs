@@ -102,9 +102,12 @@ impl Moves {
 impl Process {
     /// Returns whether a key may be read, and whether it may be written, provided that this instance serves at all.
     pub fn may_read_and_write(&self, key: Key) -> (bool, bool) {
-        let Some(bucket) = bucket_of(&self.state, key).filter(|_| !self.relocating.is_sealed(&self.state)) else {
-            return (false, false);
-        };
+        if self.relocating.is_sealed(&self.state) { (false, false) } else { self.bucket_permits(key) }
+    }
+
+    /// Like `may_read_and_write`, for the rows of a commit that has begun. A seal waits for them.
+    pub fn bucket_permits(&self, key: Key) -> (bool, bool) {
+        let Some(bucket) = bucket_of(&self.state, key) else { return (false, false) };
         let mut moves = self.state.placement.moves.values();
         if let Some(record) =
             moves.find(|record| record.buckets.contains(bucket) && !self.state.is_source_released(record))

@@ -83,7 +83,7 @@ impl World {
         let Some((tenure, home)) = process.tenure().zip(process.catalog_entry().map(|me| me.replicaset.clone())) else {
             return Ok(());
         };
-        let Process { state, relocating, store, .. } = process;
+        let Process { state, relocating, store, transactions, .. } = process;
         let (stage, is_awaited) = (relocation.stage(), state.pending_replicasets(&relocation).contains(&home));
         if !relocation.is_before_switch() {
             if is_awaited && relocating.is_due(stage, now_us) {
@@ -101,7 +101,8 @@ impl World {
         let of = (relocation.id, tenure);
         relocating.sender.take_if(|sender| sender.of != of);
         let sender = relocating.sender.get_or_insert_with(|| Sender::new(state, &home, of));
-        let (is_copied, is_even) = (sender.uncopied.is_empty(), sender.changed.is_empty() && sender.flight.is_none());
+        let is_copied = sender.uncopied.is_empty();
+        let is_even = sender.changed.is_empty() && sender.flight.is_none() && !transactions.has_commits_in_flight();
         let sealed_us = relocating.seal.filter(|_| relocating.is_sealed(state)).map(|(_, at_us)| now_us - at_us);
         match relocation.phase {
             _ if !is_copied => {}

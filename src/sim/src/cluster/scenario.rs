@@ -26,6 +26,8 @@ pub struct ClusterScenario {
     pub message_bytes_max: u64,
     /// The share of transactions that have a snapshot. Each snapshot brings all logical clocks together.
     pub snapshots_percent: u64,
+    /// The most rows that a commit writes in one box transaction.
+    pub rows_per_slice: usize,
 }
 
 impl ClusterScenario {
@@ -57,6 +59,7 @@ impl ClusterScenario {
             log_entries_max: *rng.pick(&[10, 50, 200]).unwrap_or(&0),
             message_bytes_max: *rng.pick(&[4_000, 1 << 20]).unwrap_or(&0),
             snapshots_percent: 0,
+            rows_per_slice: usize::MAX,
         }
     }
 
@@ -68,8 +71,15 @@ impl ClusterScenario {
         self.quality.delay_max_us = self.quality.delay_max_us.min(15_000);
         self.disk_latency_max_us = self.disk_latency_max_us.min(8_000);
         self.snapshots_percent = *rng.pick(&[0, 10, 25, 50]).unwrap_or(&0);
+        self.rows_per_slice = *rng.pick(&[1, 2, usize::MAX]).unwrap_or(&1);
         let (faults_every_us, faulty_us) = (self.faults_every_us / 2 + 600_000, 8_000_000);
         Self { faults_every_us, faulty_us, clients_every_us: 40_000, operator_every_us: 1_200_000, ..self }
+    }
+
+    /// Gives a run with transactions two tiers. Faults are rarer, so that relocations finish within its short time.
+    pub fn with_relocations(mut self) -> Self {
+        self.tier.replication_factor = 2;
+        Self { nodes: 6, operator_every_us: 300_000, faults_every_us: 2 * self.faults_every_us, ..self }
     }
 
     /// Adds machines for a second tier, a busier operator, and a replacement delay short enough for spares to be used

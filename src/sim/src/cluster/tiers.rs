@@ -84,7 +84,7 @@ impl World {
                 placement(PlacementChange::CreateTier { name: TIERS[1].into(), options, if_not_exists: true }),
             )?;
         }
-        if !state.schema.tables.contains_key(TABLE) {
+        if !state.schema.tables.contains_key(TABLE) && !self.options.has_transactions {
             let change = SchemaChange::CreateTable { table: table(TABLE, false) };
             self.propose(leader, Op::SchemaPrepare { change, timeout_ms: 2_000, by: ADMIN })?;
         }
@@ -119,7 +119,8 @@ impl World {
         let (tier, rule) = (TIERS[self.rng.range(0, 2) as usize].into(), self.rng.range(0, 2));
         let (name, machine) = (format!("r{rule}"), name_of(self.rng.range(1, self.scenario.nodes + 1)));
         let relocate = |change| placement(PlacementChange::Relocate { tables: vec![TABLE.into()], change });
-        let op = match self.rng.range(0, 16) {
+        // Runs with transactions have only relocations, and fewer cancellations.
+        let op = match self.rng.range(0, if self.options.has_transactions { 10 } else { 16 }) {
             0..=3 => relocate(TieringChange::SetTier(tier)),
             4..=6 => {
                 let values =

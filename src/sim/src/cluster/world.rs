@@ -10,7 +10,7 @@ use super::transactions::{Job, Scheduler, Stream, TransactionCounts};
 use crate::invariants::{
     AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
     FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
-    RowsInAssignedTier, TransactionHistory,
+    ReferentialIntegrity, RowsInAssignedTier, TransactionHistory,
 };
 use crate::network::{LinkQuality, Network};
 use crate::queue::EventQueue;
@@ -163,6 +163,7 @@ pub struct ClusterInvariants {
     pub copies: MaxRedundancy,
     pub quiescence: Quiescence,
     pub history: TransactionHistory,
+    pub references: ReferentialIntegrity,
 }
 
 pub struct World {
@@ -232,8 +233,12 @@ impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
         let terms = ClusterScenario::random(&mut rng);
-        let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
-        let terms = if options.has_transactions { terms.with_transactions(&mut rng) } else { terms };
+        let terms = match (options.has_tiers, options.has_transactions) {
+            (false, false) => terms,
+            (true, false) => terms.with_tiers(&mut rng),
+            (false, true) => terms.with_transactions(&mut rng),
+            (true, true) => terms.with_transactions(&mut rng).with_relocations(),
+        };
         Self {
             network: Network::new(terms.quality.clone()),
             trace: Trace::new(options.is_traced),

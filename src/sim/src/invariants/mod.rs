@@ -15,6 +15,7 @@ pub mod once;
 pub mod one_leader;
 pub mod one_master;
 pub mod one_owner;
+pub mod references;
 pub mod rest;
 
 pub use accuracy::FailureDetectorAccuracy;
@@ -32,6 +33,7 @@ pub use once::ExactlyOnce;
 pub use one_leader::OneLeader;
 pub use one_master::OneMaster;
 pub use one_owner::OneOwner;
+pub use references::ReferentialIntegrity;
 pub use rest::Quiescence;
 
 /// Ok, or a description of the violation.

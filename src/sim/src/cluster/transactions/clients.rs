@@ -13,7 +13,7 @@ use crate::invariants::history::{Commit, Lists, Read};
 use consensus::Rng;
 use model::{Code, IsolationLevel, Result};
 use std::collections::BTreeMap;
-use transactions::commit::Holdings;
+use transactions::commit::{CommitPlan, Holdings};
 
 /// The mean interval between two clients, and the most that one instance serves at a time.
 const CLIENT_US: u64 = 15_000;
@@ -27,6 +27,12 @@ pub struct TransactionCounts {
     pub two_phase: u64,
     pub confirmed: u64,
     pub global: u64,
+    /// Decisions whose rows are applied in slices.
+    pub large: u64,
+    /// Acknowledged commits in which children have followed their parents.
+    pub cascades: u64,
+    /// Transactions that had a lock while a relocation switched or was cancelled.
+    pub across_relocations: u64,
     pub unknown: u64,
     pub deadlocks: u64,
     /// Prepared transactions whose participant had to ask for the outcome.
@@ -43,6 +49,9 @@ impl std::ops::AddAssign for TransactionCounts {
         self.two_phase += other.two_phase;
         self.confirmed += other.confirmed;
         self.global += other.global;
+        self.large += other.large;
+        self.cascades += other.cascades;
+        self.across_relocations += other.across_relocations;
         self.unknown += other.unknown;
         self.deadlocks += other.deadlocks;
         self.recovered += other.recovered;
@@ -108,17 +117,18 @@ impl World {
         for key in 0..KEY_COUNT {
             lists.extend(self.owner_of(key).map(|owner| (key, owner.store.writes_of_key(key).to_vec())));
         }
-        history.check_final(&lists)
+        history.check_final(&lists)?;
+        self.invariants.references.check_final(history, &lists)
     }
 }
 
 /// One client, with its transaction.
-struct Client<'f> {
-    transaction: Transaction<'f>,
-    rng: Rng,
+pub struct Client<'f> {
+    pub transaction: Transaction<'f>,
+    pub rng: Rng,
     /// The keys that it has not used yet.
     keys: Vec<Key>,
-    commit: Commit,
+    pub commit: Commit,
 }
 
 impl Fiber {
@@ -138,7 +148,7 @@ impl Fiber {
         client.transaction.release().await;
     }
 
-    fn count(&self, change: impl FnOnce(&mut TransactionCounts)) {
+    pub fn count(&self, change: impl FnOnce(&mut TransactionCounts)) {
         self.world(|world| change(&mut world.report.transactions));
     }
 
@@ -181,7 +191,7 @@ impl Client<'_> {
     }
 
     /// Sometimes pauses between two statements, and rarely for as long as a failover or a move takes.
-    async fn pause(&mut self) {
+    pub async fn pause(&mut self) {
         let pause_max_us = match self.rng.range(0, 200) {
             0 => 1_500_000,
             1..=25 => 40_000,
@@ -193,6 +203,8 @@ impl Client<'_> {
     async fn run(&mut self) -> Result<()> {
         match self.transaction.isolation {
             IsolationLevel::ReadCommitted if self.rng.chance(1, 2) => return self.query().await,
+            IsolationLevel::ReadCommitted if self.rng.chance(1, 12) => return self.update_parents().await,
+            IsolationLevel::ReadCommitted if self.rng.chance(1, 12) => return self.reassign_child().await,
             IsolationLevel::ReadCommitted => {}
             _ => self.read_at_snapshot().await?,
         }
@@ -204,6 +216,9 @@ impl Client<'_> {
             let (key, is_write) = (self.take_key(), self.rng.chance(if statement == 0 { 6 } else { 9 }, 10));
             let old = self.transaction.lock(key, is_write).await?;
             if is_write { &mut self.commit.writes } else { &mut self.commit.depends_on }.extend(old);
+            if !is_write {
+                self.transaction.fiber.after_shared_lock().await;
+            }
             self.pause().await;
         }
         if !is_serializable && self.rng.chance(1, 6) {
@@ -256,7 +271,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Result<()> {
+    pub async fn commit(&mut self) -> Result<()> {
         let (fiber, number) = (self.transaction.fiber, self.transaction.id.number);
         let has_only_locks = |it: Holdings| it.has_locks && it.intent_bytes == 0;
         let lock_holder = self.transaction.members.iter().find(|(_, member)| has_only_locks(member.holdings));
@@ -266,19 +281,19 @@ impl Client<'_> {
         let commit = Commit { began_us: fiber.now_us(), ..std::mem::take(&mut self.commit) };
         let global_row = commit.writes.iter().find(|(key, _)| is_global(*key)).copied();
         fiber.world(|world| world.invariants.history.commits.insert(number, commit));
-        let result = match global_row {
-            Some(row) => self.transaction.commit_through_raft(row).await.map(|()| None),
-            None => self.transaction.commit().await.map(Some),
-        };
+        let holdings: Vec<_> = self.transaction.members.values().map(|member| member.holdings).collect();
+        let result = self.transaction.commit(global_row).await;
         match &result {
             Err(error) if error.code == Code::Unknown => fiber.count(|counts| counts.unknown += 1),
             _ => fiber.world(|world| world.invariants.history.record_answer(number, result.is_ok())),
         }
-        let plan = result?;
+        result?;
+        let plan = global_row.is_none().then(|| CommitPlan::new(&holdings));
         fiber.count(|counts| {
             counts.commits += u64::from(plan.as_ref().is_none_or(|plan| plan.home.is_some()));
             counts.two_phase += u64::from(plan.as_ref().is_some_and(|plan| !plan.prepares.is_empty()));
-            counts.confirmed += u64::from(plan.as_ref().is_some_and(|plan| !plan.confirms.is_empty()));
+            counts.confirmed +=
+                u64::from(plan.as_ref().is_some_and(|plan| plan.home.is_some() && !plan.confirms.is_empty()));
             counts.global += u64::from(plan.is_none());
         });
         Ok(())

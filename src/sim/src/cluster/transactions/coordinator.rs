@@ -1,20 +1,19 @@
-//! The coordinator of one transaction. Mirrors `snapshot`, `requests` and `commit` of `router::coordinator`.
+//! The coordinator of one transaction. Mirrors `snapshot` and `requests` of `router::coordinator`.
 
 use super::fibers::Fiber;
 use super::messages::{Answer, Call, Reply, answer_of};
-use super::tables::{bucket_of, is_global};
+use super::tables::is_global;
 use crate::cluster::store::Key;
+use crate::cluster::tiers::bucket_of;
 use crate::cluster::world::World;
 use crate::invariants::history::RowVersion;
 use crate::scenario::Defect;
 use model::{Code, Error, IsolationLevel, ReplicasetName, Result, TableId, Timestamp, TransactionId, Validity};
 use std::collections::BTreeMap;
-use transactions::commit::{CommitPlan, Holdings};
+use transactions::commit::Holdings;
 use transactions::intents::serialization_error;
 use transactions::participant::lost_error;
-use transactions::protocol::{
-    Context, Home, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response,
-};
+use transactions::protocol::{Context, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
 
 /// The timeouts of a pin, and of any other request.
 const PIN_US: u64 = 200_000;
@@ -102,7 +101,7 @@ impl<'f> Transaction<'f> {
     }
 
     fn owner_of(&mut self, key: Key) -> Result<u64> {
-        let owner = self.fiber.process(|process| process.state.placement.owner(bucket_of(key)).cloned());
+        let owner = self.fiber.process(|it| it.state.placement.owner(bucket_of(&it.state, key)?).cloned());
         self.member_of(owner.ok_or_else(|| Error::new(Code::NotReady, "the bucket has no owner"))?)
     }
 
@@ -228,48 +227,6 @@ impl<'f> Transaction<'f> {
             Call::Lock { context: self.context(to, self.snapshot), key, write: is_write.then_some(self.id.number) };
         let reply = self.fiber.call_all(vec![(to, call)], CALL_US).await.pop().flatten();
         self.accept(to, reply).map(|(rows, _)| rows)
-    }
-
-    /// Sends steps that precede the decision. Errors: the first one, which is never `Unknown`.
-    pub async fn send_steps(&self, steps: Vec<(u64, Request)>) -> Result<()> {
-        let failure = self.fiber.ask_all(steps, CALL_US).await.into_iter().find_map(Result::err);
-        failure.map_or(Ok(()), |error| Err(Error { code: Code::Conflict, ..error }))
-    }
-
-    /// Commits a transaction that has not changed the global table. Returns the steps that it took.
-    ///
-    /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
-    pub async fn commit(&mut self) -> Result<CommitPlan> {
-        let (fiber, id, sites) = (self.fiber, self.id, self.members.keys().copied().collect::<Vec<_>>());
-        let plan = CommitPlan::new(&self.members.values().map(|member| member.holdings).collect::<Vec<_>>());
-        let [prepares, confirms] = [&plan.prepares, &plan.confirms].map(|all| all.iter().map(|at| sites[*at]));
-        let confirm = |at, validates| confirms.clone().map(|to| (to, Request::Confirm { id, at, validates })).collect();
-        let Some(home) = plan.home.map(|at| sites[at]) else {
-            self.send_steps(confirm(fiber.state(|all| all.clock), false)).await?;
-            return Ok(CommitPlan::default());
-        };
-        let replicaset_of = |site| self.members.get(&site).and_then(|it| it.replicaset.clone()).ok_or_else(lost_error);
-        let decider = Home::Replicaset(replicaset_of(home)?);
-        let participants = prepares.clone().map(replicaset_of).collect::<Result<_>>()?;
-        let is_marked = !plan.confirms.is_empty() && !fiber.has_defect(Defect::LeavesHomeUnmarked);
-        let steps = prepares.clone().map(|to| (to, Request::Prepare { id, home: Some(decider.clone()) }));
-        self.send_steps(steps.chain(is_marked.then_some((home, Request::Prepare { id, home: None }))).collect())
-            .await?;
-        let at = (!plan.confirms.is_empty()).then(|| fiber.state(|all| all.clock));
-        if let Some(at) = at
-            && let Err(error) = self.send_steps(confirm(at, true)).await
-            && !(fiber.has_defect(Defect::IgnoresLostLocks) && self.isolation != IsolationLevel::Serializable)
-        {
-            return Err(error);
-        }
-        let decided = fiber.ask(home, Request::Decide { id, at, participants }, CALL_US).await;
-        // Once the home may have committed, only the home may end the prepared participants.
-        if decided.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
-            self.may_have_committed = true;
-            prepares.for_each(|site| self.members.entry(site).or_default().needs_release = false);
-            self.members.entry(home).or_default().needs_release = decided.is_err();
-        }
-        decided.map(|_| plan)
     }
 }
 

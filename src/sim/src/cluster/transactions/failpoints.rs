@@ -2,8 +2,9 @@
 
 use super::fibers::Fiber;
 use crate::cluster::message::Message;
-use crate::cluster::node::number_of;
+use crate::cluster::node::{Process, number_of};
 use crate::cluster::world::{Event, World};
+use model::{Code, Error, Result};
 
 /// A kind of messages that an instance can fall behind on, while it answers all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +61,33 @@ impl World {
 }
 
 impl Fiber {
+    /// At a failpoint of the shipped steps: the process may crash, or the fiber may pause.
+    pub async fn at_failpoint(&self, name: &str) {
+        if self.world(|world| world.is_fault_due(200)) {
+            self.log(|| format!("stops at {name}"));
+            if self.world(|world| world.is_fault_due(8)) {
+                self.world(|world| world.queue.schedule(world.now_us, Event::Crash { number: self.number }));
+            }
+            self.sleep(self.world(|world| world.rng.range(1, 400_000))).await;
+        }
+    }
+
+    pub fn fail_one_in(&self, one_in: u64, code: Code) -> Result<()> {
+        if self.world(|world| world.is_fault_due(one_in)) { Err(Error::new(code, "injected fault")) } else { Ok(()) }
+    }
+
+    /// After a lock without a write: the client pauses until a relocation under way has switched, and other clients
+    /// have had time to write the row in its new tier.
+    pub async fn after_shared_lock(&self) {
+        let is_copying = |it: &mut Process| {
+            it.state.placement.relocation.as_ref().is_some_and(|relocation| relocation.is_before_switch())
+        };
+        if self.process(is_copying) && self.wait_until(self.now_us() + 1_000_000, |it| !is_copying(it)).await.is_ok() {
+            self.count(|counts| counts.across_relocations += 1);
+            self.sleep(self.world(|world| world.rng.range(1, 400_000))).await;
+        }
+    }
+
     /// Before a home delivers a decision: it may be slow, or freeze once it has answered the coordinator.
     pub async fn before_delivery(&self) {
         let pause_us = self.world(|world| {

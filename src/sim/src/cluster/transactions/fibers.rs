@@ -64,6 +64,7 @@ impl World {
 }
 
 /// A fiber's access to its process and to the rest of the simulation.
+#[derive(Clone)]
 pub struct Fiber {
     world: Rc<RefCell<World>>,
     progress: Rc<Progress>,

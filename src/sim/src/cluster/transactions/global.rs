@@ -4,11 +4,11 @@
 //! The rows are not part of the simulated Raft snapshots. An instance takes them from the run's history, up to the
 //! entry that it has applied.
 
-use super::coordinator::{CALL_US, Transaction};
+use super::coordinator::CALL_US;
 use super::fibers::Fiber;
+use super::host::{CHECK_US, FINISH_US};
 use super::instance::InstanceState;
 use super::messages::{Call, answer_of};
-use super::recovery::CHECK_US;
 use super::tables::{self, last_fields};
 use crate::cluster::node::{Node, Process, number_of};
 use crate::cluster::raft::RaftInput;
@@ -18,11 +18,10 @@ use crate::invariants::history::RowVersion;
 use crate::scenario::Defect;
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
 use catalog::{Instance, Op, Setting, State};
-use model::{Code, Error, InstanceName, Result, Timestamp, TransactionId};
+use model::{Code, Error, InstanceName, ReplicasetName, Result, Timestamp, TransactionId};
 use std::collections::BTreeMap;
 use transactions::intents::serialization_error;
-use transactions::protocol::{Home, Outcome, Request};
-use transactions::record::Decision;
+use transactions::protocol::Request;
 
 /// The margins with which a writer waits for the lease of an offline instance.
 const DRIFT: u64 = 20;
@@ -139,7 +138,7 @@ impl Fiber {
     }
 
     /// Waits until an entry is applied on every instance that may have a lease.
-    async fn await_everywhere(&self, index: u64) -> Result<()> {
+    pub async fn await_everywhere(&self, index: u64) -> Result<()> {
         let (deadline_us, mut behind) = (self.now_us() + EVERYWHERE_US, self.instances_with_leases());
         while self.now_us() < deadline_us {
             let calls = behind.iter().map(|to| (*to, Call::CatchUp(index))).collect();
@@ -163,79 +162,54 @@ impl Fiber {
         })
     }
 
-    pub async fn outcome_in_raft_log(&self, id: TransactionId) -> Result<Outcome> {
-        let index = || self.process(|process| process.state.global_commits.commit_index(id));
-        let committed = || index().map(Timestamp::of_entry).map(Outcome::Committed);
-        if committed().is_some() || self.is_open_at_coordinator(id).await == Some(true) {
-            return Ok(committed().unwrap_or(Outcome::Open));
-        }
+    pub async fn propose_abort(&self, id: TransactionId, deadline_us: u64) -> Result<()> {
         self.state(|all| all.global.aborts.insert(id.number, false));
         self.propose(Op::AbortTransaction { id });
         let is_applied = |process: &mut Process| process.transactions.global.aborts.get(&id.number) == Some(&true);
-        let applied = self.wait_until(self.now_us() + CHECK_US, is_applied).await;
+        let applied = self.wait_until(deadline_us, is_applied).await;
         self.state(|all| all.global.aborts.remove(&id.number));
-        applied.map(|()| committed().unwrap_or(Outcome::Aborted))
+        applied
     }
 
     /// Tells the participants of a commit, and then removes its outcome from the catalog.
-    async fn finish_through_raft(&self, id: TransactionId, mut decision: Decision) {
+    pub async fn finish_through_raft(&self, id: TransactionId, index: u64, mut replicasets: Vec<ReplicasetName>) {
+        let tell = async |replicaset: &ReplicasetName| {
+            let master = self.process(|process| process.master_of(replicaset))?;
+            self.ask(master, Request::Finish { id, at: Timestamp::of_entry(index) }, FINISH_US).await
+        };
         for _ in 0..FINISH_ATTEMPTS_MAX {
-            self.send_finish(id, &mut decision).await;
-            if decision.participants.is_empty() {
+            for replicaset in std::mem::take(&mut replicasets) {
+                if tell(&replicaset).await.is_err() {
+                    replicasets.push(replicaset);
+                }
+            }
+            if replicasets.is_empty() {
                 return self.propose(Op::ForgetTransaction { id });
             }
             self.sleep(CHECK_US).await;
         }
     }
-}
-
-impl Transaction<'_> {
-    /// Commits a transaction that appends to a global row. All members with locks prepare, and an entry decides.
-    ///
-    /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
-    pub async fn commit_through_raft(&mut self, row: (Key, RowVersion)) -> Result<()> {
-        let (fiber, id) = (self.fiber, self.id);
-        let prepares: Vec<u64> =
-            self.members.iter().filter(|(_, it)| it.holdings.has_locks).map(|(to, _)| *to).collect();
-        let prepared =
-            (!prepares.is_empty()).then(|| PreparedTransaction { id, index: fiber.state(|all| all.applied) });
-        self.send_steps(prepares.iter().map(|to| (*to, Request::Prepare { id, home: Some(Home::RaftLog) })).collect())
-            .await?;
-        fiber.world(|world| world.before_global_commit(fiber.number));
-        let (committed, mut participants) = (self.propose_global_row(row, prepared).await, Vec::new());
-        self.may_have_committed = committed.as_ref().err().is_none_or(|error| error.code == Code::Unknown);
-        for member in self.members.values_mut().filter(|member| member.holdings.has_locks) {
-            member.needs_release = committed.as_ref().is_err_and(|error| error.code != Code::Unknown);
-            participants.extend(member.replicaset.clone());
-        }
-        let index = committed?;
-        if !participants.is_empty() {
-            let decision = Decision { at: Timestamp::of_entry(index), participants };
-            fiber.world(|it| it.spawn(fiber.number, async move |fiber| fiber.finish_through_raft(id, decision).await));
-        }
-        if fiber.has_defect(Defect::AnswersGlobalWriteEarly) { Ok(()) } else { fiber.await_everywhere(index).await }
-    }
 
     /// Returns the index of the entry that has committed the row.
-    async fn propose_global_row(
+    pub async fn propose_global_row(
         &self,
+        number: u64,
         (key, old): (Key, RowVersion),
         prepared: Option<PreparedTransaction>,
     ) -> Result<u64> {
-        let (fiber, number) = (self.fiber, self.id.number);
-        let table = fiber.state(|all| all.tables())?.global.table.clone();
+        let table = self.state(|all| all.tables())?.global.table.clone();
         loop {
-            if fiber.process(|process| process.version_of(key)) != old {
+            if self.process(|process| process.version_of(key)) != old {
                 return Err(serialization_error("another transaction has changed the global row"));
             }
-            let last_write = fiber.process(|process| process.state.global_commits.last_write(table.id));
+            let last_write = self.process(|process| process.state.global_commits.last_write(table.id));
             let changes = tables::tuple(key, RowVersion { length: old.length + 1, last: number }).to_vec();
             let write = GlobalTableWrite { table: table.id, table_version: table.version, last_write, changes };
-            fiber.state(|all| all.global.commits.insert(number, None));
-            fiber.propose(Op::CommitGlobalRows { writes: vec![write], prepared });
+            self.state(|all| all.global.commits.insert(number, None));
+            self.propose(Op::CommitGlobalRows { writes: vec![write], prepared });
             let outcome = |process: &mut Process| process.transactions.global.commits.get_mut(&number)?.take();
-            let outcome = fiber.wait_for(fiber.now_us() + CALL_US, outcome).await;
-            fiber.state(|all| all.global.commits.remove(&number));
+            let outcome = self.wait_for(self.now_us() + CALL_US, outcome).await;
+            self.state(|all| all.global.commits.remove(&number));
             match outcome.map_err(|error| Error { code: Code::Unknown, ..error })? {
                 // This instance has applied the rejected entry, and so the write that it lost to.
                 Err(error) if error.code == Code::Conflict => {}

@@ -16,9 +16,11 @@ use model::msgpack::Reader;
 use model::{Code, Error, Result, Timestamp, TransactionId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use transactions::participant::{Horizon, ReadScope};
-use transactions::protocol::Home;
-use transactions::record::{Decision, restore_entry};
+use transactions::record::restore_entry;
+use transactions::steps::delivery::Deliveries;
+use transactions::steps::recovery::{ObsoleteRecords, Tracked, restore_head};
 use transactions::{Participants, Phase};
 
 pub struct PinnedSnapshot {
@@ -30,16 +32,6 @@ pub struct PinnedSnapshot {
     /// The keys that have been readable here ever since the pin.
     pub keys: Vec<Key>,
     pub has_lost_keys: bool,
-}
-
-/// The maintenance state of one transaction on a participant.
-#[derive(Default)]
-pub struct Tracked {
-    pub requests: usize,
-    /// When its coordinator or its home is next asked about it, and when it is given up without an answer.
-    pub check_at_us: u64,
-    pub expires_at_us: Option<u64>,
-    pub wait: Option<LockWait>,
 }
 
 pub struct LockWait {
@@ -58,13 +50,18 @@ pub struct InstanceState {
     /// The master term in which the transactions were restored. `epoch` grows whenever all of them are forgotten.
     pub term: Option<u64>,
     pub epoch: u64,
-    pub participants: RefCell<Participants>,
+    pub participants: Rc<RefCell<Participants>>,
     /// Has the same transactions as `participants`, but in an order that is the same in every run.
-    pub tracked: BTreeMap<TransactionId, Tracked>,
+    pub tracked: BTreeMap<TransactionId, Tracked<u64>>,
+    pub waits: BTreeMap<TransactionId, LockWait>,
+    /// The transactions that the next round of maintenance must end.
+    pub aborted: Vec<TransactionId>,
+    pub is_in_round: bool,
+    /// Each commit under way has a clone.
+    pub in_flight: Rc<()>,
     pub snapshots: BTreeMap<(TransactionId, u32), PinnedSnapshot>,
-    /// The decisions that some participants have not applied; None while a fiber is telling them.
-    pub deliveries: BTreeMap<TransactionId, Option<Decision>>,
-    pub delivered: Vec<TransactionId>,
+    pub deliveries: Rc<Deliveries>,
+    pub obsolete_records: Rc<ObsoleteRecords>,
     /// By key, the position in this master's log up to which a commit may have written it.
     pub committed_at: BTreeMap<Key, u64>,
     /// The transactions that this instance coordinates.
@@ -94,7 +91,17 @@ impl InstanceState {
     }
 
     pub fn set_phase(&mut self, id: TransactionId, phase: Phase) -> Result<()> {
-        self.participants.get_mut().get(id).map(|participant| participant.phase = phase)
+        self.participants.borrow_mut().get(id).map(|participant| participant.phase = phase)
+    }
+
+    /// Returns the maintenance state of a transaction. A new one is first checked at this time.
+    pub fn track(&mut self, id: TransactionId, check_at: u64) -> &mut Tracked<u64> {
+        let new = Tracked { requests: 0, check_at, expires_at: u64::MAX, in_flight: None, in_doubt_since_s: None };
+        self.tracked.entry(id).or_insert(new)
+    }
+
+    pub fn has_commits_in_flight(&self) -> bool {
+        Rc::strong_count(&self.in_flight) > 1
     }
 
     pub fn unpin_all(&mut self, id: TransactionId) {
@@ -105,14 +112,16 @@ impl InstanceState {
     pub fn end(&mut self, id: TransactionId) {
         self.unpin_all(id);
         self.tracked.remove(&id);
-        while !self.participants.get_mut().end(id, usize::MAX) {}
+        self.waits.remove(&id);
+        while !self.participants.borrow_mut().end(id, usize::MAX) {}
         // Waiting fibers test their locks after every step, so they need no list.
-        self.participants.get_mut().locks.take_woken();
+        self.participants.borrow_mut().locks.take_woken();
     }
 
     pub fn abort_unprepared(&mut self, id: TransactionId) {
-        if matches!(self.phase(id), Some(Phase::Active | Phase::Marked)) {
-            self.end(id);
+        if matches!(self.phase(id), Some(Phase::Active | Phase::Marked)) && self.set_phase(id, Phase::Ending).is_ok() {
+            self.waits.remove(&id);
+            self.aborted.push(id);
         }
     }
 
@@ -150,8 +159,9 @@ impl InstanceState {
         self.participants.take();
         self.tracked.clear();
         self.snapshots.clear();
-        self.deliveries.clear();
-        self.delivered.clear();
+        self.waits.clear();
+        self.deliveries.reset(BTreeMap::new());
+        self.obsolete_records.reset(BTreeSet::new());
     }
 }
 
@@ -199,18 +209,17 @@ impl Process {
     fn restore_transactions(&mut self) -> Result<()> {
         let all = &mut self.transactions;
         for (id, (head, entries)) in &self.store.prepared {
-            let (layout, participants) = (all.tables()?.sharded, all.participants.get_mut());
-            let participant = participants.join(*id, 0);
-            (participant.is_partly_applied, participant.is_decided_by_raft) = (true, head.home == Home::RaftLog);
+            let layout = all.tables()?.sharded;
+            all.track(*id, 0).in_flight = Some(Rc::clone(&all.in_flight));
+            let participants = &mut *all.participants.borrow_mut();
+            participants.join(*id, 0);
             let mut reader = Reader::new(entries);
             while !reader.is_empty() {
                 restore_entry(&mut reader, (participants, *id), |_| Some((layout.clone(), 0)))?;
             }
-            participants.mark(*id, head.prepared_at)?;
-            all.set_phase(*id, Phase::Prepared { home: head.home.clone() })?;
-            all.tracked.insert(*id, Tracked::default());
+            restore_head(participants, *id, head.clone())?;
         }
-        all.deliveries = self.store.decisions.iter().map(|(id, decision)| (*id, Some(decision.clone()))).collect();
+        all.deliveries.reset(self.store.decisions.clone());
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::invariants::history::RowVersion;
 use crate::scenario::Defect;
 use model::{Code, Error, ReplicasetName, Result, Timestamp, Validity};
 use transactions::commit::Holdings;
-use transactions::protocol::{Context, Request, Response};
+use transactions::protocol::{Context, Request, Response, unexpected_response};
 
 /// How long a caller waits beyond a request's deadline.
 const GRACE_US: u64 = 100_000;
@@ -30,6 +30,12 @@ pub enum Call {
 pub enum Answer {
     Protocol(Response),
     Rows(Vec<(Key, RowVersion)>, Validity),
+}
+
+impl Answer {
+    pub fn into_response(self) -> Result<Response> {
+        if let Self::Protocol(response) = self { Ok(response) } else { Err(unexpected_response()) }
+    }
 }
 
 pub const DONE: Answer = Answer::Protocol(Response::Done);
@@ -60,6 +66,10 @@ impl Process {
     pub fn master_of(&self, replicaset: &ReplicasetName) -> Result<u64> {
         let master = self.state.topology.replicasets.get(replicaset).and_then(|it| it.master.as_ref());
         master.map(|name| number_of(name.as_str())).ok_or_else(|| Error::new(Code::NoMaster, "no master"))
+    }
+
+    pub fn masters(&self) -> Vec<u64> {
+        self.state.topology.replicasets.keys().filter_map(|name| self.master_of(name).ok()).collect()
     }
 }
 

@@ -1,9 +1,10 @@
 //! A participant's pins, reads and locks. Mirrors `snapshots`, `reads` and `work` of `storage::transactions`.
 
 use super::fibers::Fiber;
-use super::instance::{InstanceState, LockWait, PinnedSnapshot, Tracked};
+use super::host::CHECK_US;
+use super::instance::{InstanceState, LockWait, PinnedSnapshot};
+use super::maintenance::DEADLOCK_CHECK_US;
 use super::messages::{Answer, Call, DONE, Reply};
-use super::recovery::{CHECK_US, DEADLOCK_CHECK_US};
 use super::tables::{self, Tables, is_global};
 use crate::cluster::node::Process;
 use crate::cluster::store::{Key, WriteId};
@@ -19,9 +20,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use transactions::commit::Holdings;
+use transactions::held_tables::HeldTable;
 use transactions::intents::{Attempt, CommittedRows, Interruption, serialization_error};
 use transactions::participant::{Horizon, ReadScope, lost_error};
 use transactions::protocol::{Context, Request, Response, SnapshotRef, unexpected_response};
+use transactions::steps::participant as steps;
 use transactions::{Participant, Phase};
 
 /// How long a snapshot that lacks a replicaset waits for prepared transactions.
@@ -53,6 +56,11 @@ impl CommittedRows for CommittedRow<'_> {
     }
 
     fn on_lock(&self, _: &[u8]) -> Result<()> {
+        let mut participants = self.process.transactions.participants.borrow_mut();
+        let (participant, table) = (participants.get(self.context.id)?, &self.tables.sharded.table);
+        if !participant.held_tables.contains(table.id) {
+            participant.hold(HeldTable { table: Arc::clone(table), truncation: 0 });
+        }
         Ok(())
     }
 
@@ -111,11 +119,10 @@ impl InstanceState {
     /// Begins a request, and the transaction itself if this is its first.
     fn enter(&mut self, context: &Context, now_us: u64) -> Result<()> {
         if !context.is_member {
-            self.participants.get_mut().join(context.id, context.started_us);
+            self.participants.borrow_mut().join(context.id, context.started_us);
         }
-        self.participants.get_mut().active(context.id)?;
-        let new = || Tracked { check_at_us: now_us + CHECK_US, ..Tracked::default() };
-        self.tracked.entry(context.id).or_insert_with(new).requests += 1;
+        self.participants.borrow_mut().active(context.id)?;
+        self.track(context.id, now_us + CHECK_US).requests += 1;
         Ok(())
     }
 
@@ -180,7 +187,7 @@ impl Process {
         let (layout, ordered_key) = (tables.of_key(key), tables.ordered_key(key));
         let old_versions = all.snapshot(context.id, snapshot)?.old_versions(layout, &[key])?;
         if context.is_serializable {
-            all.participants.get_mut().active(context.id)?.reads.add_key(layout.table.id, &ordered_key);
+            all.participants.borrow_mut().active(context.id)?.reads.add_key(layout.table.id, &ordered_key);
         }
         let old = old_versions.borrow().get(&ordered_key).map(|old| tables::parse(&old.tuple));
         Ok(old.unwrap_or((key, self.version_of(key))))
@@ -216,31 +223,32 @@ impl Fiber {
     }
 
     async fn serve_request(&self, request: &Request, deadline_us: u64) -> Result<Answer> {
-        let answer = |response| Ok(Answer::Protocol(response));
+        let (host, answer) = (&self.as_participant(), |response| Ok(Answer::Protocol(response)));
         match request {
             Request::Pin { context, number, tables, as_master, is_partial } => {
                 let pin = self.pin((context.id, *number), tables.is_some(), (*as_master, *is_partial), deadline_us);
                 return answer(Response::Timestamp(pin.await?));
             }
             Request::SetTimestamp { id, snapshot } => self.state(|all| all.set_timestamp(*id, *snapshot))?,
-            Request::Release { id, may_have_committed: true }
-                if matches!(self.state(|all| all.phase(*id)), Some(Phase::Prepared { .. })) => {}
-            Request::Release { id, .. } => self.release(*id).await?,
-            Request::Prepare { id, home } => self.prepare(*id, home.clone(), deadline_us).await?,
-            Request::Confirm { id, at, validates } => self.confirm(*id, *at, *validates, deadline_us).await?,
-            Request::Decide { id, at, participants } => {
-                self.decide(*id, *at, participants.clone(), deadline_us).await?
+            Request::Release { id, may_have_committed: true } => steps::release_unprepared(host, *id).await?,
+            Request::Release { id, .. } => steps::release(host, *id).await?,
+            Request::Prepare { id, home } => {
+                return answer(Response::Timestamp(steps::prepare(host, *id, home.clone(), deadline_us).await?));
             }
-            Request::Finish { id, at } => self.finish(*id, *at, deadline_us).await?,
-            Request::Outcome { id } => return answer(Response::Outcome(self.outcome(*id).await?)),
+            Request::Confirm { id, at, validates } => steps::confirm(host, *id, *at, *validates, deadline_us).await?,
+            Request::Decide { id, at, participants } => {
+                let at = steps::decide(host, *id, *at, participants.clone(), deadline_us).await?;
+                return answer(Response::Timestamp(at));
+            }
+            Request::Finish { id, at } => steps::finish(host, *id, *at, deadline_us).await?,
+            Request::Outcome { id } => return answer(Response::Outcome(steps::outcome(host, *id).await?)),
             Request::AreOpen(ids) => {
                 let is_open = |id: &TransactionId| self.state(|all| all.open.contains(id));
                 return answer(Response::Open(ids.iter().copied().filter(is_open).collect()));
             }
             Request::Waits => return answer(Response::Waits(self.process(|process| process.list_waits()))),
             Request::FailWait { id, number } => self.state(|all| {
-                let wait = all.tracked.get_mut(id).and_then(|tracked| tracked.wait.as_mut());
-                wait.into_iter().for_each(|wait| wait.is_victim |= wait.number == *number);
+                all.waits.get_mut(id).into_iter().for_each(|wait| wait.is_victim |= wait.number == *number);
             }),
             _ => return Err(unexpected_response()),
         }
@@ -300,7 +308,7 @@ impl Fiber {
         }
         self.process(|process| {
             let (keys, all) = (process.readable_keys(), &mut process.transactions);
-            all.participants.get_mut().active(id)?;
+            all.participants.borrow_mut().active(id)?;
             all.tables.iter().flat_map(|it| [&it.sharded, &it.global]).for_each(|layout| view.watch(layout));
             let snapshot = PinnedSnapshot { view, is_attached: false, changes: Vec::new(), keys, has_lost_keys: false };
             all.snapshots.insert((id, number), snapshot);
@@ -346,7 +354,7 @@ impl Fiber {
         let (id, horizon) = (context.id, self.horizon(Some(context), deadline_us).await?);
         let old = loop {
             self.check_readable(&[key])?;
-            self.state(|all| all.check_definitions(id))?;
+            self.check_definitions(id)?;
             match self.process(|process| process.try_lock_row((context, horizon), (key, write)))? {
                 Ok(old) => break old,
                 Err(Interruption::Lock(name, mode)) => self.wait_for_lock(id, (&name, mode), deadline_us).await?,
@@ -365,22 +373,22 @@ impl Fiber {
 
     async fn wait_for_lock(&self, id: TransactionId, (name, mode): (&[u8], LockMode), deadline_us: u64) -> Result<()> {
         let (number, check_at_us) = (self.world(World::next_call), self.now_us() + DEADLOCK_CHECK_US);
-        self.state(|all| {
-            all.tracked.entry(id).and_modify(|it| it.wait = Some(LockWait { number, check_at_us, is_victim: false }));
-            all.participants.get_mut().begin_wait(id, name, mode)
-        })?;
+        self.state(|all| all.participants.borrow_mut().begin_wait(id, name, mode))?;
+        self.state(|all| all.waits.insert(id, LockWait { number, check_at_us, is_victim: false }));
         let outcome = |process: &mut Process| {
             let all = &mut process.transactions;
-            match all.tracked.get(&id).and_then(|tracked| tracked.wait.as_ref()) {
+            match all.waits.get(&id) {
                 None => Some(Err(lost_error())),
                 Some(wait) if wait.is_victim => Some(Err(Error::new(Code::Deadlock, "deadlock detected"))),
-                Some(_) => all.participants.get_mut().try_lock(id, name, mode).map(|it| it.then_some(())).transpose(),
+                Some(_) => {
+                    all.participants.borrow_mut().try_lock(id, name, mode).map(|it| it.then_some(())).transpose()
+                }
             }
         };
         let result = self.wait_for(deadline_us, outcome).await;
         self.state(|all| {
-            all.tracked.entry(id).and_modify(|tracked| tracked.wait = None);
-            all.participants.get_mut().end_wait(id);
+            all.waits.remove(&id);
+            all.participants.borrow_mut().end_wait(id);
         });
         result?
     }

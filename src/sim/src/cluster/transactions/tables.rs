@@ -18,7 +18,7 @@ use transactions::locks::LockName;
 
 /// The keys of the global table. All lower ones are in the sharded table.
 pub const GLOBAL_KEYS: Range<Key> = KEY_COUNT..KEY_COUNT + 2;
-const SHARDED: &str = "accounts";
+const SHARDED: &str = crate::cluster::tiers::TABLE;
 const GLOBAL: &str = "rates";
 const INDEX: &str = "by_length";
 
@@ -26,11 +26,12 @@ pub fn is_global(key: Key) -> bool {
     GLOBAL_KEYS.contains(&key)
 }
 
-pub fn bucket_of(key: Key) -> BucketId {
+/// The bucket in tuples and in the names of locks. It stays the same in another tier: routing uses `tiers::bucket_of`.
+fn bucket_of(key: Key) -> BucketId {
     sharding::bucket_of(key, BUCKETS)
 }
 
-fn pack(key: Key, fields: &[u64]) -> Vec<u8> {
+pub fn pack(key: Key, fields: &[u64]) -> Vec<u8> {
     let (mut out, bucket) = (Vec::new(), (!is_global(key)).then(|| u64::from(bucket_of(key))));
     write_array_len(&mut out, usize::from(bucket.is_some()) + 1 + fields.len());
     bucket.iter().chain([&key]).chain(fields).for_each(|field| write_uint(&mut out, *field));

@@ -192,10 +192,10 @@ RUNS ?= 5
 stress: deps-tests build-tests ## run the cluster tests changed SINCE=main, RUNS=5 times beside two busy loops
 	cd $(ROOT)/test/cluster && $(PYTHON) -m gate.stress --since '$(SINCE)' --runs $(RUNS) --jobs $(TEST_JOBS) -- $(TEST)
 
-.PHONY: soak soak-unit soak-cluster soak-balance
+.PHONY: soak soak-unit soak-cluster soak-previous soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
 SOAK_SEEDS ?= 2000
-SOAK ?= soak-unit soak-cluster soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
+SOAK ?= soak-unit soak-cluster soak-previous soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
 soak: deps-tests build-tests ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
 	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
 	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
@@ -206,6 +206,9 @@ soak-unit: ## run the Rust tests with a new seed
 soak-cluster: previous-build ## run the long forms of the cluster tests, and upgrade from the previous release
 	seed=$$RANDOM && echo "seed $$seed" && cd $(ROOT)/test/cluster && \
 		PICODATA_TEST_SEED=$$seed PYTHONHASHSEED=$$seed $(PYTHON) -m pytest -n $(TEST_JOBS) -m soak $(TEST)
+
+soak-previous: ## run the previous release's own SQL files and cluster tests against this build
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.previous_release -n $(TEST_JOBS) $(TEST)
 
 soak-balance: ## balance 10,000 random clusters
 	BALANCE_CASES=10000 $(CARGO) test --release --package picodata-governor --test scale

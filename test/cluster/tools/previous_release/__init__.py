@@ -1,0 +1,1 @@
+"""Runs the tests of the previous release against this build. `__main__` describes how."""

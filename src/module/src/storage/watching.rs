@@ -97,6 +97,13 @@ pub fn release_trigger(table: TableId) {
     }
 }
 
+/// Removes a trigger that lost its last user while the trigger of an index build kept it in place.
+pub fn remove_unused_trigger(table: TableId) {
+    if !TRIGGERS.with_borrow(|users| users.contains_key(&table)) {
+        row_trigger::remove(Space(table));
+    }
+}
+
 /// Whether a transaction, a query or a move still keeps the trigger of some table, even of a dropped one.
 pub fn has_triggers() -> bool {
     TRIGGERS.with_borrow(|users| !users.is_empty())

@@ -127,7 +127,7 @@ impl<'a> Lexed<'a> {
 
     /// The rest of a text whose last literal is not closed, without its opening quote.
     fn unclosed_body(&self) -> Option<&'a str> {
-        let rest = &self.text[self.end..];
+        let rest = self.text[self.end..].trim_start_matches(['E', 'e']);
         rest.strip_prefix('\'').or_else(|| Some(rest.strip_prefix('$')?.split_once('$')?.1))
     }
 
@@ -253,6 +253,7 @@ mod tests {
             ("BEGIN; CREATE USER a IDENTIFIED BY 'x'; END", "BEGIN; CREATE USER a IDENTIFIED BY '...'; END"),
             ("DO $b$ BEGIN CREATE USER a PASSWORD 'x'; END $b$", "DO $$ BEGIN CREATE USER a PASSWORD '...'; END $$"),
             ("DO $$ BEGIN CREATE USER a PASSWORD 'x'; END", "DO ..."),
+            (r"DO E'BEGIN ALTER USER a PASSWORD \'x\'; END", "DO ..."),
             ("DO 'BEGIN ALTER USER a PASSWORD ''x''; END'", "DO $$BEGIN ALTER USER a PASSWORD '...'; END$$"),
             (
                 "DO $$ BEGIN EXECUTE format('CREATE USER a PASSWORD %L', 'x'); END $$",

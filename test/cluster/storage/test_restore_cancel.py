@@ -1,5 +1,7 @@
 """`picodata cancel-restore` leaves nothing of a restore, and another one can follow."""
 
+import concurrent.futures
+
 import pytest
 
 from harness import cli, programs, wait_until
@@ -99,3 +101,19 @@ def test_cancelling_the_restore_of_a_table_drops_only_that_table(source, folder)
     expect_error("NO_SUCH_TABLE", source.sql, "SELECT * FROM old")
     restore(source, folder, *options)
     assert source.sql("SELECT count(*) FROM old JOIN items USING (id)") == [[20]]
+
+
+def test_a_table_that_takes_the_name_of_the_restored_one_is_not_dropped(folder, factory, tmp_path):
+    failpoint = tmp_path / "failpoint"
+    db = factory.cluster(1, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()[0]
+    db.sql("CREATE TABLE live (id INT PRIMARY KEY, n INT)")
+    db.sql("INSERT INTO live VALUES (7, 7)")
+    swap = "ALTER TABLE old RENAME TO aside; CREATE INDEX ON live (n); ALTER TABLE live RENAME TO old"
+    with held_restore(db, folder, "--table", "items", "--as", "old"), concurrent.futures.ThreadPoolExecutor() as pool:
+        failpoint.write_text("schema.asked park 2000\n")
+        swapped = pool.submit(db.connect().call, "picodata.sql", [swap])
+        wait_until(lambda: not failpoint.exists(), "the schema change to begin")
+        assert cancel(db)["table"] == "aside"
+        swapped.result()
+    assert db.sql("SELECT * FROM old") == [[7, 7]]
+    expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM aside")

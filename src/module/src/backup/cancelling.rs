@@ -11,8 +11,7 @@ use crate::storage::{spaces, watching};
 use catalog::restore::{RestoreOp, RestoreRequest};
 use catalog::schema::TABLE_ID_FIRST;
 use catalog::{Instance, InstanceState, Op, State};
-use model::access::ADMIN;
-use model::{Code, Error, Result, SchemaChange};
+use model::{Code, Error, Result};
 
 pub const RESTORE_CLEARED_RPC: &str = "picodata.peer.restore_cleared";
 
@@ -22,16 +21,31 @@ pub const RESTORE_CLEARED_RPC: &str = "picodata.peer.restore_cleared";
 pub(super) fn cancel(node: &'static Node, deadline: Deadline) -> Result<RestoreRequest> {
     node.catch_up(deadline)?;
     let state = node.state();
-    let none = || Error::new(Code::Argument, "there is no unfinished restore to cancel");
-    let restore = state.restores.unfinished().ok_or_else(none)?;
-    match restore.table {
-        Some(id) => {
-            let table = state.schema.table_by_id(id).ok_or_else(none)?.name.clone();
-            schema_change::propose_and_wait(SchemaChange::DropTable { table, cascade: false }, ADMIN, deadline)?;
-        }
+    let restore = state.restores.unfinished().ok_or_else(no_restore_error)?;
+    let mut request = restore.request.clone();
+    match &mut request.table {
+        Some((_, name)) => *name = drop_table(node, restore.id, deadline)?,
         None => drop(node.propose(Op::Restore(RestoreOp::Cancel { id: restore.id }), deadline)?),
     }
-    schema_change::await_spaces(node, deadline).map(|()| restore.request.clone())
+    schema_change::await_spaces(node, deadline).map(|()| request)
+}
+
+/// Drops the table of a restore, and returns its last name. Meanwhile, another table may get that name.
+fn drop_table(node: &'static Node, restore: u64, deadline: Deadline) -> Result<String> {
+    loop {
+        node.wait_for(deadline, "another schema change to end", |state| state.schema.pending.is_none().then_some(()))?;
+        let state = node.state();
+        let table = state.restores.running(restore).ok().and_then(|it| state.schema.table_by_id(it.table?));
+        let name = table.ok_or_else(no_restore_error)?.name.clone();
+        match schema_change::drop_table_at(node, state.version, name.clone(), deadline) {
+            Err(error) if error.code == Code::Conflict && !deadline.has_passed() => node.catch_up(deadline)?,
+            outcome => return outcome.map(|()| name),
+        }
+    }
+}
+
+fn no_restore_error() -> Error {
+    Error::new(Code::Argument, "there is no unfinished restore to cancel")
 }
 
 /// Waits until the table ids of the cancelled restores are free on all instances.

@@ -4,8 +4,8 @@
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
-use crate::node::{self, Node, Recipient};
-use catalog::{Instance, Op, SchemaChangeId, Setting};
+use crate::node::{self, Node, Recipient, propose};
+use catalog::{CasGuard, Instance, Op, SchemaChangeId, Setting};
 use model::msgpack::{Reader, write_array_len, write_double, write_uint};
 use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
 use std::time::Duration;
@@ -42,12 +42,29 @@ pub fn create_system_table(table: Table, deadline: Deadline) -> Result<()> {
     carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline)
 }
 
+/// Drops a table, provided that the catalog still has the version in which the caller has found its name.
+///
+/// Errors: `Conflict` if it has another, or a change is in progress; those of `propose_and_wait`.
+pub fn drop_table_at(node: &'static Node, version: u64, table: String, deadline: Deadline) -> Result<()> {
+    let (change, guard) = (SchemaChange::DropTable { table, cascade: false }, Some(CasGuard::Catalog(version)));
+    let prepared = propose::with_cas_guard(guard, || try_prepare(node, change, model::access::ADMIN, deadline))?;
+    await_outcome(node, prepared, false, deadline)
+}
+
 fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
     // After a DDL batch, also wait for the masters to update their spaces: a dropped index could still reject the next
     // statement's rows.
     let is_batch = change.is_batch();
-    let (index, id) = prepare(node, change, by, deadline)?;
+    await_outcome(node, prepare(node, change, by, deadline)?, is_batch, deadline)
+}
+
+fn await_outcome(
+    node: &'static Node,
+    (index, id): (u64, SchemaChangeId),
+    is_batch: bool,
+    deadline: Deadline,
+) -> Result<()> {
     let over = node.wait_for(deadline, "the schema change", |state| {
         state.schema.finished.get(&id).cloned().map(|reason| (reason, state.index))
     });
@@ -94,15 +111,8 @@ fn check_engine(change: &SchemaChange) -> Result<()> {
 /// Proposes the change, waiting for any other to finish first. Returns its log index and its id.
 fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
     loop {
-        let op = Op::SchemaPrepare { change: change.clone(), timeout_ms: timeout_ms(node, deadline), by };
-        match node.propose(op, deadline) {
-            Ok(answer) => {
-                // The entry has been applied locally, so the schema change is pending or already finished.
-                let id = node.state().schema.prepared.get(&answer.index).copied();
-                return id
-                    .map(|id| (answer.index, id))
-                    .ok_or_else(|| Error::internal("the prepared schema change is not in the catalog"));
-            }
+        match try_prepare(node, change.clone(), by, deadline) {
+            Ok(prepared) => return Ok(prepared),
             // Another change is in progress; its own timeout limits the wait.
             Err(error) if error.code == Code::Conflict => {
                 node.wait_for(deadline, "another schema change to end", |state| {
@@ -112,6 +122,13 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
             Err(error) => return Err(error),
         }
     }
+}
+
+fn try_prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
+    let index = node.propose(Op::SchemaPrepare { change, timeout_ms: timeout_ms(node, deadline), by }, deadline)?.index;
+    // The entry has been applied locally, so the schema change is pending or already finished.
+    let id = node.state().schema.prepared.get(&index).copied();
+    id.map(|id| (index, id)).ok_or_else(|| Error::internal("the prepared schema change is not in the catalog"))
 }
 
 /// Returns the time after which the change is rolled back: the cluster's setting, or less, so that the caller gets the

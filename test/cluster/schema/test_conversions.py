@@ -46,7 +46,7 @@ def test_a_type_change_loses_no_write_and_corrupts_no_read(cluster, kind):
         worker.start()
     try:
         for ty in ["DECIMAL(12,2)", "DOUBLE PRECISION", "BIGINT"] * 2:
-            admin.sql(f"ALTER TABLE {table} ALTER v TYPE {ty}")
+            admin.sql(f"ALTER TABLE {table} ALTER v TYPE {ty}", timeout=100)
             seen = [(worker, worker.rounds) for worker in workers]
             wait_until(lambda seen=seen: all(w.failure or w.rounds > rounds for w, rounds in seen), "all to go on")
     finally:

@@ -76,6 +76,14 @@ def test_committed_writes_do_not_restart_the_build(instance):
     wait_until(lambda: instance.trigger_count("t") == 0, "the triggers to be removed")
 
 
+def test_a_trigger_whose_last_use_ends_during_the_build_is_removed(instance):
+    # The transaction that has filled the table leaves its trigger for 2 s, and this makes the build take longer.
+    delay = "local clock = require('clock') local now = clock.monotonic() while clock.monotonic() < now + 0.03 do end"
+    instance.call("set_setting", "schema_timeout_s", 100)
+    instance.eval(WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", delay)
+    wait_until(lambda: instance.trigger_count("t") == 0, "the triggers to be removed")
+
+
 def test_constant_updates_of_a_global_table_do_not_prevent_an_index(factory):
     """Each update of a global table is first tried locally and rolled back."""
     instance = factory.cluster(1).start()[0]

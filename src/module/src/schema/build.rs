@@ -5,7 +5,7 @@ use super::{reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
 use crate::node::Node;
 use crate::replication::acks;
-use crate::storage::{self, spaces};
+use crate::storage::{self, spaces, watching};
 use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableState};
 
@@ -63,7 +63,9 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");
-    spaces::create_or_update(table)
+    let built = spaces::create_or_update(table);
+    watching::remove_unused_trigger(table.id);
+    built
 }
 
 fn makes_durable(change: &SchemaChange) -> bool {

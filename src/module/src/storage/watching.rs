@@ -97,6 +97,13 @@ pub fn release_trigger(table: TableId) {
     }
 }
 
+/// Removes a trigger that lost its last user while the trigger of an index build kept it in place.
+pub fn remove_unused_trigger(table: TableId) {
+    if !TRIGGERS.with_borrow(|users| users.contains_key(&table)) {
+        row_trigger::remove(Space(table));
+    }
+}
+
 /// Returns whether the count has reached zero.
 fn decrement(counts: &mut HashMap<TableId, usize>, table: TableId) -> bool {
     match counts.get_mut(&table) {

@@ -59,12 +59,14 @@ use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::locking::may_have_locks;
 use sql::front::parse::secrets;
 use sql::front::prepared::{NormalizedText, is_dml_or_query, refusal};
-use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, can_parse_on_small_stack, parse};
+use sql::front::{
+    Executor, Limits, PointPlan, RetryCause, StatementCache, StatementContext, can_parse_on_small_stack, parse,
+};
 use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Limits of the statement cache on the tx thread: the number of statements, and the total size of their SQL text.
@@ -379,12 +381,12 @@ fn run_on_threads(
         rows_max: session.settings().rows_max,
         memory_bytes_max: session.settings().memory_bytes_max,
         began_writing: Arc::default(),
-        retry_cause: Arc::default(),
+        retry_cause: RetryCause::default(),
         stop: StopFlag::default(),
         executor: session.settings().executor,
         row_sink: channel.clone().map(sink),
     };
-    let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
+    let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), context.retry_cause.clone());
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
@@ -397,12 +399,8 @@ fn run_on_threads(
     });
     let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
     result.map_err(|error| {
-        let retry_cause = retry_cause.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let error = match retry_cause {
-            Some(retry_cause) if error.code == Code::Timeout => crud::retry::timeout_error(&retry_cause),
-            None if error.code == Code::Timeout && deadline.has_passed() => last_timeout.take().unwrap_or(error),
-            _ => error,
-        };
+        let has_timed_out = error.code == Code::Timeout && deadline.has_passed();
+        let error = retry_cause.explain(last_timeout.take().filter(|_| has_timed_out).unwrap_or(error));
         // The writes of an open transaction are rolled back with it.
         if statement.is_open() { error } else { interrupted_statement_error(error, &began_writing) }
     })

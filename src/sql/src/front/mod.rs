@@ -29,7 +29,7 @@ pub mod statistics;
 mod submission;
 
 pub use cache::StatementCache;
-pub use exec::{Executor, Limits, StatementContext, may_be_stale_catalog};
+pub use exec::{Executor, Limits, RetryCause, StatementContext, may_be_stale_catalog};
 pub use parse::scan::{TextLimits, can_parse_on_small_stack};
 pub use parse::{Parsed, parse, parse_with};
 pub use point::PointPlan;

@@ -82,8 +82,8 @@ pub struct StatementContext {
     pub memory_bytes_max: usize,
     /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
     pub began_writing: Arc<AtomicBool>,
-    /// The transient error that the statement is waiting to retry. It explains a timeout.
-    pub retry_cause: Arc<Mutex<Option<Error>>>,
+    /// Explains a timeout of a statement that was retried.
+    pub retry_cause: RetryCause,
     /// Cancels the statement's queries.
     pub stop: StopFlag,
     /// The executor that the caller asked for, which EXPLAIN describes.
@@ -100,15 +100,33 @@ impl StatementContext {
             rows_max: usize::MAX,
             memory_bytes_max: usize::MAX,
             began_writing: Arc::default(),
-            retry_cause: Arc::default(),
+            retry_cause: RetryCause::default(),
             stop: StopFlag::default(),
             executor: ExecutorChoice::Auto,
             row_sink: None,
         }
     }
+}
 
-    fn set_retry_cause(&self, cause: Option<Error>) {
-        *self.retry_cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
+/// The last transient error of a statement. It is kept while the next attempt runs, because the deadline can pass
+/// before that attempt has failed in the same way.
+#[derive(Clone, Debug, Default)]
+pub struct RetryCause(Arc<Mutex<Option<Error>>>);
+
+impl RetryCause {
+    fn record(&self, error: &Error) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+    }
+
+    /// Adds the cause to a timeout. The timeout keeps its own message, since the last attempt may just have been slow.
+    pub fn explain(&self, mut error: Error) -> Error {
+        if error.code == Code::Timeout
+            && let Some(cause) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        {
+            error.message += &format!("; an earlier attempt failed: {}", cause.message);
+            error.hint = error.hint.or_else(|| cause.hint.clone());
+        }
+        error
     }
 }
 
@@ -164,12 +182,11 @@ impl Executor {
                 Err(error) if context.row_sink.as_ref().is_some_and(|sink| sink.has_rows()) => return Err(error),
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
+                    context.retry_cause.record(&error);
                     cluster.undo_call(deadline).await?;
-                    context.set_retry_cause(Some(error.clone()));
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
-                    context.set_retry_cause(None);
                     if matches!(parsed.statement, Statement::Schema(_)) {
                         // Its types may have changed.
                         parsed = self.parse(cluster, text)?;

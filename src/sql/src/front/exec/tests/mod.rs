@@ -301,6 +301,26 @@ fn transient_errors_are_retried_until_the_deadline() {
 }
 
 #[test]
+fn a_timeout_during_a_retry_names_the_last_failure() {
+    let error_after = |attempts: &[&Error]| {
+        let session = Session::new();
+        session.script.answers.lock().unwrap().extend(attempts.iter().map(|&error| Err(error.clone())));
+        let context = StatementContext::with_deadline(Instant::now() + Duration::from_secs(600));
+        let result = block_on(session.executor.execute(&session.cluster, "SELECT a FROM u", &[], &context));
+        context.retry_cause.explain(result.expect_err("every attempt fails"))
+    };
+    let moved = Error::new(Code::WrongBucket, "the bucket has moved");
+    let down = Error::new(Code::Unreachable, "i2 is down").with_hint("start it");
+    let (timeout, full) = (Error::new(Code::Timeout, "timed out"), Error::new(Code::Storage, "no memory"));
+    assert_eq!(
+        error_after(&[&moved, &down, &timeout]),
+        Error::new(Code::Timeout, "timed out; an earlier attempt failed: i2 is down").with_hint("start it")
+    );
+    assert_eq!(error_after(&[&timeout]), timeout);
+    assert_eq!(error_after(&[&down, &full]), full);
+}
+
+#[test]
 fn schema_statements_honour_if_exists() {
     let session = Session::new();
     assert_eq!(session.fails("CREATE TABLE t (a INT PRIMARY KEY)").code, Code::AlreadyExists);

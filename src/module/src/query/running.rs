@@ -234,7 +234,7 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
             // Users created outside picodata act as `admin`.
             write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
-            write_str(&mut out, &sql::front::parse::secrets::mask_passwords(&entry.text));
+            write_str(&mut out, &sql::front::parse::secrets::mask_passwords_in_prefix(&entry.text));
             write_str(&mut out, "seconds");
             write_double(&mut out, entry.began.elapsed().as_secs_f64());
             write_str(&mut out, "seconds_left");

@@ -9,7 +9,7 @@ use catalog::{Identity, State};
 use model::access::MONITOR;
 use model::{LockMode, Result, Value};
 use postgres::oids;
-use sql::front::parse::secrets::mask_passwords;
+use sql::front::parse::secrets::mask_passwords_in_prefix;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use transactions::advisory::{Key, Owner, pid_of};
@@ -115,7 +115,7 @@ fn activity_row(session: &SessionInfo, waiter: Option<&Waiter>, is_visible: bool
         Value::Null, // query_id
     ];
     let last = match is_visible {
-        true => [text(mask_passwords(&session.query)), text("client backend")],
+        true => [text(mask_passwords_in_prefix(&session.query)), text("client backend")],
         false => [text("<insufficient privilege>"), Value::Null],
     };
     let private = private.map(|value| if is_visible { value } else { Value::Null });

@@ -4,7 +4,7 @@
 
 use super::Transaction;
 use crate::host::{Session, clock, session};
-use sql::front::parse::secrets::mask_passwords;
+use sql::front::parse::secrets::mask_passwords_in_prefix;
 use std::net::SocketAddr;
 use transactions::protocol::StatementInfo;
 
@@ -33,6 +33,6 @@ impl Transaction {
 impl LastStatement {
     pub(super) fn describe(self) -> StatementInfo {
         let client = self.peer.or_else(|| session::peer_of(self.connection)).map(|peer| peer.to_string());
-        StatementInfo { client, text: mask_passwords(&self.text), started_us: self.started_us }
+        StatementInfo { client, text: mask_passwords_in_prefix(&self.text), started_us: self.started_us }
     }
 }

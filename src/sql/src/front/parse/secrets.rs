@@ -94,11 +94,15 @@ impl<'a> Lexed<'a> {
         }
     }
 
+    /// Whether a literal here would be the body of a block or a routine.
+    fn expects_body(&self, at: usize) -> bool {
+        let follows = |distance, words: &[&str]| self.is_any(at.wrapping_sub(distance), words);
+        follows(1, &["do", "as", "plpgsql"]) || follows(3, &["do"]) && follows(2, &["language"])
+    }
+
     /// The body of a block or a routine, if this token is one.
     fn body(&self, at: usize) -> Option<&str> {
-        let follows = |distance, words: &[&str]| self.is_any(at.wrapping_sub(distance), words);
-        self.literal(at)
-            .filter(|_| follows(1, &["do", "as", "plpgsql"]) || follows(3, &["do"]) && follows(2, &["language"]))
+        self.literal(at).filter(|_| self.expects_body(at))
     }
 
     /// Whether a statement about users begins here, perhaps with a mistyped word.
@@ -177,6 +181,26 @@ pub fn has_secret(text: &str) -> bool {
 pub fn mask_passwords(text: &str) -> String {
     let lexed = Lexed::new(text);
     if lexed.is_about_users(0) { lexed.masked(false, &mut Vec::new()) } else { text.to_owned() }
+}
+
+/// Like `mask_passwords`, for a text that may be truncated. The literals of a body that is cut off are masked, because
+/// its missing part may use one of them as a password.
+pub fn mask_passwords_in_prefix(text: &str) -> String {
+    let lexed = Lexed::new(text);
+    // A cut within a doubled quote makes a body look closed.
+    let may_end_in_body = text.ends_with('\'') && lexed.body(lexed.tokens.len().wrapping_sub(1)).is_some();
+    if may_end_in_body || lexed.is_about_users(0) {
+        return lexed.masked(false, &mut Vec::new());
+    }
+    let Some(body) = lexed.unclosed_body().filter(|_| lexed.expects_body(lexed.tokens.len())) else {
+        return text.to_owned();
+    };
+    let opening = &text[..text.len() - body.len()];
+    match opening.ends_with('$') {
+        true => format!("{opening}{}", Lexed::new(body).masked(true, &mut Vec::new())),
+        // The quotes within such a body are escaped, so its literals would be misread.
+        false => format!("{opening}..."),
+    }
 }
 
 /// Removes the SQL excerpt from an error if the statement may contain a password.
@@ -284,6 +308,20 @@ mod tests {
         ] {
             assert_eq!(mask_passwords(text), text);
         }
+    }
+
+    #[test]
+    fn no_prefix_of_a_block_shows_its_password() {
+        for text in [
+            "DO $b$ DECLARE p text := 'qq'; BEGIN EXECUTE format('ALTER USER a PASSWORD %L', p); END $b$",
+            "DO 'DECLARE p text := ''qq''; BEGIN EXECUTE format(''ALTER USER a PASSWORD %L'', p); END'",
+        ] {
+            for shown in (0..=text.len()).map(|end| mask_passwords_in_prefix(&text[..end])) {
+                assert!(!shown.contains('q'), "{shown}");
+            }
+        }
+        assert_eq!(mask_passwords_in_prefix("DO $$ BEGIN CALL p('x'); DEL"), "DO $$ BEGIN CALL p('...'); DEL");
+        assert_eq!(mask_passwords_in_prefix("SELECT 'a', 'b"), "SELECT 'a', 'b");
     }
 
     #[test]

@@ -39,6 +39,32 @@ def test_rows_that_were_picked_at_random_stay_picked(db, keys, connect):
     assert after_wait(db, connect, "UPDATE t SET v = 1", update) == [[11]] * 5
 
 
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+@pytest.mark.parametrize("condition", ["n < 5", "n < (SELECT max(v) FROM t)", "n <= (SELECT max(n) FROM visits)"])
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE visits SET n = n WHERE {} RETURNING site, n",
+        "DELETE FROM visits WHERE {} RETURNING site, n",
+        "SELECT site, n FROM visits WHERE {} FOR UPDATE",
+        "SELECT site, n FROM visits WHERE {} ORDER BY n LIMIT 2 FOR SHARE",
+    ],
+)
+def test_a_row_without_a_primary_key_is_followed_to_its_new_sharding_key(
+    db, keys, connect, statement, condition, executor
+):
+    db.sql("CREATE TABLE IF NOT EXISTS visits (site INT, n INT) DISTRIBUTED BY (site)")
+    db.sql("DELETE FROM visits")
+    db.sql("INSERT INTO visits VALUES (1, 1), (2, 2), (3, 3)")
+    holder, waiter = connect().begin(), connect()
+    holder.sql("UPDATE visits SET site = 100 WHERE n = 1")
+    holder.sql("DELETE FROM visits WHERE n = 2")
+    outcome = waiter.start(lambda: waiter.sql(statement.format(condition), executor=executor))
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert sorted(outcome()) == [[3, 3], [100, 1]]
+
+
 def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
     samples = {
         "UNSIGNED": "7",

@@ -12,7 +12,9 @@ use crate::router::fragments::{Reads, StatementHost};
 use crud::retry::AttemptFailure;
 use light::{Abort, Outcome};
 use model::{Table, Value};
+use sql::cluster::RowLock;
 use sql::front::prepared::{Attempts, Prepared};
+use sql::front::row_identity::survives_key_change;
 use sql::result::StatementResult;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -61,7 +63,10 @@ impl KeptSnapshot {
         host.reads.set(Reads::at(self.reference()));
         let mut attempts = Attempts::default();
         if let Some(request) = prepared.rows_to_lock(arguments, host, &mut attempts)? {
-            host.statement.lock_rows_in(self.reference(), &request, deadline)?;
+            let locks = host.statement.lock_rows_in(self.reference(), &request, deadline)?;
+            if survives_key_change(&request.table) && locks.iter().any(|lock| matches!(lock, RowLock::Deleted)) {
+                return Err(Abort::RowsChanged);
+            }
         }
         prepared.execute(arguments, host, &mut attempts)
     }

@@ -24,6 +24,7 @@ mod program;
 pub mod queries;
 mod rights;
 pub mod routine;
+pub mod row_identity;
 pub mod statement;
 pub mod statistics;
 mod submission;

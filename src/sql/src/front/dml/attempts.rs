@@ -1,5 +1,6 @@
 //! The rows that an UPDATE or DELETE may change when it runs again after a conflict.
 
+use crate::front::row_identity;
 use model::{Table, Value};
 
 /// The state that one statement keeps between its executions.
@@ -8,7 +9,7 @@ use model::{Table, Value};
 /// the newest versions of those rows, which are locked by then, and ignore rows that have come to match meanwhile.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    /// The encoded primary keys of the first pass.
+    /// The identities of the rows of the first pass.
     keys: Option<Vec<Vec<u8>>>,
 }
 
@@ -21,7 +22,7 @@ impl Attempts {
     pub(in crate::front) fn restrict(&mut self, table: &Table, rows: &mut Vec<Vec<Value>>) {
         let key_of = |row: &Vec<Value>| {
             let mut key = Vec::new();
-            row.iter().take(table.primary_key.len()).for_each(|value| value.write_stored(&mut key));
+            row_identity::write(table, row, &mut key);
             key
         };
         match &mut self.keys {

@@ -13,6 +13,7 @@ use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::parse::template::parse_query_template;
 use crate::front::queries::QueryEngine;
+use crate::front::row_identity;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::syntax::Name;
 use crate::syntax::fold_case;
@@ -123,6 +124,8 @@ impl DmlExecution<'_> {
 
     /// Removes the target rows that were deleted or changed since they were read. Returns the newest versions of the
     /// changed ones, with all columns.
+    ///
+    /// Errors: `Conflict` if a missing row may have a new key.
     pub(in crate::front) async fn take_changed_rows(
         &self,
         TargetRowsQuery { table, columns, .. }: &TargetRowsQuery,
@@ -137,7 +140,11 @@ impl DmlExecution<'_> {
             let keys = chunk.iter().map(|row| stored(&table.primary_key, row)).collect::<Result<_>>()?;
             let found = self.cluster.rows(table, keys, self.deadline).await?;
             for (row, newest) in chunk.iter_mut().zip(found) {
-                let Some(newest) = newest else { continue };
+                let newest = match newest {
+                    Some(newest) => newest,
+                    None if row_identity::survives_key_change(table) => return Err(row_identity::missing_row_error()),
+                    None => continue,
+                };
                 let read = stored(&columns.read, &row[table.primary_key.len()..])?;
                 match columns.read.iter().map(|at| &newest[*at]).eq(&read) {
                     true => rows.push(std::mem::take(row)),

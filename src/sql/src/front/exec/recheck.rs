@@ -25,7 +25,7 @@ const CHUNK_ROWS: usize = 10_000;
 
 impl Execution<'_> {
     /// Runs `without_waits`, and if that meets a locked or changed row, `in_snapshot`. Returns None, with no row
-    /// changed, if the statement exceeds the limits of snapshots or of literal rows.
+    /// changed, if the statement exceeds the limits of snapshots or of literal rows, or must look for a row's new key.
     pub(super) async fn with_snapshot_if_contended<T>(
         &self,
         statement: &Statement,

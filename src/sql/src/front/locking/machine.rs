@@ -7,6 +7,7 @@
 use super::rechecks::{Rechecks, RowId, TargetRows};
 use super::targets::Target;
 use crate::cluster::{LockRequest, RowLock};
+use crate::front::row_identity;
 use crate::result::{ResultColumns, RowSet};
 use foldhash::{HashMap, HashSet};
 use model::msgpack::{Reader, write_array_len};
@@ -33,7 +34,7 @@ pub enum Step {
 
 /// A row of the query.
 struct Candidate {
-    /// The keys of its rows, and the number of earlier candidates with the same keys.
+    /// The identities of its rows, and the number of earlier candidates with the same ones.
     identity: (Vec<u8>, usize),
     /// The bytes of the user's columns.
     output: Range<usize>,
@@ -60,7 +61,7 @@ pub struct Locking {
     is_complete: bool,
     /// True for a held row; false for one that was deleted or skipped.
     is_held: HashMap<RowId, bool>,
-    /// Whether a held row differs from what the last query read.
+    /// Whether a held row differs from what the last query read, or a missing one may have a new key.
     is_stale: bool,
     rechecks: Option<Rechecks>,
     /// The target and the candidates of the request in progress.
@@ -114,7 +115,10 @@ impl Locking {
             let output = start..set.rows.len() - reader.rest().len();
             let rows = self.targets.iter().enumerate().map(|(at, target)| read_row(at, target, &mut reader));
             let rows = rows.collect::<Result<Vec<_>>>()?;
-            let keys: Vec<u8> = rows.iter().flat_map(|((_, key), _)| key).copied().collect();
+            let mut keys = Vec::new();
+            for (target, (_, values)) in self.targets.iter().zip(&rows) {
+                row_identity::write(&target.table, values, &mut keys);
+            }
             let repeat = *repeats.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
             candidates.push(Candidate { identity: (keys, repeat), output, rows });
         }
@@ -156,7 +160,7 @@ impl Locking {
         Ok(self.next())
     }
 
-    /// Errors: `Internal` if no row has an outcome.
+    /// Errors: `Internal` if no row has an outcome; with rechecks, `Conflict` if a missing row may have a new key.
     pub fn on_locks(&mut self, locks: Vec<RowLock>) -> Result<Step> {
         if locks.is_empty() {
             return Err(Error::internal("a request for row locks has no outcome"));
@@ -165,12 +169,21 @@ impl Locking {
         for (at, lock) in requested.into_iter().zip(locks) {
             let (id, read) = &self.candidates[at].rows[target];
             self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));
-            if let RowLock::Locked(row) = lock {
-                let is_changed = differs(&self.targets[target], read, &row);
-                match &mut self.rechecks {
-                    Some(rechecks) => rechecks.on_lock(id.clone(), row, is_changed),
-                    None => self.is_stale |= is_changed,
+            match lock {
+                RowLock::Locked(row) => {
+                    let is_changed = differs(&self.targets[target], read, &row);
+                    match &mut self.rechecks {
+                        Some(rechecks) => rechecks.on_lock(id.clone(), row, is_changed),
+                        None => self.is_stale |= is_changed,
+                    }
                 }
+                RowLock::Deleted if row_identity::survives_key_change(&self.targets[target].table) => {
+                    if self.rechecks.is_some() {
+                        return Err(row_identity::missing_row_error());
+                    }
+                    self.is_stale = true;
+                }
+                RowLock::Deleted | RowLock::Skipped => {}
             }
         }
         Ok(self.next())

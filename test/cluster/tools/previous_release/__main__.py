@@ -28,7 +28,7 @@ def make_tree(tree):
     subprocess.run(["tar", "x", "-C", tree], input=archive.stdout, check=True)
     for entry in [*ROOT.iterdir(), *(ROOT / "test").iterdir()]:
         link = tree / entry.relative_to(ROOT)
-        if not link.exists() and entry.name != ".git":
+        if not link.exists():
             link.symlink_to(entry)
 
 

@@ -231,6 +231,15 @@ impl<C: CommittedRows> Attempt<'_, C> {
         blockers.into_iter().flatten().any(|other| !participants.is_finishing(other))
     }
 
+    /// Whether a running transaction has written the row under the lock that a deletion takes.
+    fn may_be_leaving(&self, row: &Row) -> bool {
+        let participants = self.participants.borrow();
+        let Some(lock) = participants.locks.get(&row.lock_name()) else { return false };
+        let running = lock.blockers(self.id, LockMode::KeyShare).filter(|other| !participants.is_finishing(*other));
+        let mut intents = running.filter_map(|other| participants.find(other)?.rows_of(row.layout.table.id));
+        intents.any(|rows| rows.borrow().get(&row.key).is_some())
+    }
+
     /// Replaces the newest version of a locked row.
     fn write(&self, row: &Row, old: Option<Rc<[u8]>>, new: Option<&[u8]>) -> Result<()> {
         new.into_iter().try_for_each(|tuple| self.committed.check_storable(&row.layout, tuple))?;
@@ -393,7 +402,7 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
             self.participants.borrow().awaited_commit(space, ReadScope::Key(&row.key), self.horizon).is_some();
         let is_there = !self.locks_reads
             && (self.is_serializable || is_arriving || self.committed.get(space, 0, &row.stored_key)?.is_some())
-            && !self.has_running_blocker(&row, LockMode::KeyShare)
+            && !self.may_be_leaving(&row)
             && self.read(&row)?.is_some()
             && self.old_version(&row)?.is_none();
         match is_there || self.lock_key(&row, LockMode::Update)?.is_some() {

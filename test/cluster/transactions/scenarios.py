@@ -101,6 +101,7 @@ WRITES = {
     "an update of a unique column": "UPDATE users SET email = 'eve' WHERE id = #2",
     "a delete": "DELETE FROM users WHERE id = #2",
 }
+_INSERT, _DELETE = "INSERT INTO t VALUES (#3, 1)", "DELETE FROM t WHERE id = #1"
 _TRY_EACH_MODE = "; ".join(f"b: SELECT id FROM users WHERE id = #2 FOR {mode} NOWAIT; b: ROLLBACK" for mode in MODES)
 
 # Each waits for a transaction that changes both its rows and what its subquery or join would find.
@@ -144,6 +145,22 @@ LOCKS = {
             ("an upsert", 2, 3, "INSERT INTO jobs VALUES (#2, 0), (#3, 0) ON CONFLICT (id) DO UPDATE SET v = 7"),
         )
     },
+    **{
+        f"{name} leaves no lock after its wait": f"""a: {change}; b: {statement}; a: COMMIT
+            c: INSERT INTO t VALUES (#1, 0) ON CONFLICT DO NOTHING; c: SELECT * FROM t FOR {mode} NOWAIT
+            c: COMMIT; b: COMMIT"""
+        for name, change, statement, mode in (
+            ("DO NOTHING", _INSERT, f"{_INSERT} ON CONFLICT DO NOTHING", "UPDATE"),
+            ("DO NOTHING with RETURNING", _INSERT, f"{_INSERT} ON CONFLICT DO NOTHING RETURNING v", "UPDATE"),
+            ("the insert of an upsert", _INSERT, f"{_INSERT} ON CONFLICT (id) DO UPDATE SET v = 2", "KEY SHARE"),
+            ("a second DELETE", _DELETE, _DELETE, "UPDATE"),
+            ("FOR UPDATE of a deleted row", _DELETE, "SELECT * FROM t WHERE id = #1 FOR UPDATE", "UPDATE"),
+        )
+    },
+    "an insert does not wait for a row that is only locked": """a: SELECT * FROM t FOR UPDATE
+        b: INSERT INTO t VALUES (#1, 0), (#2, 0), (#3, 0) ON CONFLICT DO NOTHING
+        x: INSERT INTO t VALUES (#2, 0) ON CONFLICT DO NOTHING; c: INSERT INTO t VALUES (#1, 0); c: COMMIT
+        a: COMMIT; b: COMMIT""",
     "many rows are locked in order": """x: INSERT INTO t SELECT -n, 0 FROM generate_series(1, 600) AS g (n)
         a: UPDATE t SET v = 1 WHERE id = -550; b: SELECT * FROM t ORDER BY id DESC FOR UPDATE
         a: UPDATE t SET v = 1 WHERE id < -550; a: COMMIT; b: COMMIT""",

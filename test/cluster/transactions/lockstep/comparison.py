@@ -110,8 +110,10 @@ class Interleaving:
             self.kinds.add("ended by a race after a deadlock")
             return False
         while victims := [name for name in sorted(cycle_of(self.waits)) if self.picodata.outcomes[name] == "DEADLOCK"]:
-            self.postgres.cancel(victims[-1])
-            self.postgres.outcomes[victims[-1]] = "DEADLOCK"
+            # Of two victims the younger was first. A transaction begins with its first statement after BEGIN.
+            victim = max(victims, key=[step.session for step in self.steps].index)
+            self.postgres.cancel(victim)
+            self.postgres.outcomes[victim] = "DEADLOCK"
             self.kinds.add("with a deadlock")
             self.waits = self.postgres.settle()
         for name, step in self.running.items():

@@ -29,6 +29,7 @@ class Difference:
         # The steps that were committed after its snapshot, and those of other open transactions.
         self.newer = self._steps_of({it.session for it in since} & set(run.committed()))
         self.open = self._steps_of(run.left.keys() - ended)
+        self.committed = self._steps_of(set(run.committed()))
         self.own, self.is_of_child = run.lasting_steps(step.session), step.statement.table in CHILDREN
 
     def is_blocked_on_picodata(self):
@@ -68,7 +69,8 @@ def do_nothing_decides_by_the_committed_row(it):
         return False
     if it.expected in (WAITS, "CONFLICT"):
         return it.meeting(it.open if it.expected == WAITS else it.newer)
-    return it.step.has_waited and it.meeting(it.newer, ("delete", "recode"))
+    decides_by_snapshot = it.has_snapshot and it.statement.table == "coded@"
+    return (it.step.has_waited or decides_by_snapshot) and it.meeting(it.newer, ("delete", "recode"))
 
 
 def an_upsert_fails_for_its_primary_key_at_once(it):
@@ -76,9 +78,9 @@ def an_upsert_fails_for_its_primary_key_at_once(it):
     return is_by_code and it.outcomes == ("DUPLICATE_KEY", WAITS) and it.meeting(it.open, ("recode", *INSERTS))
 
 
-def an_insert_waits_for_a_key_that_is_only_locked(it):
-    holders = [step for step in it.meeting(it.open, ALL) if step.has_waited or "FOR UPDATE" in step.statement.text]
-    return it.kind in INSERTS and it.found in BLOCKED and holders
+def an_insert_waits_for_the_key_of_a_deleted_row(it):
+    holders = [step for step in it.meeting(it.open, ALL) if step.has_waited]
+    return it.kind in INSERTS and it.found in BLOCKED and holders and it.meeting(it.committed, ["delete"])
 
 
 def do_nothing_locks_its_rows_under_contention(it):
@@ -93,8 +95,23 @@ def do_nothing_locks_its_rows_under_contention(it):
 
 
 def a_key_that_is_inserted_again_is_the_same_row(it):
-    is_after_wait = it.step.has_waited and it.kind not in INSERTS
-    return is_after_wait and it.meeting(it.newer, ["delete"]) and it.meeting(it.newer, INSERTS)
+    def inserts_again(steps):
+        return it.meeting(steps, ["delete"]) and it.meeting(steps, INSERTS)
+
+    if it.step.has_waited and it.kind not in INSERTS and inserts_again(it.newer):
+        return True
+    is_held_after_wait = any(step.has_waited for step in it.meeting(it.open, ALL))
+    return it.is_blocked_on_picodata() and is_held_after_wait and inserts_again(it.committed)
+
+
+def limit_takes_rows_that_match_after_the_wait(it):
+    """Only rows that the committed transactions have written may displace those of PostgreSQL."""
+    if it.has_snapshot or not it.step.has_waited or "LIMIT" not in it.statement.text:
+        return False
+    if not all(isinstance(rows, list) for rows in it.outcomes) or len(it.found) < len(it.expected):
+        return False
+    added = {int(row[0]) for row in it.found} - {int(row[0]) for row in it.expected}
+    return added and added <= {key for step in it.meeting(it.newer) for key in step.statement.keys}
 
 
 def key_share_ignores_changes_that_keep_the_key(it):
@@ -177,19 +194,31 @@ def an_error_before_or_after_a_wait(it):
     return database.outcomes[it.step.session] in FAILURES
 
 
+def a_row_that_is_being_updated_is_a_duplicate_at_once(it):
+    """On PostgreSQL the insert succeeds if an earlier waiter deletes the row."""
+    is_deleted_next = any(step.has_waited for step in it.meeting(it.open, ["delete"]))
+    return (
+        it.outcomes == ("DUPLICATE_KEY", WAITS)
+        and it.meeting(it.open, ("update", "refer", "upsert"))
+        and is_deleted_next
+    )
+
+
 KINDS = (
     serializable_checks_reads_at_commit,
     inserting_a_key_whose_row_has_changed,
     another_of_two_errors,
     do_nothing_decides_by_the_committed_row,
     an_upsert_fails_for_its_primary_key_at_once,
-    an_insert_waits_for_a_key_that_is_only_locked,
+    an_insert_waits_for_the_key_of_a_deleted_row,
     do_nothing_locks_its_rows_under_contention,
     a_key_that_is_inserted_again_is_the_same_row,
+    limit_takes_rows_that_match_after_the_wait,
     key_share_ignores_changes_that_keep_the_key,
     an_unchanged_reference_does_not_lock_its_parent,
     a_child_that_has_left_is_no_conflict,
     constraints_take_their_locks_in_another_order,
+    a_row_that_is_being_updated_is_a_duplicate_at_once,
     an_error_before_or_after_a_wait,
 )
 

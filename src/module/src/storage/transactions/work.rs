@@ -14,10 +14,10 @@ use crud::batch::{Batch, Tables};
 use crud::overlay::{Overlay, SharedOverlay, Version};
 use crud::row::bucket_of_stored;
 use model::msgpack;
-use model::{BucketId, Code, Error, LockWait, Result, TableId};
+use model::{BucketId, Code, Error, LockMode, LockWait, Result, TableId};
 use serde_bytes::ByteBuf;
 use sharding::BucketRange;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,6 +40,8 @@ pub(super) struct BoxRows<'a> {
     context: &'a Context,
     pub visibility: &'a Visibility,
     pub deadline: Deadline,
+    /// Whether the attempt has needed any lock.
+    has_locked: Cell<bool>,
 }
 
 pub(super) type BoxAttempt<'a> = Attempt<'a, BoxRows<'a>>;
@@ -72,6 +74,7 @@ impl CommittedRows for BoxRows<'_> {
     }
 
     fn on_lock(&self, name: &[u8]) -> Result<()> {
+        self.has_locked.set(true);
         let Some(layout) = self.tables.get(LockName::decode(name).table).filter(|it| it.is_sharded()) else {
             return Ok(());
         };
@@ -190,6 +193,7 @@ impl Transactions {
     ) -> Result<WorkResult> {
         let (storage, id, mut horizon) = (storage::get()?, context.id, None);
         let earlier_locks = self.check_current(context)?.locks;
+        let mut awaited: Option<Vec<u8>> = None;
         loop {
             let mut visibility = Visibility::of(context, deadline)?;
             // Commits that begin while the request waits need not be waited for.
@@ -202,6 +206,7 @@ impl Transactions {
                 context,
                 visibility: &visibility,
                 deadline,
+                has_locked: Cell::new(false),
             };
             // Nothing was read under the locks of an interrupted attempt, and this one takes them again.
             self.participants.borrow_mut().get(id)?.held_tables.truncate(earlier_locks);
@@ -221,6 +226,11 @@ impl Transactions {
             let Some(interruption) =
                 attempt.interruption.take().or(visibility.awaited.take().map(Interruption::Commit))
             else {
+                // After its wait, the request has found a duplicate or no row, for which it needs no lock.
+                if let Some(name) = awaited.filter(|_| !rows.has_locked.get()) {
+                    self.check_current(context)?;
+                    self.step(|participants| participants.release_newest(id, &name, earlier_locks));
+                }
                 let events = attempt.events.take().into_iter().map(|(_, event)| changed_row(event)).collect();
                 return Ok(WorkResult { answer: answer?.into(), events });
             };
@@ -233,6 +243,8 @@ impl Transactions {
                     // Waiting with a weaker lock on the same row would deadlock with a holder that strengthens its own.
                     self.step(|participants| participants.release_newest(id, &name, earlier_locks));
                     self.wait_for_lock(id, (&name, mode), policy, deadline)?;
+                    // An upsert whose row was deleted inserts it next, and could starve without the lock.
+                    awaited = (mode != LockMode::NoKeyUpdate).then_some(name);
                 }
                 Interruption::Commit(other) => {
                     // To a writer, a commit that is in doubt is a lock like any other.

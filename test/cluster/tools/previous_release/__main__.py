@@ -19,6 +19,8 @@ from harness import FORMAT, ROOT
 from tools.previous_release.differences import RELEASE, compare, read_listed
 
 ARCHIVED = ["test/cluster", "test/sql"]
+# These are copied, because `make dist` would put the links themselves into the packages.
+PACKAGED = ["CHANGELOG.md", "README.md", "docs"]
 
 
 def make_tree(tree):
@@ -26,6 +28,7 @@ def make_tree(tree):
     if archive.returncode != 0:
         sys.exit(f"Cannot read commit {RELEASE}. In a shallow clone, run git fetch --unshallow.")
     subprocess.run(["tar", "x", "-C", tree], input=archive.stdout, check=True)
+    subprocess.run(["cp", "-a", *PACKAGED, tree], cwd=ROOT, check=True)
     for entry in [*ROOT.iterdir(), *(ROOT / "test").iterdir()]:
         link = tree / entry.relative_to(ROOT)
         if not link.exists():

@@ -135,6 +135,8 @@ pub enum Defect {
     MovesUnreplicatedRows,
     /// A new master does not restore the prepared transactions of its replicaset.
     ForgetsPrepared,
+    /// A new master lets a bucket leave before it has restored the locks of those transactions.
+    MovesBeforeRestoringLocks,
     /// The reads of a serializable transaction are not validated.
     SkipsValidation,
     /// Children follow each update of their parent's key, and not the net change of the command.

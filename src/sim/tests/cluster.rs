@@ -101,13 +101,6 @@ fn invariants_hold_with_transactions_during_moves_between_tiers() {
 }
 
 #[test]
-fn a_new_master_moves_no_bucket_before_it_has_restored_prepared_transactions() {
-    for seed in [2981, 5206, 7528, 8592] {
-        run_seeds(seed, 1, |seed, is_traced| run(Options { is_traced, has_transactions: true, ..Options::new(seed) }));
-    }
-}
-
-#[test]
 fn a_founder_that_lost_its_folder_is_not_accepted_under_its_old_identity() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 50));
     let total =

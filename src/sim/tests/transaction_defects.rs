@@ -107,3 +107,8 @@ fn a_lock_that_stays_in_the_old_tier_misses_a_change_in_the_new_one() {
 fn a_switch_of_tiers_during_a_commit_loses_acknowledged_rows() {
     assert_detected(Defect::SwitchesDuringCommits, 26..=500, "fresh");
 }
+
+#[test]
+fn a_bucket_that_moves_before_its_locks_are_restored_leaves_a_transaction_prepared() {
+    assert_detected(Defect::MovesBeforeRestoringLocks, 82..=10_000, "liveness");
+}

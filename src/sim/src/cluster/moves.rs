@@ -309,7 +309,9 @@ impl World {
         let Some(process) = self.nodes.get(&number).and_then(|node| node.process()) else { return false };
         let Some(one) = process.moves.leaving.get(&id).filter(|_| self.options.has_transactions) else { return false };
         let awaits_replicas = self.options.defect != Some(Defect::MovesUnreplicatedRows);
-        process.may_have_locks_on(&one.keys)
+        let awaits_restore = self.options.defect != Some(Defect::MovesBeforeRestoringLocks);
+        process.has_locks_on(&one.keys)
+            || awaits_restore && !process.has_restored_locks()
             || awaits_replicas && process.has_unreplicated_commits(&one.keys, self.now_us)
     }
 

@@ -186,13 +186,13 @@ impl Process {
         }
     }
 
-    fn has_locks_on(&self, keys: &[Key]) -> bool {
+    pub fn has_locks_on(&self, keys: &[Key]) -> bool {
         !self.transactions.holders_of(keys).is_empty()
     }
 
     /// A new master knows the locks of prepared transactions only once it has restored them.
-    pub fn may_have_locks_on(&self, keys: &[Key]) -> bool {
-        self.transactions.term.is_none() || self.has_locks_on(keys)
+    pub fn has_restored_locks(&self) -> bool {
+        self.transactions.term.is_some()
     }
 
     pub fn abort_lock_holders(&mut self, keys: &[Key]) {

@@ -29,7 +29,7 @@ pub fn unescape_formula(text: &str) -> &str {
 }
 
 /// Returns a value that is not NULL as SQL reads it.
-fn value_text(value: &Value, ty: ColumnType) -> Cow<'_, str> {
+pub(crate) fn value_text(value: &Value, ty: ColumnType) -> Cow<'_, str> {
     match *value {
         Value::Text(ref text) => return text.into(),
         Value::Bytes(ref bytes) => bytes.iter().fold("\\x".to_owned(), |mut text, byte| {

@@ -4,7 +4,9 @@
 //! most columns. For a new one, the delimiter is the one that gives the most rows of equal width, and the header is the
 //! first row that fills that width: a title or a row of group names above it does not. Since the lines above the header
 //! are dropped, a header below the first row needs proof: a column of numbers or dates that begins right under it.
+//! Where the shape also allows another header, or none, a remark says so.
 
+use crate::conventions::{Sample, date_readings};
 use crate::csv::Dialect;
 use crate::export::unescape_formula;
 use crate::input::Input;
@@ -12,7 +14,7 @@ use crate::names::{self, ColumnNames};
 use crate::options::{ReadOptions, parse_delimiter};
 use crate::rows::{Row, check_encoding};
 use crate::{file_error, numbers, quoted};
-use model::{Result, temporal};
+use model::{ColumnType, Result, temporal, value};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
@@ -30,6 +32,8 @@ pub struct Header {
     /// The most cells that a row can have. Those without a name must be empty.
     pub width: usize,
     pub first_data_line: u64,
+    /// A remark on why this may be the wrong header for a new table.
+    pub doubt: Option<String>,
 }
 
 impl Header {
@@ -115,7 +119,13 @@ pub fn find<R: Read + Seek>(
     if let Some(names) = &options.columns {
         let best = best_by(candidates.iter(), |candidate| candidate.rows_of_width(names.len()).count());
         let dialect = Dialect::new(best.map_or(b',', |best| best.delimiter), options.trim, options);
-        return Ok(Header { dialect, names: names.clone(), width: names.len(), first_data_line: first_line });
+        return Ok(Header {
+            dialect,
+            names: names.clone(),
+            width: names.len(),
+            first_data_line: first_line,
+            doubt: None,
+        });
     }
     let Some(first) = candidates[0].rows.first() else { return Err(file_error("the file is empty")) };
     let (first_filled_line, first_text) = (first.line, quoted(&first.text));
@@ -143,7 +153,53 @@ pub fn find<R: Read + Seek>(
     }
     let mut header = read_header(input, line, candidate.delimiter, options)?;
     header.complete(candidate.rows_below(line), columns, notes);
+    if columns.is_none() && options.skip.is_none() {
+        header.doubt = doubt_about(&candidate.rows, line, options);
+    }
     Ok(header)
+}
+
+/// Returns a remark if the header on a line may be a row or a title. That is no error, because sound files have the
+/// same shapes: `Ann,30` is like `country,2024`, and a title above a header is like a header above `ann,NA`.
+fn doubt_about(rows: &[Row], line: u64, options: &ReadOptions) -> Option<String> {
+    let at = rows.iter().position(|row| row.line == line)?;
+    let (header, sample) = (&rows[at], |row: &Row| Sample::new(row.line, &row.text));
+    let as_row = format!("--skip {} --columns NAME,...", line - 1);
+    let earlier = rows[..at].last().filter(|row| row.line + 1 == line && has_names(row) && !is_comment(row));
+    let (other_reading, flags) = if let Some(later) = later_header(&rows[at..], options) {
+        (format!("a title above the header {}", sample(later)), format!("--skip {}", later.line - 1))
+    } else if let Some(earlier) = earlier {
+        (format!("a row below the header {}", sample(earlier)), as_row)
+    } else {
+        let value = header.cells.iter().map(|cell| header.content(cell)).find(|name| is_typed(name.trim(), options))?;
+        (format!("a row, because of {}", quoted(&value)), as_row)
+    };
+    Some(format!(
+        "{} is taken for the header, but may be {other_reading}; if so, drop the table and import with {flags}",
+        sample(header)
+    ))
+}
+
+/// Returns a row that would be the header if the first one were a title.
+fn later_header<'r>(rows: &'r [Row], options: &ReadOptions) -> Option<&'r Row> {
+    let (first, below) = rows.split_first()?;
+    let has_values = |row: &Row| row.cells.iter().any(|cell| is_typed(row.content(cell).trim(), options));
+    let later = match below.iter().position(has_values) {
+        Some(at) => below[..at].last().filter(|_| below[at..].iter().all(has_values))?,
+        // In a table of strings, only the spaces of prose set a title apart.
+        None => below.first().filter(|next| first.text.contains(", ") && !next.text.contains(", "))?,
+    };
+    let is_full = later.cells.iter().all(|cell| later.value(cell, ColumnType::BigInt, options).is_some());
+    (is_full && later.cells.len() >= first.cells.len()).then_some(later)
+}
+
+/// Whether a text can be read as a value of another type than a string.
+fn is_typed(text: &str, options: &ReadOptions) -> bool {
+    looks_like_data(text)
+        || date_readings(text, options).iter().flatten().any(|date| temporal::parse_timestamp(date).is_ok())
+        || temporal::parse_time(text).is_ok()
+        || value::parse_uuid(text).is_ok()
+        || ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
 /// Whether one name stands above numbers such as `1,5`, which a comma as the delimiter would split.
@@ -284,5 +340,5 @@ fn read_header<R: Read + Seek>(
         names.iter_mut().for_each(|name| *name = unescape_formula(name).to_owned());
     }
     let dialect = Dialect::new(delimiter, skips_spaces, options);
-    Ok(Header { dialect, names, width: row.cells.len(), first_data_line: input.line })
+    Ok(Header { dialect, names, width: row.cells.len(), first_data_line: input.line, doubt: None })
 }

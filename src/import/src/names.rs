@@ -1,6 +1,8 @@
 //! Matches the names in a file with the columns of a table.
 
+use model::table::NAME_BYTES_MAX;
 use std::collections::{HashMap, HashSet};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Whether a character is a letter, a digit, or a combining mark of a European, Indic, Thai, Lao or Japanese script.
 fn is_in_word(character: char) -> bool {
@@ -28,6 +30,15 @@ fn joined(name: &str) -> String {
     joined
 }
 
+/// Returns a substitute for a name that is too long for a column. It ends in a hash of the whole name, because the
+/// questions of a survey often differ only at their ends.
+fn shortened(name: &str) -> Option<String> {
+    (name.len() > NAME_BYTES_MAX).then(|| {
+        let suffix = format!("_{:08x}", xxh3_64(name.as_bytes()) as u32);
+        name[..name.floor_char_boundary(NAME_BYTES_MAX - suffix.len())].to_owned() + &suffix
+    })
+}
+
 fn only_position(names: &[String], name: &str) -> Option<usize> {
     let mut matches = (0..names.len()).filter(|at| !name.is_empty() && names[*at] == name);
     matches.next().filter(|_| matches.next().is_none())
@@ -49,7 +60,11 @@ impl ColumnNames {
     /// Returns the column with this name, or else the only one that differs just in case, spaces and punctuation.
     pub fn find(&self, name: &str) -> Option<usize> {
         let exactly = |name: &str| self.exact.iter().position(|column| column == name);
-        exactly(name).or_else(|| exactly(name.trim())).or_else(|| only_position(&self.simplified, &simplified(name)))
+        exactly(name)
+            .or_else(|| exactly(name.trim()))
+            .or_else(|| only_position(&self.simplified, &simplified(name)))
+            .or_else(|| exactly(&shortened(name.trim())?))
+            .or_else(|| exactly(&shortened(&simplified(name))?))
     }
 
     /// Like `find`, but the words may also be divided differently, as in `firstName` and `first_name`.
@@ -75,9 +90,14 @@ pub fn numbered(names: &[String]) -> Vec<(usize, String)> {
 }
 
 /// Returns the names of a new table's columns. Names that differ only in case or punctuation stay as they are.
-pub fn new_columns(names: &[String]) -> Vec<String> {
+pub fn new_columns(names: &[String], notes: &mut Vec<String>) -> Vec<String> {
     let simple: Vec<String> = names.iter().map(|name| simplified(name)).collect();
     let is_usable = |name: &String| !name.is_empty() && simple.iter().filter(|other| *other == name).count() == 1;
     let choose = |(name, simple): (&String, &String)| if is_usable(simple) { simple } else { name.trim() }.to_owned();
-    names.iter().zip(&simple).map(choose).collect()
+    let fit = |(name, number): (String, usize)| {
+        let Some(short) = shortened(&name) else { return name };
+        notes.push(format!("the name of column {number} is shortened to {NAME_BYTES_MAX} bytes"));
+        short
+    };
+    names.iter().zip(&simple).map(choose).zip(1..).map(fit).collect()
 }

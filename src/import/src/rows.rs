@@ -14,6 +14,8 @@ use std::ops::Range;
 
 /// The spelling of NULL in CSV, besides an empty cell.
 pub const NULL_TEXT: &str = "\\N";
+/// The line with which PostgreSQL's COPY ends its rows.
+const COPY_TERMINATOR: &str = "\\.";
 /// The number of columns in the widest spreadsheet.
 const CELLS_MAX: usize = 16_384;
 
@@ -157,6 +159,9 @@ impl Row {
                 }
                 Parsed::Row { len, len_with_end, lines } => self.take(input, (len, len_with_end), lines),
                 Parsed::Incomplete | Parsed::BadQuote => self.take_badly_quoted(input, dialect.delimiter)?,
+            }
+            if self.has_escapes && self.text == COPY_TERMINATOR {
+                continue;
             }
             if self.has_escapes && self.has_unknown_escape() {
                 self.reject("a backslash begins no known escape");
@@ -317,6 +322,22 @@ fn comments_above_json(head: &str) -> Option<usize> {
     head.lines().enumerate().find(|(_, line)| !is_comment(line)).filter(|(_, line)| is_object(line)).map(|(at, _)| at)
 }
 
+/// Whether a line opens a code block of Markdown, possibly with the name of a language.
+fn is_fence(line: &str) -> bool {
+    let language = line.trim_start_matches(['`', '~']).trim();
+    (line.starts_with("```") || line.starts_with("~~~")) && language.chars().all(char::is_alphanumeric)
+}
+
+/// Whether a text has JSON in a code block. Below a quote, that may be a part of a value of CSV.
+fn has_fenced_json(head: &str) -> bool {
+    let lines = || head.lines().map(str::trim).filter(|line| !line.is_empty());
+    let is_json = |line: &str| is_object(line) || ["{", "["].contains(&line) || line.starts_with("[{");
+    lines()
+        .take_while(|line| !line.contains('"'))
+        .zip(lines().skip(1))
+        .any(|(line, next)| is_fence(line) && is_json(next))
+}
+
 fn detect_format(head: &[u8], options: &ReadOptions) -> Result<FileFormat> {
     let text = String::from_utf8_lossy(head);
     let head = head.trim_ascii_start();
@@ -334,6 +355,13 @@ fn detect_format(head: &[u8], options: &ReadOptions) -> Result<FileFormat> {
         _ if ["<?xml", "<!doctype", "<html", "<table"].into_iter().any(begins_with) => refuse("XML or HTML"),
         Some(format) => Ok(format),
         None if head.starts_with(b"{") && options.columns.is_none() => Ok(FileFormat::JsonLines),
+        None if options.columns.is_none()
+            && options.quote.is_none()
+            && !options.backslash_escapes
+            && has_fenced_json(&text) =>
+        {
+            refuse("JSON in a Markdown code block: remove the fences, such as ```, and any text around them")
+        }
         None => match comments_above_json(&text).filter(|_| options.columns.is_none()) {
             Some(lines) => Err(file_error("the file is JSON Lines below a comment")
                 .with_hint(format!("give --skip {}", options.skip.unwrap_or(0) + lines as u64))),

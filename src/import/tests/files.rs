@@ -383,3 +383,92 @@ fn a_column_of_an_existing_table_follows_the_others_with_a_remark() {
     assert!(reader.notes()[0].contains("\"1.200\" on line 2 is ambiguous, and is read like \"2,5\""));
     assert!(error_of("id,unit_price\n1.200,\"2,5\"\n").contains("--decimal"));
 }
+
+fn remarks(file: &str) -> String {
+    infer_columns(Cursor::new(file), &ReadOptions::default()).expect(file).notes.join("\n")
+}
+
+#[test]
+fn a_changed_spelling_gets_an_example_and_the_option_that_keeps_it() {
+    let remarks = |values: &str| remarks(&format!("k,v\nx,{}\n", values.replace(';', "\nx,")));
+    for (values, example) in [
+        ("3.1;3.11", "\"3.1\" on line 2 is read as 3.10"),
+        ("250;250.0", "\"250\" on line 2 is read as 250.0"),
+        ("830e1;83E-26", "\"830e1\" on line 2 is read as 8300.0"),
+        ("1.5;INF", "\"INF\" on line 3 is read as Infinity"),
+        ("1.25;-0.00", "\"-0.00\" on line 3 is read as 0.00"),
+        (".5;.25", "\".5\" on line 2 is read as 0.50"),
+        ("1; 2 ", "\" 2 \" on line 3 loses its spaces"),
+        ("10:00:00 ", "\"10:00:00 \" on line 2 loses its spaces"),
+        ("1.2.2024", "\"1.2.2024\" on line 2 is read as 2024-02-01"),
+    ] {
+        let expected = format!("{example}; if it is a version or a code, --type v=text keeps it");
+        assert!(remarks(values).contains(&expected), "{}", remarks(values));
+    }
+    for values in ["1;2", "1.25;3.50", "1e-9;NaN", " a;b"] {
+        assert_eq!(remarks(values), "");
+    }
+}
+
+#[test]
+fn a_header_that_may_be_a_row_or_a_title_gets_a_remark() {
+    for (file, reading, flags) in [
+        ("Ann,30\nBob,41\n", "a row, because of \"30\"", "--skip 0 --columns NAME,..."),
+        ("Ann,31/01/2024\nBob,30/01/2024\n", "a row", "--skip 0 --columns NAME,..."),
+        ("1\n2\n", "a row", "--skip 0 --columns NAME,..."),
+        ("name,age\nann,NA,x\nbob,3,y\ncy,4,z\n", "a row below the header \"name,age\"", "--skip 1 --columns NAME,..."),
+        ("Report, January\nid,name\n1,a\n2,b\n", "a title above the header \"id,name\"", "--skip 1"),
+        ("Report,2024\nBy,Ann\n\nid,name\n1,a\n", "a title", "--skip 3"),
+        ("Report, January\nname,city\nann,Rome\n", "a title", "--skip 1"),
+    ] {
+        let remarks = remarks(file);
+        assert!(remarks.contains(&format!("may be {reading}")) && remarks.ends_with(flags), "{file}{remarks}");
+    }
+    for file in ["id,name\n1,a\n", "name,age\nann,\nbob,3\n", "name,city\nann,Rome\n", "Report\n\nid,name\n1,a\n"] {
+        assert_eq!(remarks(file), "", "{file}");
+    }
+    let confirmed = ReadOptions { skip: Some(0), ..Default::default() };
+    assert!(infer_columns(Cursor::new("country,2024\nPeru,34\n"), &confirmed).unwrap().notes.is_empty());
+}
+
+#[test]
+fn long_names_are_shortened_and_stay_distinct() {
+    let file = format!("{0} a,{0} b?,{0} b!,{0} a\n1,2,3,4\n", "É".repeat(130));
+    let table = infer_columns(Cursor::new(&file), &ReadOptions::default()).unwrap();
+    let names: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();
+    assert!(names.iter().all(|name| name.len() <= 255));
+    assert_eq!((count_rows(&file, &names), table.notes.len()), (1, 4));
+}
+
+#[test]
+fn the_terminator_of_copy_is_not_a_row() {
+    let options = ReadOptions { backslash_escapes: true, ..Default::default() };
+    assert_eq!(read("name\n\\\\.\n\\.\n", options.clone()).unwrap(), ["'\\.'"]);
+    assert_eq!(read("id\tname\r\n1\t\\.\r\n\\.", options).unwrap(), ["1 '.'"]);
+    assert_eq!(read("name\n\\.\n", ReadOptions::default()).unwrap(), ["'\\.'"]);
+}
+
+#[test]
+fn a_rejection_quotes_the_value_as_the_file_has_it() {
+    for (value, ty) in [
+        ("01/31/2024 13:00 PM UTC", ColumnType::TimestampTz),
+        ("31.01.2024 25:00", ColumnType::Timestamp),
+        ("1:75 PM", ColumnType::Time),
+        ("(1,234.5)", ColumnType::Integer),
+    ] {
+        let file = Cursor::new(format!("v\n\"{value}\"\n"));
+        let mut reader = BatchReader::open(file, vec![("v".to_owned(), ty)], ReadOptions::default()).unwrap();
+        let reasons: Vec<_> =
+            reader.next_batch().unwrap().unwrap().rejected.into_iter().map(|row| row.reason).collect();
+        assert_eq!(reasons, [format!("column \"v\": \"{value}\" is not a value of type {ty}")]);
+    }
+}
+
+#[test]
+fn json_in_a_markdown_code_block_is_refused_by_name() {
+    let block = "```jsonl\n{\"id\": 1, \"name\": \"a\"}\n```\n";
+    for file in [block.to_owned(), format!("The rows:\n\n{block}")] {
+        assert!(inferred(&file).unwrap_err().message.contains("Markdown") && error_of(&file).contains("Markdown"));
+    }
+    assert_eq!(inferred("id,name\n1,\"see\n```\n{}\n```\"\n").unwrap(), "id bigint, name text");
+}

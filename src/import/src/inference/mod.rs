@@ -46,6 +46,18 @@ impl Decision {
     fn text(reason: String) -> Self {
         Self { ty: ColumnType::Text, remark: Some(format!(" because {reason}")) }
     }
+
+    /// Returns the remark for a column, with the option that avoids a change of its values.
+    fn note(&self, name: &str) -> Option<String> {
+        use ColumnType as T;
+        let advice = match self.ty {
+            T::BigInt | T::Decimal { .. } | T::Double | T::Date | T::Time => {
+                format!("; if it is a version or a code, --type {name}=text keeps it")
+            }
+            _ => String::new(),
+        };
+        Some(format!("column {} is {}{}{advice}", quoted(name), self.ty, self.remark.as_ref()?))
+    }
 }
 
 /// The types that all values of a column have had so far.
@@ -62,6 +74,8 @@ struct Column {
     has_json_structure: bool,
     /// The value that made the column text, unless it is the first and resembles no other type.
     outlier: Option<Sample>,
+    /// The first value with spaces around it, which only text keeps.
+    padded: Option<Sample>,
 }
 
 /// Returns the type of a value that has only one reading, and its spelling in that type.
@@ -113,7 +127,7 @@ impl Column {
             }
         }
         if numbers::is_special(text) {
-            self.numbers.iter_mut().flatten().for_each(Numbers::add_special);
+            self.numbers.iter_mut().flatten().for_each(|numbers| numbers.add_special(text, line));
         } else if self.is_numeric() {
             let readings: Readings<'_> = match kind {
                 CellKind::Json => [(); 2].map(|()| numbers::respell(text, DecimalMark::Point)),
@@ -147,7 +161,7 @@ impl Column {
             return Ok(Decision::text("it has no values".to_owned()));
         }
         if let Some(ty) = self.simple {
-            return Ok(Decision::of(ty, self.respelled.clone()));
+            return Ok(self.with_lost_spaces(Decision::of(ty, self.respelled.clone())));
         }
         let mut decisions = match self.is_numeric() {
             true => self.numbers.each_ref().map(|numbers| numbers.as_ref().map(Numbers::decide)),
@@ -164,7 +178,16 @@ impl Column {
             }
         }
         let outlier = self.outlier.as_ref().map(|value| Decision::text(format!("of {value}")));
-        Ok(decisions.into_iter().flatten().next().or(outlier).unwrap_or(Decision::of(ColumnType::Text, None)))
+        let decision = decisions.into_iter().flatten().next().or(outlier);
+        Ok(self.with_lost_spaces(decision.unwrap_or(Decision::of(ColumnType::Text, None))))
+    }
+
+    /// Makes a padded value the example of a change, if there is no other.
+    fn with_lost_spaces(&self, decision: Decision) -> Decision {
+        if decision.ty == ColumnType::Text || decision.remark.is_some() {
+            return decision;
+        }
+        Decision::of(decision.ty, self.padded.as_ref().map(|value| format!("{value} loses its spaces")))
     }
 }
 
@@ -191,7 +214,11 @@ pub fn infer_columns(source: impl Read + Seek, options: &ReadOptions) -> Result<
         for cell in &row.cells {
             // Any type that is not a string gives the value without the spaces around it.
             if let Some(text) = row.value(cell, ColumnType::BigInt, options) {
-                columns[cell.name].observe(&text, cell.kind, row.line, (options, rows.prefers_point()));
+                let column = &mut columns[cell.name];
+                column.observe(&text, cell.kind, row.line, (options, rows.prefers_point()));
+                if !options.trim && !column.is_text() && row.content(cell).len() > text.len() {
+                    column.padded.get_or_insert_with(|| Sample::new(row.line, &row.content(cell)));
+                }
             }
         }
     }
@@ -202,19 +229,20 @@ pub fn infer_columns(source: impl Read + Seek, options: &ReadOptions) -> Result<
     if !(1..=COLUMNS_MAX).contains(&columns.len()) {
         return Err(file_error(format!("the file has {} columns; a table has 1 to {COLUMNS_MAX}", columns.len())));
     }
-    let names = names::new_columns(&rows.names);
+    let mut header_notes = Vec::from_iter(rows.header.as_ref().and_then(|header| header.doubt.clone()));
+    let names = names::new_columns(&rows.names, &mut header_notes);
     let mut inferred = Inferred { columns: Vec::new(), notes: Vec::new() };
     for (at, (given, name)) in given_types(&names, options)?.into_iter().zip(names).enumerate() {
         let ty = match given {
             Some(ty) => ty,
             None => {
-                let Decision { ty, remark } = columns[at].decide(options, rows.prefers_point()).map_err(|error| {
+                let decision = columns[at].decide(options, rows.prefers_point()).map_err(|error| {
                     let hint = error.hint.as_deref().unwrap_or_default();
                     let hint = format!("{hint}; --type {name}=text keeps the values as they are");
                     error.with_hint(hint)
                 })?;
-                inferred.notes.extend(remark.map(|remark| format!("column {} is {ty}{remark}", quoted(&name))));
-                ty.to_string()
+                inferred.notes.extend(decision.note(&name));
+                decision.ty.to_string()
             }
         };
         inferred.columns.push(InferredColumn { name, name_in_file: rows.names[at].clone(), ty });
@@ -222,5 +250,6 @@ pub fn infer_columns(source: impl Read + Seek, options: &ReadOptions) -> Result<
     if !inferred.notes.is_empty() {
         inferred.notes.push("--type NAME=TYPE gives a column another type".to_owned());
     }
+    inferred.notes.append(&mut header_notes);
     Ok(inferred)
 }

@@ -6,6 +6,7 @@
 
 use super::Decision;
 use crate::conventions::Sample;
+use crate::export::value_text;
 use crate::options::ReadOptions;
 use crate::rows::CellKind;
 use model::ColumnType;
@@ -33,13 +34,42 @@ pub struct Numbers {
     /// Whether a value has a sign, an exponent or groups of digits, or is a number of JSON.
     excludes_versions: bool,
     /// The value with the fewest digits after a point, with their number.
-    shortest_fraction: Option<(usize, Sample)>,
+    shortest_fraction: Option<(usize, Example)>,
     /// The first values of their kinds.
-    integer: Option<Sample>,
-    trailing_zero: Option<Sample>,
-    beyond_double: Option<Sample>,
-    possible_code: Option<Sample>,
-    respelled: Option<String>,
+    integer: Option<Example>,
+    trailing_zero: Option<Example>,
+    beyond_double: Option<Example>,
+    possible_code: Option<Example>,
+    respelled: Option<Example>,
+    respelled_as_double: Option<Example>,
+}
+
+/// A value of the file, with its number in SQL's spelling.
+#[derive(Clone)]
+struct Example {
+    sample: Sample,
+    number: String,
+}
+
+impl Example {
+    fn new(line: u64, text: &str, number: &str) -> Self {
+        Self { sample: Sample::new(line, text), number: number.to_owned() }
+    }
+}
+
+impl std::fmt::Display for Example {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.sample.fmt(f)
+    }
+}
+
+/// Returns a number as the export of a column of this type writes it.
+fn exported(number: &str, ty: ColumnType) -> String {
+    model::text::read(number, ty).map_or_else(|_| number.to_owned(), |value| value_text(&value, ty).into_owned())
+}
+
+fn decision(ty: ColumnType, changed: Option<&Example>) -> Decision {
+    Decision::of(ty, changed.map(|value| format!("{value} is read as {}", exported(&value.number, ty))))
 }
 
 fn significant_digits(number: &str) -> impl Iterator<Item = u8> {
@@ -70,8 +100,15 @@ fn has_announced_groups(text: &str, options: &ReadOptions) -> bool {
 
 impl Numbers {
     /// Adds NaN or an infinity.
-    pub fn add_special(&mut self) {
+    pub fn add_special(&mut self, text: &str, line: u64) {
         self.is_floating = true;
+        self.compare_with_double(text, text, line);
+    }
+
+    fn compare_with_double(&mut self, number: &str, text: &str, line: u64) {
+        if self.respelled_as_double.is_none() && exported(number, ColumnType::Double) != text {
+            self.respelled_as_double = Some(Example::new(line, text, number));
+        }
     }
 
     /// Adds a value, which is `number` in SQL's spelling. Returns false if it has leading zeros, as only a code does.
@@ -86,21 +123,21 @@ impl Numbers {
         };
         let is_respelled = number != text || whole.is_empty();
         let is_plain = exponent.is_empty() && number != "-0" && (!is_respelled || has_announced_groups(text, options));
+        let is_negative_zero = number.starts_with('-') && significant_digits(number).next().is_none();
         for (first, is_of_kind) in [
+            (&mut self.respelled, is_respelled || is_negative_zero),
             (&mut self.integer, fraction.is_empty()),
             (&mut self.trailing_zero, fraction.len() > 1 && fraction.ends_with('0')),
             (&mut self.beyond_double, !fits_double(number)),
             (&mut self.possible_code, !is_quantity && !is_plain),
         ] {
             if is_of_kind && first.is_none() {
-                *first = Some(Sample::new(line, text));
+                *first = Some(Example::new(line, text, number));
             }
         }
-        if is_respelled && self.respelled.is_none() {
-            self.respelled = Some(format!("{} is read as {number}", Sample::new(line, text)));
-        }
+        self.compare_with_double(number, text, line);
         if !fraction.is_empty() && self.shortest_fraction.as_ref().is_none_or(|(len, _)| fraction.len() < *len) {
-            self.shortest_fraction = Some((fraction.len(), Sample::new(line, text)));
+            self.shortest_fraction = Some((fraction.len(), Example::new(line, text, number)));
         }
         (self.whole, self.fraction) = (self.whole.max(whole.len()), self.fraction.max(fraction.len()));
         self.exceeds_bigint |= whole.len() > 18 && number.parse::<i64>().is_err();
@@ -124,21 +161,17 @@ impl Numbers {
                 Some(value) => Decision::text(format!("a double cannot hold {value}")),
                 // Without any digit, "Nan" is more likely a name.
                 None if precision == 0 => Decision::of(ColumnType::Text, None),
-                None => {
-                    let notation = || "its values are kept, but not their notation".to_owned();
-                    Decision::of(ColumnType::Double, Some(self.respelled.clone().unwrap_or_else(notation)))
-                }
+                None => decision(ColumnType::Double, self.respelled.as_ref().or(self.respelled_as_double.as_ref())),
             };
         }
         if self.fraction == 0 && !self.exceeds_bigint {
-            return Decision::of(ColumnType::BigInt, self.respelled.clone());
+            return decision(ColumnType::BigInt, self.respelled.as_ref());
         }
         if precision > DECIMAL_PRECISION_MAX.into() {
             return Decision::text(format!("its numbers need more than {DECIMAL_PRECISION_MAX} digits"));
         }
         let padded = shorter.or(self.integer.as_ref()).filter(|_| self.fraction > 0);
-        let change = self.respelled.clone().or(padded.map(|value| format!("{value} gets zeros after the point")));
         let ty = ColumnType::Decimal { precision: precision.max(PRECISION_MIN) as u8, scale: self.fraction as u8 };
-        Decision::of(ty, change)
+        decision(ty, self.respelled.as_ref().or(padded))
     }
 }

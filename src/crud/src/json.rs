@@ -1,6 +1,7 @@
 //! Converts MessagePack to JSON text and back.
 
 use model::msgpack::{self, DEPTH_MAX, Reader};
+use model::nested::LUA_DEPTH_MAX;
 use model::{Code, ColumnType, Decimal, Error, Result, Value, json};
 use std::collections::BTreeMap;
 
@@ -13,11 +14,12 @@ const DOUBLE_DIGITS_MAX: usize = 17;
 /// broken MessagePack.
 pub fn text_of(reader: &mut Reader<'_>) -> Result<String> {
     let mut out = String::new();
-    write(reader, 0, |reader, out| write_scalar(&reader.value()?, out), &mut out)?;
+    write(reader, 0, DEPTH_MAX, |reader, out| write_scalar(&reader.value()?, out), &mut out)?;
     Ok(out)
 }
 
-/// Like `text_of`, but for display: values that JSON cannot represent become strings.
+/// Like `text_of`, but for display: values that JSON cannot represent become strings. It allows deeper nesting,
+/// because a result wraps the deepest value in further maps and arrays.
 pub fn display_text(bytes: &[u8]) -> Result<String> {
     let leaf = |reader: &mut Reader<'_>, out: &mut String| {
         match reader.peek()? {
@@ -30,7 +32,7 @@ pub fn display_text(bytes: &[u8]) -> Result<String> {
         Ok(())
     };
     let mut out = String::new();
-    write(&mut Reader::new(bytes), 0, leaf, &mut out)?;
+    write(&mut Reader::new(bytes), 0, LUA_DEPTH_MAX, leaf, &mut out)?;
     Ok(out)
 }
 
@@ -88,9 +90,9 @@ fn number(text: &str) -> Result<Value> {
 /// Writes a scalar value.
 type Leaf = fn(&mut Reader<'_>, &mut String) -> Result<()>;
 
-fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) -> Result<()> {
-    if depth > DEPTH_MAX {
-        return Err(Error::new(Code::LimitExceeded, format!("maps and arrays nest deeper than {DEPTH_MAX}")));
+fn write(reader: &mut Reader<'_>, depth: usize, depth_max: usize, leaf: Leaf, out: &mut String) -> Result<()> {
+    if depth > depth_max {
+        return Err(Error::new(Code::LimitExceeded, format!("maps and arrays nest deeper than {depth_max}")));
     }
     match reader.peek()? {
         0x80..=0x8f | 0xde | 0xdf => {
@@ -101,7 +103,7 @@ fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) ->
                 }
                 write_name(reader, out)?;
                 out.push(':');
-                write(reader, depth + 1, leaf, out)?;
+                write(reader, depth + 1, depth_max, leaf, out)?;
             }
             out.push('}');
         }
@@ -111,7 +113,7 @@ fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) ->
                 if at > 0 {
                     out.push(',');
                 }
-                write(reader, depth + 1, leaf, out)?;
+                write(reader, depth + 1, depth_max, leaf, out)?;
             }
             out.push(']');
         }

@@ -261,3 +261,24 @@ def test_all_files_of_the_console_are_served_within_300_kb(cluster):
         assert http.get(cluster[0], path, headers={"If-None-Match": reply.headers["ETag"]}).status == 304
         total += len(reply.text.encode())
     assert total < 300_000
+
+
+def test_a_committed_write_succeeds_whatever_it_returns(admin):
+    admin.post("sql", text="CREATE TABLE returned (id INT PRIMARY KEY)")
+    deepest = json.loads("[" * 31 + "1" + "]" * 31)
+    assert admin.post("sql", text="INSERT INTO returned VALUES (0) RETURNING ?", params=[deepest])["rows"] == [
+        [deepest]
+    ]
+    large = "INSERT INTO returned SELECT n FROM generate_series(1, 70) s(n) RETURNING repeat('x', 1000000)"
+    result = admin.post("sql", text=large)
+    assert "rows" not in result and "has succeeded" in result["warnings"][0]
+    assert admin.sql("SELECT count(*) FROM returned") == [[71]]
+    admin.post("sql", text="DROP TABLE returned")
+
+
+def test_arrays_can_be_passed_for_json_columns(admin):
+    admin.post("sql", text="CREATE TABLE documents (a JSON, b JSONB, c JSONB, d JSONB, e TEXT[])")
+    text = "INSERT INTO documents VALUES (?, ?, ?, to_jsonb(?), ?) RETURNING *"
+    rows = admin.post("sql", text=text, params=[[1, {"a": 1}], [[{}]], "[1,2]", [1, 2], ["{"]])["rows"]
+    assert rows == [['[1, {"a": 1}]', "[[{}]]", "[1, 2]", "[1, 2]", ["{"]]]
+    admin.post("sql", text="DROP TABLE documents")

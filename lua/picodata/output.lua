@@ -189,12 +189,21 @@ local function print_csv(result, escapes_formulas)
     output.line(table.concat(lines, '\n'))
 end
 
+-- Replaces NaN and infinities in an array with strings.
+local function prepare_json_array(items)
+    for i, item in ipairs(items) do
+        if type(item) == 'table' then prepare_json_array(item) end
+        if type(item) == 'number' and not is_finite(item) then items[i] = number_text(item) end
+    end
+end
+
 -- Replaces values that have no JSON type with strings.
 local function prepare_json(result)
     for _, inner in ipairs(result.results or {}) do prepare_json(inner) end
     for _, row in ipairs(result.rows or {}) do
         for i, column in ipairs(result.metadata) do
             local value = row[i]
+            if type(value) == 'table' then prepare_json_array(value) end
             local is_native = value == nil or is_long_integer(value)
                 or column.type ~= 'varbinary' and type(value) ~= 'cdata'
                 and (type(value) ~= 'number' or is_finite(value))

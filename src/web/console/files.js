@@ -25,6 +25,13 @@ export function shortenReals({metadata, rows}) {
   }
 }
 
+/** Replaces the API's `inf` with SQL's `Infinity`. */
+export function spellInfinities({metadata, rows}) {
+  for (const at of [...metadata.keys()].filter(at => isNumeric(metadata[at]))) {
+    for (const row of rows.filter(row => typeof row[at] === 'string')) row[at] = row[at].replace(/inf$/, 'Infinity');
+  }
+}
+
 /** NULL is an empty field. A text that a spreadsheet would run as a formula gets an apostrophe in front. */
 export function toCsv({metadata, rows}) {
   const field = (value, isNumber) => {

@@ -2,7 +2,7 @@
 
 import {barChart, lineChart} from './chart.js';
 import {h, render} from './dom.js';
-import {isNumeric, shortenReals, textOf, toCsv, toJsonLines} from './files.js';
+import {isNumeric, shortenReals, spellInfinities, textOf, toCsv, toJsonLines} from './files.js';
 import {compact, count, plural} from './format.js';
 import {planTree} from './plan.js';
 import {button, dialog, empty, muted, segments} from './widgets.js';
@@ -79,6 +79,7 @@ function save(name, text) {
 /** Returns the element for a result with rows. `note` follows their number in its header. */
 export function resultView(result, note, isPlan) {
   shortenReals(result);
+  spellInfinities(result);
   const {metadata, rows, row_total: total = rows.length} = result;
   const y = metadata.findIndex((column, at) => isNumeric(column) && (at > 0 || metadata.length === 1));
   const forms = isPlan ? ['Tree', 'Table'] : y >= 0 && rows.length > 0 ? ['Table', 'Chart'] : ['Table'];

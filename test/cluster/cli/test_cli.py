@@ -130,6 +130,11 @@ def test_piped_output_is_never_truncated_or_rounded(shop):
     assert [line.strip() for line in lines[-2:]] == ["1500", "(1500 rows)"]
 
 
+def test_infinities_in_an_array_are_valid_json(shop):
+    printed = run("sql", address(shop[0]), "--json", "-c", "SELECT ARRAY[1.5, NULL, '-inf'::double, 'nan'::double]")[1]
+    assert json.loads(printed)["rows"] == [[[1.5, None, "-Infinity", "NaN"]]]
+
+
 def test_csv_keeps_separators_line_breaks_and_null(shop):
     out = run("sql", address(shop[0]), "--csv", "-c", """SELECT 'a,"b"' AS x, E'c\\nd' AS y, '' AS e, NULL AS n""")[1]
     assert list(csv.reader(io.StringIO(out))) == [["x", "y", "e", "n"], ['a,"b"', "c\nd", "", ""]]

@@ -94,6 +94,8 @@ def test_arrays_and_large_values_keep_their_form(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     expect(console.run("""SELECT repeat('"', 4000000)""")).to_contain_text("1 row")
     expect(console.run("SELECT 0.1::real").locator("td.number")).to_have_text("0.1")
+    infinities = console.run("SELECT 'inf'::double, '-inf'::real").locator("td.number")
+    expect(infinities).to_have_text(["Infinity", "-Infinity"])
     console.run(r"""SELECT '\' AS s, ARRAY[1.50, NULL, 2.25] AS n, ARRAY['1.50'] AS t""")
     with console.page.expect_download() as download:
         console.click("Save JSON")

@@ -20,9 +20,26 @@ pub fn end_of(text: &str) -> LineColumn {
 /// Builds an error that points at a position in the SQL text.
 pub fn error_at(code: Code, message: &str, text: &str, at: LineColumn) -> Error {
     let error = Error::new(code, format!("{message}{}{}", location_text(at), excerpt(text, at))).with_location(at);
+    with_position_of(error, text, at)
+}
+
+fn with_position_of(error: Error, text: &str, at: LineColumn) -> Error {
     let earlier_lines = text.split_inclusive('\n').take(at.0.saturating_sub(1) as usize);
     let position = earlier_lines.map(|line| line.chars().count() as u64).sum::<u64>().saturating_add(at.1);
     error.with_position(u32::try_from(position).unwrap_or(u32::MAX))
+}
+
+/// Gives a position to an error that has only the location of the name that it is about. The location may be in the
+/// body of a view or a routine, so the text must have a word of the message there.
+pub fn locate_name(error: Error, text: &str) -> Error {
+    let Some(at) = error.location().filter(|_| error.position().is_none() && !names_location(&error)) else {
+        return error;
+    };
+    let rest = rest_of_line(text, at).into_iter().flatten().filter(|it| *it != '"');
+    let name: String = rest.take_while(|it| it.is_alphanumeric() || matches!(it, '_' | '.')).collect();
+    let (name, message) = (name.to_lowercase(), error.message.to_lowercase());
+    let is_named = name.split('.').any(|part| !part.is_empty() && message.contains(&format!("\"{part}")));
+    if is_named { with_position_of(error, text, at) } else { error }
 }
 
 fn location_text((line, column): LineColumn) -> String {
@@ -136,6 +153,15 @@ mod tests {
         let lines: Vec<&str> = message.lines().collect();
         assert!(lines[1].len() < 90);
         assert_eq!(lines[1].find('X'), lines[2].find('^'));
+    }
+
+    #[test]
+    fn a_name_is_located_only_in_a_text_that_has_it() {
+        let error = Error::new(Code::NoSuchColumn, "column \"nope\" does not exist").with_location((2, 3));
+        let position_in = |text| locate_name(error.clone(), text).position();
+        assert_eq!(position_in("SELECT 'é',\n  Nope"), Some(15));
+        assert_eq!(position_in("SELECT\n  \"nope\""), Some(10));
+        assert_eq!(["CALL\n  p()", "SELECT\n  * FROM v", "TABLE v"].map(position_in), [None; 3]);
     }
 
     #[test]

@@ -129,6 +129,26 @@ def test_the_position_counts_characters_of_the_whole_message(both, text):
     assert diagnostics(ours, text).statement_position == diagnostics(theirs, text).statement_position
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT 'é', 12345,\n  Nope FROM parent",
+        "SELECT 1; SELECT p.nope FROM parent p",
+        'SELECT id FROM parent WHERE id IN (SELECT "No pe" FROM parent)',
+        "SELECT id FROM parent JOIN absent USING (id)",
+        "SELECT * FROM public.absent",
+        "SELECT id FROM parent a, parent b",
+        "SELECT 1, absent(id) FROM parent",
+        "SELECT  nope  FROM parent FOR UPDATE",
+        "UPDATE parent SET id = 100 WHERE nope = 2",
+        "DELETE FROM parent WHERE id = 100 AND nope",
+    ],
+)
+def test_an_unknown_name_has_the_position_that_it_has_in_postgresql(both, text):
+    ours, theirs = both
+    assert diagnostics(ours, text).statement_position == diagnostics(theirs, text).statement_position
+
+
 @pytest.mark.parametrize("errcode", ["AB123", "unique_violation"])
 def test_raise_sets_the_sqlstate(both, errcode):
     body = "BEGIN UPDATE child SET amount = 2 WHERE id = k; RAISE EXCEPTION 'no' USING ERRCODE = code; END"

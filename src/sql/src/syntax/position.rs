@@ -2,6 +2,7 @@
 
 use model::{Code, Error};
 use postgres::excerpt;
+use sqlparser::ast::Ident;
 use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::Location;
 
@@ -29,6 +30,15 @@ impl Position {
 pub fn error_at(code: Code, message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
     let message = message.as_ref();
     at.map_or_else(|| Error::new(code, message), |at| excerpt::error_at(code, message, text, (at.line, at.column)))
+}
+
+/// Returns a function that notes in an error where a name was written, for `excerpt::locate_name`.
+pub fn at_name(name: Option<&Ident>) -> impl FnOnce(Error) -> Error + use<> {
+    let at = name.and_then(|name| Position::of(name.span.start));
+    move |error| match at {
+        Some(at) => error.with_location((at.line, at.column)),
+        None => error,
+    }
 }
 
 /// Builds a syntax error that points at a position in the SQL text.

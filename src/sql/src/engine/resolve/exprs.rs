@@ -13,6 +13,7 @@ use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::call::FunctionCall;
 use crate::syntax::fold_case;
 use crate::syntax::parts::query;
+use crate::syntax::position::at_name;
 use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json};
 use generics::walk;
 use model::{Code, Error, Result};
@@ -227,8 +228,12 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             return Ok(());
         }
         match expr {
-            Expr::Identifier(name) => *expr = self.resolver.unqualified_column(&fold_case(name).text)?,
-            Expr::CompoundIdentifier(parts) => *expr = self.resolver.qualified_column(parts)?,
+            Expr::Identifier(name) => {
+                *expr = self.resolver.unqualified_column(&fold_case(name).text).map_err(at_name(Some(name)))?
+            }
+            Expr::CompoundIdentifier(parts) => {
+                *expr = self.resolver.qualified_column(parts).map_err(at_name(parts.first()))?
+            }
             Expr::Function(function) => {
                 self.check_clauses(function)?;
                 self.rows_as_json(function)?;

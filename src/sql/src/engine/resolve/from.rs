@@ -10,6 +10,7 @@ use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::balance::balance;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
+use crate::syntax::position::at_name;
 use model::{Code, Error, Result, Table};
 use pgcatalog::relations::{self, PG_CATALOG, RelationKind};
 use sqlparser::ast::{
@@ -152,6 +153,7 @@ impl Resolver<'_> {
             [schema, table] => (Some(schema.as_str()), table),
             _ => return Err(self.no_such_table(&name.to_string(), None)),
         };
+        let at_table = at_name(name.0.first().and_then(ObjectNamePart::as_ident));
         if !table.is_ascii() {
             // The planner folds only ASCII letters, so it would look for another table.
             *name = ObjectName::from(parts.iter().map(|part| quoted(part)).collect::<Vec<_>>());
@@ -165,7 +167,7 @@ impl Resolver<'_> {
             Relation::new(Some(shown), planned, apply_alias(table_alias.as_ref(), outputs.collect())?)
                 .ordered(&defined.sorts)
         } else {
-            let (columns, stored) = self.columns_of(schema, table)?;
+            let (columns, stored) = self.columns_of(schema, table).map_err(at_table)?;
             let outputs = columns.into_iter().map(Output::with_same_planner_name).collect();
             let mut hidden = Vec::new();
             if let Some(SystemColumns::Catalog(known)) =

@@ -39,6 +39,7 @@ use crate::front::submission::is_task_insert;
 use crate::result::{RowSet, RowSink, StatementResult};
 use crate::stop::StopFlag;
 use model::{Code, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
+use postgres::excerpt::locate_name;
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -203,7 +204,7 @@ impl Executor {
                         return Err(error);
                     }
                 }
-                result => return result.map_err(|error| secrets::without_excerpt(text, error)),
+                result => return result.map_err(|error| secrets::without_excerpt(text, locate_name(error, text))),
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::syntax::call::{
 };
 use crate::syntax::extension_calls::ExtensionCall;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
+use crate::syntax::position::at_name;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, literal};
 use generics::walk::{self, RewritingVisitor};
 use model::routine::{CALL_DEPTH_MAX, Returns, Routine, RoutineKind};
@@ -193,7 +194,7 @@ fn check_name(expr: &Expr) -> Result<()> {
         [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(name)]
             if fold_case(schema).text == PUBLIC_SCHEMA =>
         {
-            functions::check_supported(&fold_case(name).text)
+            functions::check_supported(&fold_case(name).text).map_err(at_name(Some(name)))
         }
         _ => Ok(()),
     }

@@ -11,7 +11,7 @@ use crate::engine::functions::{aggregates, scalars};
 use crate::engine::limits::function_memory::FunctionMemory;
 use crate::engine::limits::memory::QueryPool;
 use crate::engine::limits::value_size::{
-    check_column_count, check_constants, with_folding_budget, with_planning_budget, with_size_limit,
+    check_column_count, guard_constants, with_folding_budget, with_planning_budget, with_size_limit,
 };
 use crate::engine::plan::physical::early_stop::StopAtLimits;
 use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
@@ -275,7 +275,7 @@ impl Session {
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
-        check_constants(&plan, BATCH_ROWS).map_err(from_datafusion_error)?;
+        let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }

@@ -62,6 +62,11 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![CONVERT.clone(), WRITTEN.clone()]
 }
 
+/// Builds a call that returns the value unchanged.
+pub fn identity(value: Expr) -> Expr {
+    WRITTEN.call(vec![value, lit("()")])
+}
+
 /// Returns the one Arrow type that we use for all strings, all binaries, or all time units.
 fn canonical_type(ty: &DataType) -> DataType {
     match ty {

@@ -5,14 +5,16 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::convert::identity;
 use crate::engine::limits::function_memory;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::interval_arithmetic::Interval;
 use datafusion::logical_expr::preimage::PreimageResult;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
@@ -216,25 +218,26 @@ pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
     .map(drop)
 }
 
-/// Rejects nested constants that would be too large when copied for each row of a batch.
-pub fn check_constants(plan: &LogicalPlan, rows_max: usize) -> DfResult<()> {
-    plan.apply(&mut |node| {
-        let LogicalPlan::Projection(projection) = node else { return Ok(TreeNodeRecursion::Continue) };
-        let rows = projection.input.max_rows().map_or(rows_max, |rows| rows.min(rows_max));
-        for mut expr in &projection.expr {
-            while let Expr::Alias(alias) = expr {
-                expr = &alias.expr;
+/// Passes the nested constants that are too large to copy for each row of a full batch through a function. Its call
+/// checks their size for the rows that a batch really has.
+pub fn guard_constants(plan: LogicalPlan, rows_max: usize) -> DfResult<LogicalPlan> {
+    let guarded = plan.transform_up(&mut |node| {
+        let LogicalPlan::Projection(_) = node else { return Ok(Transformed::no(node)) };
+        let names = NamePreserver::new(&node);
+        node.map_exprs(&mut |expr| {
+            let mut inner = &expr;
+            while let Expr::Alias(alias) = inner {
+                inner = &alias.expr;
             }
-            match expr {
-                Expr::Literal(value, _) if value.data_type().is_nested() => {
-                    check_allocation(size_of_scalar(value)?.times(rows).total())?;
+            match inner.as_literal().filter(|value| value.data_type().is_nested()) {
+                Some(value) if size_of_scalar(value)?.times(rows_max).total() > BYTES_MAX => {
+                    Ok(Transformed::yes(names.save(&expr).restore(identity(inner.clone()))))
                 }
-                _ => {}
+                _ => Ok(Transformed::no(expr)),
             }
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })
-    .map(drop)
+        })
+    })?;
+    Ok(guarded.data)
 }
 
 /// The size of some values: the bytes of all strings, the longest string outside lists, and the number of list

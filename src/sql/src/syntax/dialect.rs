@@ -4,7 +4,7 @@
 use crate::syntax::{operators, set_subquery};
 use sqlparser::ast::Expr;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
-use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
+use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 use std::any::TypeId;
@@ -56,6 +56,29 @@ fn names_function(keyword: Keyword) -> bool {
     )
 }
 
+/// Words that begin a clause after a table in other dialects, and are ordinary names in PostgreSQL.
+const FOREIGN_CLAUSES: &[Keyword] = {
+    use Keyword::*;
+    &[
+        CLUSTER, CONNECT, DISTRIBUTE, EXPLAIN, FORMAT, MINUS, OUTPUT, PARTITION, PIVOT, PREWHERE, QUALIFY, SETTINGS,
+        SORT, START, TOP, UNPIVOT, VIEW,
+    ]
+};
+
+/// Whether the next token can follow a table with its alias, and cannot continue one of `FOREIGN_CLAUSES`.
+fn ends_table(parser: &Parser) -> bool {
+    use Keyword::*;
+    match &parser.peek_token_ref().token {
+        Token::Word(word) => match word.keyword {
+            LEFT | RIGHT => parser.peek_nth_token_ref(1).token != Token::LParen,
+            CROSS | FULL | INNER | JOIN | NATURAL | ON | USING => true,
+            WHERE | GROUP | HAVING | WINDOW | ORDER | LIMIT | OFFSET | FETCH | FOR => true,
+            keyword => matches!(keyword, EXCEPT | INTERSECT | UNION | RETURNING | SET),
+        },
+        token => matches!(token, Token::EOF | Token::Comma | Token::RParen | Token::SemiColon),
+    }
+}
+
 impl Dialect for PicodataDialect {
     fn dialect(&self) -> TypeId {
         TypeId::of::<PostgreSqlDialect>()
@@ -87,6 +110,10 @@ impl Dialect for PicodataDialect {
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
         let is_clause = *keyword == Keyword::ON && parser.peek_keyword(Keyword::CONFLICT);
         !is_clause && !RESERVED_FOR_COLUMN_ALIAS.contains(keyword)
+    }
+
+    fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+        !RESERVED_FOR_TABLE_ALIAS.contains(keyword) || FOREIGN_CLAUSES.contains(keyword) && ends_table(parser)
     }
 
     /// Accepts the names of the standard's special functions as column names when no parenthesis follows.

@@ -5,7 +5,7 @@ import pytest
 from harness import wait_until
 from harness.errors import CODES, expect_error
 from harness.programs import user
-from harness.transactions import wait_no_locks
+from harness.transactions import wait_blocked, wait_no_locks
 from transactions.scripts import compare
 
 
@@ -150,3 +150,19 @@ def test_rows_that_are_rolled_back_together_name_the_one_that_has_failed(db, row
     errors = db.call("crud.insert_many", "child", [[1, "a", 3], row, [3, "c", 9]], options)["errors"]
     assert [error["code"] for error in errors] == [CODES[name] for name in ("CANCELLED", code, "CANCELLED")]
     assert db.sql("SELECT id FROM child") == [[9]]
+
+
+@pytest.mark.parametrize("deferral", ["", "DEFERRABLE INITIALLY DEFERRED"])
+@pytest.mark.parametrize(("change", "parent"), [("UPDATE parent SET id = 2", 2), ("DELETE FROM parent", None)])
+def test_a_global_child_that_an_action_has_changed_meanwhile_is_no_violation(db, connect, change, parent, deferral):
+    key = f"REFERENCES parent ON UPDATE CASCADE ON DELETE SET NULL {deferral}"
+    create(db, "(id INT PRIMARY KEY)", f"(id INT PRIMARY KEY, up INT {key}) DISTRIBUTED GLOBALLY")
+    db.sql("INSERT INTO parent VALUES (1)")
+    db.sql("INSERT INTO child VALUES (10, 1)")
+    holder, waiter = connect().begin(), connect()
+    holder.sql(change)
+    outcome = waiter.start(waiter.sql, "UPDATE child SET id = 11")
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert outcome() == 1
+    assert db.sql("SELECT * FROM child") == [[11, parent]]

@@ -175,8 +175,8 @@ impl Statement {
         self.lock_values((0, 0), vec![Vec::new()], mode, deadline)
     }
 
-    /// Checks the global rows that locking queries have returned. The transaction's writers must be prepared, so that a
-    /// later change of these rows is also later than its commit.
+    /// Checks the global rows that the transaction has locked or changed. For a commit its writers must be prepared, so
+    /// that a later change of these rows is also later than the commit.
     ///
     /// Errors: `Conflict` when one has changed; `Timeout`, `NotReady`.
     pub(super) fn check_locked_global_rows(&self, deadline: Deadline) -> Result<()> {

@@ -408,6 +408,10 @@ impl Statement {
                 // The child may have been changed or deleted since.
                 let children = self.search(&relation.children(&missing, 1, LockMode::KeyShare), deadline)?;
                 if let Some((values, _)) = missing.iter().zip(children).find(|(_, children)| !children.is_empty()) {
+                    // A global child has no lock, so the parent's action may have changed it since it was read.
+                    if !relation.child.is_sharded() {
+                        self.check_locked_global_rows(deadline).map_err(|error| self.fail(error))?;
+                    }
                     return Err(relation.violation(values, cause == Cause::LostParent));
                 }
                 yield_between(values, &all);

@@ -6,8 +6,8 @@ Each function of `KINDS` names one. It requires both the outcomes and the earlie
 from collections import Counter
 
 from harness.transactions import READ_COMMITTED, SERIALIZABLE, is_error
-from transactions.lockstep.databases import WAITS
-from transactions.lockstep.statements import CHILDREN, COMMIT, ROLLBACK
+from transactions.lockstep.databases import WAITS, cycle_of
+from transactions.lockstep.statements import CHILDREN, COMMIT, ROLLBACK, ROLLBACK_TO
 
 INSERTS = ("insert", "skip", "upsert")
 WRITES = (*INSERTS, "update", "recode", "refer", "delete")
@@ -83,6 +83,30 @@ def an_insert_waits_for_the_key_of_a_deleted_row(it):
     return it.kind in INSERTS and it.found in BLOCKED and holders and it.meeting(it.committed, ["delete"])
 
 
+def an_insert_keeps_waiting_after_a_change_is_undone(it):
+    is_locked = any("FOR UPDATE" in step.statement.text for step in it.meeting(it.open, ["lock"]))
+    last = it.run.steps[-1]
+    has_undone = last.statement == ROLLBACK_TO or any(step.found in FAILURES for step in it.run.running.values())
+    return it.kind in INSERTS and it.step.has_waited and it.found == WAITS and is_locked and has_undone
+
+
+def key_share_with_skip_locked_or_nowait_never_waits(it):
+    """PostgreSQL waits if only a newer version of the row has the conflicting lock."""
+    is_impatient = it.statement.text.endswith(("KEY SHARE SKIP LOCKED", "KEY SHARE NOWAIT"))
+    return is_impatient and it.expected == WAITS and it.meeting(it.open)
+
+
+def a_deadlock_through_a_shared_lock_is_found_earlier(it):
+    """PostgreSQL waits for one sharer at a time. It must have the cycle once the idle one has rolled back."""
+    idle = it.run.left.keys() - it.run.running.keys()
+    if it.outcomes != ("DEADLOCK", WAITS) or len(idle) != 1:
+        return False
+    postgres, [name] = it.run.postgres, idle
+    postgres.send(name, "ROLLBACK")
+    postgres.finish(name)
+    return it.step.session in cycle_of(postgres.settle())
+
+
 def do_nothing_locks_its_rows_under_contention(it):
     if (
         it.kind == "skip"
@@ -100,6 +124,9 @@ def a_key_that_is_inserted_again_is_the_same_row(it):
 
     if it.step.has_waited and it.kind not in INSERTS and inserts_again(it.newer):
         return True
+    if it.is_of_child and it.step.has_waited and it.expected == "FOREIGN_KEY_VIOLATION":
+        of_parent = {step.statement.kind for step in it.newer if step.statement.table == "parent@"}
+        return "delete" in of_parent and of_parent.intersection(INSERTS)
     is_held_after_wait = any(step.has_waited for step in it.meeting(it.open, ALL))
     return it.is_blocked_on_picodata() and is_held_after_wait and inserts_again(it.committed)
 
@@ -211,6 +238,8 @@ KINDS = (
     do_nothing_decides_by_the_committed_row,
     an_upsert_fails_for_its_primary_key_at_once,
     an_insert_waits_for_the_key_of_a_deleted_row,
+    an_insert_keeps_waiting_after_a_change_is_undone,
+    key_share_with_skip_locked_or_nowait_never_waits,
     do_nothing_locks_its_rows_under_contention,
     a_key_that_is_inserted_again_is_the_same_row,
     limit_takes_rows_that_match_after_the_wait,
@@ -219,6 +248,7 @@ KINDS = (
     a_child_that_has_left_is_no_conflict,
     constraints_take_their_locks_in_another_order,
     a_row_that_is_being_updated_is_a_duplicate_at_once,
+    a_deadlock_through_a_shared_lock_is_found_earlier,
     an_error_before_or_after_a_wait,
 )
 

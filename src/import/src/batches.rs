@@ -12,7 +12,7 @@ use crate::rows::{Cell, CellKind, Row, Rows};
 use crate::{dates, file_error, numbers, quoted};
 use model::error::closest_name;
 use model::msgpack::{write_array_len, write_int, write_map_len, write_nil, write_str, write_uint};
-use model::{Code, ColumnType, Result, text};
+use model::{ColumnType, Result, text};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 use std::io::{Read, Seek};
@@ -88,16 +88,6 @@ fn array_of(count: usize, items: &[u8]) -> ByteBuf {
     write_array_len(&mut array, count);
     array.extend_from_slice(items);
     array.into()
-}
-
-/// Appends a value in SQL's spelling. An invalid one is rejected here if the cluster's message would quote a text that
-/// the file does not have.
-fn write_respelled(original: &str, respelled: &str, ty: ColumnType, out: &mut Vec<u8>) -> Result<(), String> {
-    if respelled != original && text::read(respelled, ty).is_err_and(|error| error.code == Code::WrongType) {
-        return Err(format!("is not a value of type {ty}"));
-    }
-    write_str(out, respelled);
-    Ok(())
 }
 
 impl<R: Read + Seek> BatchReader<R> {
@@ -346,12 +336,12 @@ impl<R: Read + Seek> BatchReader<R> {
             let number = if cell.kind == CellKind::Json { text.into() } else { conventions.number(text)? };
             match ty.is_integer().then(|| numbers::integer(&number)).flatten() {
                 Some(integer) => write_int(out, integer),
-                None => write_respelled(text, &number, ty, out)?,
+                None => write_str(out, &number),
             }
         } else if has_date(ty) {
-            write_respelled(text, &conventions.date(text, &self.options)?, ty, out)?;
+            write_str(out, &conventions.date(text, &self.options)?);
         } else if ty == ColumnType::Time {
-            write_respelled(text, &dates::respell_time(text), ty, out)?;
+            write_str(out, &dates::respell_time(text));
         } else if self.options.unescape_formulas && text::is_text(ty) {
             write_str(out, unescape_formula(text));
         } else {

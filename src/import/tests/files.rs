@@ -449,22 +449,6 @@ fn the_terminator_of_copy_is_not_a_row() {
 }
 
 #[test]
-fn a_rejection_quotes_the_value_as_the_file_has_it() {
-    for (value, ty) in [
-        ("01/31/2024 13:00 PM UTC", ColumnType::TimestampTz),
-        ("31.01.2024 25:00", ColumnType::Timestamp),
-        ("1:75 PM", ColumnType::Time),
-        ("(1,234.5)", ColumnType::Integer),
-    ] {
-        let file = Cursor::new(format!("v\n\"{value}\"\n"));
-        let mut reader = BatchReader::open(file, vec![("v".to_owned(), ty)], ReadOptions::default()).unwrap();
-        let reasons: Vec<_> =
-            reader.next_batch().unwrap().unwrap().rejected.into_iter().map(|row| row.reason).collect();
-        assert_eq!(reasons, [format!("column \"v\": \"{value}\" is not a value of type {ty}")]);
-    }
-}
-
-#[test]
 fn json_in_a_markdown_code_block_is_refused_by_name() {
     let block = "```jsonl\n{\"id\": 1, \"name\": \"a\"}\n```\n";
     for file in [block.to_owned(), format!("The rows:\n\n{block}")] {

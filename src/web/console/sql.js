@@ -25,8 +25,7 @@ const TRANSACTION_BADGES = {
 function outcomeOf({result, deferred}, statement, note) {
   if (deferred) return h('header', h('p', h('strong', 'Not run yet'), ' ', muted('Schema changes run at COMMIT.')));
   if (result.rows) return resultView(result, note, statement.words[0] === 'EXPLAIN');
-  const hasCount = result.row_count > 0 && !changesSchema(statement)
-    || 'row_count' in result && COUNTS_ROWS.includes(statement.words[0]);
+  const hasCount = result.row_count > 0 && !changesSchema(statement) || COUNTS_ROWS.includes(statement.words[0]);
   return [
     h('header', h('p', h('strong', hasCount ? `${plural(result.row_count, 'row')} changed` : 'Done'), ' ', note)),
     result.warnings?.map(warning => h('p.notice', warning)),

@@ -263,16 +263,11 @@ def test_all_files_of_the_console_are_served_within_300_kb(cluster):
     assert total < 300_000
 
 
-def test_a_committed_write_succeeds_whatever_it_returns(admin):
+def test_a_write_can_return_the_deepest_value(admin):
     admin.post("sql", text="CREATE TABLE returned (id INT PRIMARY KEY)")
     deepest = json.loads("[" * 31 + "1" + "]" * 31)
-    assert admin.post("sql", text="INSERT INTO returned VALUES (0) RETURNING ?", params=[deepest])["rows"] == [
-        [deepest]
-    ]
-    large = "INSERT INTO returned SELECT n FROM generate_series(1, 70) s(n) RETURNING repeat('x', 1000000)"
-    result = admin.post("sql", text=large)
-    assert "rows" not in result and "has succeeded" in result["warnings"][0]
-    assert admin.sql("SELECT count(*) FROM returned") == [[71]]
+    result = admin.post("sql", text="INSERT INTO returned VALUES (0) RETURNING ?", params=[deepest])
+    assert result["rows"] == [[deepest]]
     admin.post("sql", text="DROP TABLE returned")
 
 

@@ -118,7 +118,7 @@ fn pack_with_decimals(text: &str, out: &mut Vec<u8>) -> Result<()> {
 
 /// Returns a function's result as JSON. With a `limit`, it must be a result of `picodata.sql`.
 ///
-/// Rows that are too large to be sent are replaced by a warning. An error would hide that the statement has committed.
+/// Errors: `LimitExceeded` when it is too large.
 pub fn result_text(result: &[u8], limit: Option<usize>) -> Result<String> {
     let mut shortened = Vec::new();
     let result = match limit {
@@ -127,34 +127,10 @@ pub fn result_text(result: &[u8], limit: Option<usize>) -> Result<String> {
     };
     if result.len() > RESULT_BYTES_MAX {
         let (mib, max) = (result.len().div_ceil(1 << 20), RESULT_BYTES_MAX >> 20);
-        let warning =
-            format!("the statement has succeeded, but its rows are left out: {mib} MiB exceed the limit of {max} MiB");
-        let mut summary = Vec::new();
-        copy_without_rows(&mut Reader::new(result), &warning, &mut summary)?;
-        return crud::json::display_text(&summary);
+        let message = format!("the statement has run, but its result is {mib} MiB and at most {max} MiB can be sent");
+        return Err(Error::new(Code::LimitExceeded, message).with_hint("request fewer rows, or use picodata export"));
     }
     crud::json::display_text(result)
-}
-
-fn read_entries<'a>(reader: &mut Reader<'a>) -> Result<Vec<(&'a str, &'a [u8])>> {
-    (0..reader.map_len()?).map(|_| Ok((reader.str()?, reader.raw()?))).collect()
-}
-
-/// Copies a statement's result with a warning in place of its rows. Empty rows could be taken for the true result.
-fn copy_without_rows(reader: &mut Reader<'_>, warning: &str, out: &mut Vec<u8>) -> Result<()> {
-    let entries = read_entries(reader)?;
-    write_map_len(out, entries.len());
-    for (key, value) in entries {
-        if matches!(key, "rows" | "results") {
-            write_str(out, "warnings");
-            write_array_len(out, 1);
-            write_str(out, warning);
-        } else {
-            write_str(out, key);
-            out.extend_from_slice(value);
-        }
-    }
-    Ok(())
 }
 
 /// Whether a result of `picodata.sql` is that of BEGIN, in which the handle follows the count.
@@ -165,7 +141,7 @@ pub fn has_transaction(result: &[u8]) -> bool {
 
 /// Copies a statement's result with at most `limit` rows, and adds `row_total` beside them.
 fn copy_limited(reader: &mut Reader<'_>, limit: usize, out: &mut Vec<u8>) -> Result<()> {
-    let entries = read_entries(reader)?;
+    let entries = (0..reader.map_len()?).map(|_| Ok((reader.str()?, reader.raw()?))).collect::<Result<Vec<_>>>()?;
     write_map_len(out, entries.len() + entries.iter().filter(|(key, _)| *key == "rows").count());
     for (key, value) in entries {
         let mut items = Reader::new(value);

@@ -82,6 +82,7 @@ const LAYERS: [Layers; 4] = [
             "dml",
             "point",
             "locking",
+            "row_identity",
             "expand",
             "submission",
             "parse",

@@ -11,8 +11,9 @@ use crate::engine::functions::{aggregates, scalars};
 use crate::engine::limits::function_memory::FunctionMemory;
 use crate::engine::limits::memory::QueryPool;
 use crate::engine::limits::value_size::{
-    check_column_count, guard_constants, with_folding_budget, with_planning_budget, with_size_limit,
+    check_column_count, with_folding_budget, with_planning_budget, with_size_limit,
 };
+use crate::engine::plan::large_constants::guard_constants;
 use crate::engine::plan::physical::early_stop::StopAtLimits;
 use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
 use crate::engine::plan::physical::sorts::PlaceSorts;

@@ -5,16 +5,14 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::engine::errors::to_datafusion_error;
-use crate::engine::functions::convert::identity;
 use crate::engine::limits::function_memory;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::interval_arithmetic::Interval;
 use datafusion::logical_expr::preimage::PreimageResult;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
@@ -24,7 +22,7 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, StructFieldMapping,
 };
 use datafusion::scalar::ScalarValue;
-use generics::{Plan, Tree};
+use generics::Plan;
 use model::program::TEXT_BYTES_MAX;
 use model::{Code, Error};
 use std::cell::Cell;
@@ -216,28 +214,6 @@ pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
         _ => Ok(TreeNodeRecursion::Continue),
     })
     .map(drop)
-}
-
-/// Passes the nested constants that are too large to copy for each row of a full batch through a function. Its call
-/// checks their size for the rows that a batch really has.
-pub fn guard_constants(plan: LogicalPlan, rows_max: usize) -> DfResult<LogicalPlan> {
-    let guarded = plan.transform_up(&mut |node| {
-        let LogicalPlan::Projection(_) = node else { return Ok(Transformed::no(node)) };
-        let names = NamePreserver::new(&node);
-        node.map_exprs(&mut |expr| {
-            let mut inner = &expr;
-            while let Expr::Alias(alias) = inner {
-                inner = &alias.expr;
-            }
-            match inner.as_literal().filter(|value| value.data_type().is_nested()) {
-                Some(value) if size_of_scalar(value)?.times(rows_max).total() > BYTES_MAX => {
-                    Ok(Transformed::yes(names.save(&expr).restore(identity(inner.clone()))))
-                }
-                _ => Ok(Transformed::no(expr)),
-            }
-        })
-    })?;
-    Ok(guarded.data)
 }
 
 /// The size of some values: the bytes of all strings, the longest string outside lists, and the number of list

@@ -163,17 +163,11 @@ def alter(db, tables, *clauses):
     db.sql("; ".join(f"ALTER TABLE {table} {clause.format(table)}" for table in tables for clause in clauses))
 
 
-@contextlib.contextmanager
-def moves_allowed(db):
+def relocate(db, change):
     db.call("set_setting", "balance", True)
-    yield
+    db.sql(f"ALTER TABLE sharded_counter, sharded_parent, sharded_code {change} WAIT APPLIED GLOBALLY", **LONG)
     wait_settled(db)
     db.call("set_setting", "balance", False)
-
-
-def relocate(db, change):
-    with moves_allowed(db):
-        db.sql(f"ALTER TABLE sharded_counter, sharded_parent, sharded_code {change} WAIT APPLIED GLOBALLY", **LONG)
 
 
 class Operations:
@@ -231,10 +225,10 @@ class Operations:
         self.cluster.wait_ready().wait_in_sync()
 
     def bucket_move(self):
-        """This one is last, because it leaves a replicaset empty."""
-        with moves_allowed(self.db):
-            self.db.call("set_weight", REPLICASETS[0], 0)
-            wait_until(lambda: not self.db.replicaset(REPLICASETS[0])["buckets"], "the buckets to move", 400)
+        """This one is last, because it leaves a replicaset empty. The old copies stay for the holders' snapshots."""
+        self.db.call("set_setting", "balance", True)
+        self.db.call("set_weight", REPLICASETS[0], 0)
+        wait_until(lambda: not self.db.replicaset(REPLICASETS[0])["buckets"], "the buckets to move", 400)
 
 
 OPERATIONS = [name for name in vars(Operations) if not name.startswith("_")]
@@ -291,6 +285,8 @@ def test_what_a_transaction_holds_survives_an_operation_or_fails_it(cluster, tmp
         locking = [cell for cell in cells if cell.placement == "sharded" and cell.hold.level == READ_COMMITTED]
         assert [cell.name for cell in locking if is_error(cell.committed)] == []
     wait_no_locks(db)
+    if name == "bucket_move":
+        wait_settled(db)
 
 
 # The kinds of schema changes and the public functions, by the operation or the writer that stands for them.

@@ -78,6 +78,11 @@ def an_upsert_fails_for_its_primary_key_at_once(it):
     return is_by_code and it.outcomes == ("DUPLICATE_KEY", WAITS) and it.meeting(it.open, ("recode", *INSERTS))
 
 
+def an_upsert_looks_for_its_value_again_after_a_wait(it):
+    is_by_code = "ON CONFLICT (code)" in it.statement.text and it.step.has_waited
+    return is_by_code and it.outcomes == (1, "DUPLICATE_KEY") and it.meeting(it.newer, ("recode", *INSERTS))
+
+
 def an_insert_waits_for_the_key_of_a_deleted_row(it):
     holders = [step for step in it.meeting(it.open, ALL) if step.has_waited]
     return it.kind in INSERTS and it.found in BLOCKED and holders and it.meeting(it.committed, ["delete"])
@@ -237,6 +242,7 @@ KINDS = (
     another_of_two_errors,
     do_nothing_decides_by_the_committed_row,
     an_upsert_fails_for_its_primary_key_at_once,
+    an_upsert_looks_for_its_value_again_after_a_wait,
     an_insert_waits_for_the_key_of_a_deleted_row,
     an_insert_keeps_waiting_after_a_change_is_undone,
     key_share_with_skip_locked_or_nowait_never_waits,

@@ -44,6 +44,7 @@ end
 """
 
 PR_SET_PDEATHSIG = 1
+PF_EXITING = 0x4
 _libc = ctypes.CDLL(None)
 
 
@@ -146,7 +147,21 @@ class Instance:
         return self
 
     def is_running(self):
-        return self.process is not None and self.process.poll() is None
+        """Whether the process has started and has not begun to exit. After an exit, its status is known."""
+        if self.process is None or self.process.poll() is not None:
+            return False
+        if not self._is_exiting():
+            return True
+        self.process.wait(WAIT_S)
+        return False
+
+    def _is_exiting(self):
+        """Linux closes a process's sockets before it reports the exit. A whole failover can happen in between."""
+        try:
+            return bool(int(self._stat_fields("stat")[6]) & PF_EXITING)
+        except (FileNotFoundError, ProcessLookupError):
+            # Another thread has just collected the exit status.
+            return True
 
     def is_listening(self):
         """Whether a process accepts connections at the instance's address."""
@@ -272,5 +287,9 @@ class Instance:
         return self._cpu_s(f"task/{self.process.pid}/stat")
 
     def _cpu_s(self, file):
-        fields = pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text().rsplit(")", 1)[1].split()
+        fields = self._stat_fields(file)
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def _stat_fields(self, file):
+        """Returns the fields of a `stat` file in /proc that follow the process's name."""
+        return pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text().rsplit(")", 1)[1].split()

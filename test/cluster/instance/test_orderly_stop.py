@@ -271,3 +271,21 @@ def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(factory):
     cluster.start()
     error = wait_until(lambda: master.call("task.get", task).get("error"), "the end of the attempt")
     assert "was interrupted" in error
+
+
+@pytest.mark.parametrize("point", ["move.stored", "move.finishing"])
+def test_the_source_of_a_bucket_move_exits_normally(factory, tmp_path, point):
+    failpoint = tmp_path / "failpoint"
+    cluster = factory.cluster(1, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+    source = cluster[0]
+    source.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    source.sql("INSERT INTO t SELECT * FROM generate_series(1, 100)")
+    failpoint.write_text(f"{point} park 600000")
+    destination = cluster.add().start()
+    wait_until(lambda: not failpoint.exists(), "the move to pause")
+    cluster.wait_ready()
+    source.stop()
+    assert source.exit_code() == 0
+    destination.kill()
+    cluster.start().wait_balanced()
+    assert source.sql("SELECT count(*), sum(id) FROM t") == [[100, 5050]]

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from harness import postgres
+from harness import isolation, postgres
 from harness.cluster import LONG_TIMERS
 from harness.disk import SmallDisk
 from harness.factory import ClusterFactory
@@ -54,6 +54,13 @@ def cluster(shared_factory):
     cluster = shared_factory.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
+
+
+@pytest.fixture(scope="module")
+def isolated_network():
+    """For files that use a browser. Request it for the whole file, so that it precedes the clusters."""
+    with isolation.isolated_network():
+        yield
 
 
 @pytest.fixture

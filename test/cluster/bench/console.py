@@ -13,6 +13,7 @@ import tempfile
 from console.large_cluster import status_of_100
 from harness import ROOT, Cluster, browser
 from harness.http import with_http
+from harness.isolation import isolated_network
 
 # Records the milliseconds from the start of the navigation to the frame after the topology appears.
 WATCH = """new MutationObserver((_, observer) => {
@@ -44,7 +45,7 @@ def main():
     runs = parser.parse_args().runs
     files = [file.read_bytes() for file in (ROOT / "src/web/console").iterdir()]
     print(f"{len(files)} files: {sum(map(len, files))} bytes as sent, {sum(len(gzip.compress(f)) for f in files)} gzip")
-    with tempfile.TemporaryDirectory() as folder, browser.chromium() as chromium:
+    with isolated_network(), tempfile.TemporaryDirectory() as folder, browser.chromium() as chromium:
         cluster = with_http(Cluster(pathlib.Path(folder), 4, replication_factor=2))
         try:
             instance = cluster.start().wait_balanced()[0]

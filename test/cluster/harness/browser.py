@@ -5,7 +5,7 @@ import shutil
 
 from playwright import sync_api
 
-from harness import PASSWORD
+from harness import PASSWORD, isolation
 
 TIMEOUT_MS = 60_000
 # These keep Chromium from contacting any host by itself.
@@ -21,6 +21,8 @@ sync_api.expect.set_options(timeout=TIMEOUT_MS)
 def chromium():
     path = shutil.which("chromium")
     assert path, "chromium is not on PATH: run `make deps-tests`"
+    # Chromium aborts its pending requests with ERR_NETWORK_CHANGED whenever any interface gains or loses an address.
+    assert not isolation.sees_other_networks(), "start the browser and its servers in an `isolated_network`"
     with sync_api.sync_playwright() as playwright:
         yield playwright.chromium.launch(executable_path=path, args=FLAGS)
 

@@ -8,10 +8,13 @@ import socket
 import subprocess
 import sys
 
+import pytest
 from playwright.sync_api import expect
 
 from harness import browser, pg, ports, wait_until
 from harness.instance import die_with_parent
+
+pytestmark = pytest.mark.usefixtures("isolated_network")
 
 GUIDE = pathlib.Path(__file__).parents[3] / "docs" / "django.md"
 PASSWORD = "the Passw0rd of an editor"

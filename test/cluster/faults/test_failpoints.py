@@ -129,7 +129,7 @@ class Scenario:
         status = self.any_instance().status()
         names = sorted(r["name"] for r in status["replicasets"])
         name = names[next(self.turn) % len(names)]
-        master = self.cluster.by_name(self.record(name)["master"])
+        master = self.cluster.master_of(name)
         members = [i["name"] for i in status["instances"] if i["replicaset"] == name]
         return name, master, self.cluster.by_name(next(m for m in members if m != master.name))
 

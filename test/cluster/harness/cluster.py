@@ -157,7 +157,12 @@ class Cluster:
         return self.by_name(wait_until(agreed, "one leader", expired=ClusterNotReady))
 
     def master_of(self, replicaset):
-        return self.by_name(self.running()[0].replicaset(replicaset)["master"])
+        """Returns a replicaset's master. During a failover or a switchover there is none, so this may wait."""
+
+        def name():
+            return self.running()[0].replicaset(replicaset)["master"]
+
+        return self.by_name(wait_until(name, f"a master of {replicaset}", expired=ClusterNotReady))
 
     def pick(self, with_leader=False):
         """Picks a replicaset with or without the Raft leader. Returns its name, master, replica and an outside

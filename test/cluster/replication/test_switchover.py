@@ -117,7 +117,7 @@ def test_a_switchover_without_a_valid_target_is_refused(cluster):
         "the replica to be offline",
     )
     assert error_of(gateway.call, "switchover", name).code == CONFLICT
-    assert cluster.master_of(name) is master
+    assert gateway.replicaset(name)["master"] == master.name
 
 
 @pytest.mark.parametrize("with_leader", [False, True])

@@ -1,12 +1,13 @@
 """SIGTERM: running work finishes or is handed over, and clients of other instances notice nothing."""
 
+import contextlib
 import itertools
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import PASSWORD, wait_until
+from harness import PASSWORD, pg, wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, keys_on, notes, submit, wait_finished, wait_for_state
 from harness.workers import Worker
@@ -289,3 +290,17 @@ def test_the_source_of_a_bucket_move_exits_normally(factory, tmp_path, point):
     destination.kill()
     cluster.start().wait_balanced()
     assert source.sql("SELECT count(*), sum(id) FROM t") == [[100, 5050]]
+
+
+def test_an_instance_with_an_open_scan_exits_normally(factory):
+    cluster = pg.start(factory.cluster(2), tls=False)
+    db, scanned = cluster.wait_balanced()
+    db.call("set_setting", "role_drain_s", 1)
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, body TEXT)")
+    db.sql("INSERT INTO t SELECT i, repeat('x', 600) FROM generate_series(1, 60000) s (i)", timeout=60)
+    with contextlib.closing(pg.connect(db)) as driver:
+        # The rows do not fit the buffers on their way, so the scan waits for the client.
+        driver.execute("BEGIN; DECLARE c CURSOR FOR SELECT * FROM t; FETCH c")
+        wait_until(lambda: all(it["scans"] for it in db.call("queries")["instances"]), "the scans to open")
+        scanned.stop()
+    assert scanned.exit_code() == 0

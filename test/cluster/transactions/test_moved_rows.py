@@ -53,3 +53,13 @@ def test_map_callrw_does_not_wait_for_a_snapshot(cluster, db, reader):
 def test_a_move_between_tiers_does_not_wait_for_a_snapshot(cluster, db, reader):
     db.sql("ALTER TABLE lines SET TIER eu WAIT APPLIED GLOBALLY", timeout=20)
     assert cluster[2].eval("return box.space.lines:len()")[0] == 2
+
+
+def test_a_procedure_reads_the_moved_rows_of_a_snapshot(db, keys, reader):
+    db.sql("UPDATE t SET v = 11 WHERE id = ?", keys[0])
+    read = f"SELECT v INTO STRICT old FROM t WHERE id = {keys[0]}"
+    reader.sql(f"DO $$ DECLARE old INT; BEGIN {read}; INSERT INTO lines VALUES ({keys[1]}, 1, old); END $$")
+    assert reader.sql("SELECT v FROM lines WHERE id = ?", keys[1]) == [[10]]
+    # A procedure that writes a table locks the rows that it reads there.
+    write = f"DO $$ DECLARE old INT; BEGIN {read}; UPDATE t SET v = old WHERE id = {keys[1]}; END $$"
+    expect_error("CONFLICT", reader.sql, write)

@@ -77,8 +77,14 @@ impl ScriptStorage for TransactionSite<'_> {
         }
         self.unchecked = inserts_into;
         // A client's transaction may keep its locks for long, so the privilege to read must not be enough to take them.
-        let locks_reads = !self.statement.transaction.is_interactive || self.script.changes_rows_of(layout.table.id);
-        response.extend(self.statement.run_step(&layout.table, bucket, (operation, locks_reads), self.deadline)?);
+        let transaction = &self.statement.transaction;
+        let locks_reads = !transaction.is_interactive || self.script.changes_rows_of(layout.table.id);
+        let is_get = operation.get(1) == Some(&(wire::OpKind::Get as u8));
+        response.extend(if is_get && transaction.has_snapshot() && (!locks_reads || transaction.is_read_only()) {
+            router::get()?.get_at_snapshot(self.statement, (&layout.table, bucket), operation, self.deadline)?
+        } else {
+            self.statement.run_step(&layout.table, bucket, (operation, locks_reads), self.deadline)?
+        });
         // An operation on this instance's own rows does not yield by itself.
         self.operations += 1;
         if self.operations.is_multiple_of(OPERATIONS_PER_YIELD) {

@@ -8,7 +8,7 @@ use crate::storage;
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::wire::{self, OpResponse, OpResult};
 use model::msgpack::Reader;
-use model::{BucketId, Code, Durability, Error, Result, TableId};
+use model::{BucketId, Code, Durability, Error, Result, Table, TableId};
 use std::rc::Rc;
 
 /// The first pause before a retry, unless a catalog change ends it early. Each further pause is twice as long.
@@ -78,6 +78,22 @@ impl Router {
         Statement::opened(request.within, request.deadline, |statement| {
             statement.run_step(table, request.bucket, (request.operation, false), request.deadline).map(Reply::new)
         })
+    }
+
+    /// Runs a procedure's `Get` without a lock, and returns its response. It reads the snapshot of the transaction,
+    /// also in a bucket that has moved since.
+    ///
+    /// Errors: as `execute`.
+    pub fn get_at_snapshot(
+        &self,
+        statement: &Statement,
+        (table, bucket): (&Table, BucketId),
+        operation: &[u8],
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        let route = self.route_for_encoded(table)?;
+        let request = Request { route: &route, bucket, is_write: false, operation, deadline, within: Some(statement) };
+        self.execute(&request).map(|reply| reply.bytes)
     }
 
     /// Makes an attempt using the current catalog. The outer error means that the request could not be sent.

@@ -82,6 +82,22 @@ def test_a_switchover_admits_a_transaction_that_an_awaited_one_waits_for(db, key
     assert db.sql(ALL) == [[11], [22], [30]]
 
 
+@pytest.mark.parametrize("function", ["pg_advisory_xact_lock", "pg_advisory_lock"])
+def test_a_switchover_admits_the_holder_of_an_advisory_lock_that_is_awaited(cluster, db, keys, connect, function):
+    awaited, operator = connect().begin(), connect()
+    with pg.connect(cluster[2]) as blocker:
+        blocker.execute(f"BEGIN; SELECT {function}(1)")
+        awaited.sql(ADD, keys[0])
+        waited = awaited.start(awaited.sql, "SELECT pg_advisory_xact_lock(1)")
+        wait_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), "the wait for the advisory lock")
+        switched = operator.start(operator.call, "switchover", REPLICASETS[0])
+        wait_refused(connect(), "READ COMMITTED", keys[0])
+        blocker.execute(f"SET statement_timeout = '20s'; INSERT INTO t VALUES ({keys[2]}, 30); COMMIT")
+    assert (waited(), awaited.sql("COMMIT")) == ([[""]], 0)
+    assert switched() == operator.call("status")["replicasets"][0]["master"]
+    assert db.sql(ALL) == [[11], [20], [30]]
+
+
 def test_two_switchovers_admit_the_transactions_of_each_other(cluster, db, keys, connect):
     writers, switches = [connect().begin(), connect().begin()], []
     old = {cluster.master_of(name).name for name in REPLICASETS}

@@ -78,6 +78,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
     bridge::configure(node.config.sql_threads.into())?;
     roles::start(node)?;
     shutdown::prepare(node)?;
+    query::advisory::start();
     on_change(&node.state());
     mastership::start(node)?;
     reconciler::start(node)?;

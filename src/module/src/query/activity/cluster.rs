@@ -192,4 +192,9 @@ impl Owners {
     pub fn of(&self, id: TransactionId) -> Owner {
         self.0.get(&id).map_or(id, |pid| session_owner(*pid))
     }
+
+    /// Returns the transaction of each session that has one.
+    pub fn transactions(&self) -> BTreeMap<Owner, TransactionId> {
+        self.0.iter().map(|(id, pid)| (session_owner(*pid), *id)).collect()
+    }
 }

@@ -29,6 +29,29 @@ fn victim_serials(waits: &[Wait]) -> Vec<u64> {
     advisory.map(|wait| wait.number).collect()
 }
 
+fn wait_of(info: &ClaimInfo) -> Wait {
+    Wait {
+        waiter: info.claim.owner,
+        started_us: info.serial.cast_signed(),
+        instance: table_name(),
+        number: info.serial,
+        blockers: info.blockers.clone().unwrap_or_default(),
+    }
+}
+
+/// Returns the waits of some claims, in which transactions stand for their sessions.
+pub fn waits_of_transactions(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
+    if claims.is_empty() {
+        return Ok(Vec::new());
+    }
+    let transactions = Owners::collect()?.transactions();
+    let mut waits: Vec<Wait> = claims.iter().map(wait_of).collect();
+    for id in waits.iter_mut().flat_map(|wait| std::iter::once(&mut wait.waiter).chain(&mut wait.blockers)) {
+        *id = transactions.get(id).copied().unwrap_or(*id);
+    }
+    Ok(waits)
+}
+
 /// Returns the graph of waits, in which sessions stand for their transactions.
 fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
     if claims.is_empty() {
@@ -37,13 +60,7 @@ fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
     let mut waits = collect_waits()?;
     let owners = if waits.is_empty() { Owners::default() } else { Owners::collect()? };
     waits.iter_mut().for_each(|wait| wait.started_us = i64::MIN);
-    waits.extend(claims.iter().map(|info| Wait {
-        waiter: info.claim.owner,
-        started_us: info.serial.cast_signed(),
-        instance: table_name(),
-        number: info.serial,
-        blockers: info.blockers.clone().unwrap_or_default(),
-    }));
+    waits.extend(claims.iter().map(wait_of));
     // Claims need this too: those of a console session belong to its transaction.
     for wait in &mut waits {
         std::iter::once(&mut wait.waiter).chain(&mut wait.blockers).for_each(|id| *id = owners.of(*id));

@@ -15,6 +15,7 @@ use super::activity;
 use crate::host::Deadline;
 use crate::node::{self, propose};
 use crate::router::coordinator::Statement;
+use crate::storage::transactions::draining;
 use catalog::op::FORMAT_WITH_POSTGRES;
 use holder::{Acquisition, Uses};
 use messages::{ANSWER_MS, Request, Response, Term};
@@ -30,6 +31,11 @@ pub struct Locking {
     /// Whether the lock lasts until the end of the transaction, instead of until it is released.
     pub is_for_transaction: bool,
     pub waits: bool,
+}
+
+/// Lets the drain of a master admit the holders of the advisory locks that its transactions wait for.
+pub fn start() {
+    draining::set_advisory_waits(|| deadlocks::waits_of_transactions(&list(false)));
 }
 
 fn key_of(lock: AdvisoryLock) -> Key {

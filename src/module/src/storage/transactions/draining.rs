@@ -9,8 +9,10 @@ use crate::node;
 use catalog::op::FORMAT_12;
 use catalog::{Setting, State};
 use model::{Code, Error, Result, TransactionId};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use transactions::commit::Holdings;
+use transactions::deadlock::Wait;
 use transactions::drain::{Drain, Holders, REFUSAL, Resource};
 use transactions::protocol::{Request, Response};
 
@@ -20,6 +22,18 @@ const LEASE_MS: u64 = 2_000;
 const ANSWER_MS: u64 = 100;
 /// How often a master that drains itself looks for blockers and for the end of a stage.
 const ROUND_MS: u64 = 100;
+
+/// Lists the cluster's waits for advisory locks, between transactions.
+pub type AdvisoryWaits = fn() -> Result<Vec<Wait>>;
+
+thread_local! {
+    static ADVISORY_WAITS: Cell<AdvisoryWaits> = const { Cell::new(|| Ok(Vec::new())) };
+}
+
+/// Sets the source of the waits for advisory locks, which are a layer above this one.
+pub fn set_advisory_waits(collect: AdvisoryWaits) {
+    ADVISORY_WAITS.set(collect);
+}
 
 pub(super) struct RunningDrain {
     rules: Drain,
@@ -97,7 +111,8 @@ impl Transactions {
             self.drain.replace(Some(RunningDrain { rules, expires_at, has_refused: false }));
         }
         if self.with_drain(|it| std::mem::take(&mut it.has_refused)) == Some(true) {
-            let (waits, awaited) = (deadlocks::collect_waits()?, collect_awaited()?);
+            let (mut waits, awaited) = (deadlocks::collect_waits()?, collect_awaited()?);
+            waits.extend(ADVISORY_WAITS.get()()?);
             self.with_drain(|it| it.rules.find_blockers(&waits, &awaited));
         }
         let is_complete = || self.with_drain(|it| it.rules.advance(self, now_ms())).unwrap_or(true).then_some(());

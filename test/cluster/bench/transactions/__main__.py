@@ -13,7 +13,7 @@ import traceback
 
 from bench.operations import machine
 from bench.transactions.instructions import instructions
-from bench.transactions.parts import bulk, commit, constraints, hot_row, tpcb, tpcc
+from bench.transactions.parts import bulk, commit, constraints, hot_row, tpcb, tpcb_builds, tpcc
 from bench.transactions.servers import Servers
 from bench.transactions.statements import statements
 from bench.transactions.waits import deadlock, in_doubt
@@ -21,7 +21,19 @@ from harness import ROOT
 
 PARTS = {
     part.__name__: part
-    for part in (instructions, tpcb, hot_row, tpcc, statements, commit, constraints, bulk, deadlock, in_doubt)
+    for part in (
+        instructions,
+        tpcb,
+        tpcb_builds,
+        hot_row,
+        tpcc,
+        statements,
+        commit,
+        constraints,
+        bulk,
+        deadlock,
+        in_doubt,
+    )
 }
 
 
@@ -32,7 +44,7 @@ def parse_arguments():
     parser.add_argument("--seconds", type=float, help="duration of a turn of TPC-B; other turns are in proportion")
     parser.add_argument("--turns", type=int)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build", help="the folder with picodata.so")
-    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, for the parts instructions and bulk")
+    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, for instructions, tpcb_builds and bulk")
     parser.add_argument("--perf", type=pathlib.Path, metavar="FOLDER", help="record a further turn of each load there")
     args = parser.parse_args()
     if args.seconds is None:

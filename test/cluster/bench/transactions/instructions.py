@@ -1,4 +1,4 @@
-"""Counts the instructions of put and get with Valgrind's callgrind, since 3% are below the noise of timing.
+"""Counts the instructions of put, get and TPC-B with Valgrind's callgrind, since 2% are below the noise of timing.
 
 Requests are sent in batches of a fixed size, so that the counts do not depend on how the processes are scheduled.
 """
@@ -10,21 +10,42 @@ import subprocess
 import time
 
 from bench.operations import table
-from bench.transactions import sessions
+from bench.transactions import sessions, tpcb
 from bench.transactions.servers import CLIENTS
 from bench.transactions.sessions import Call
 
 KEYS = 1024
 # With few buckets, the balancer's periodic work is small beside the requests.
 BUCKETS = 16
-BATCHES = 60
 IDLE_S = 1
-# Values are short, because Tarantool compresses writes of its log from 2 KiB on.
-OPERATIONS = {
-    "put": lambda key, number: Call("crud.replace", ("t", (key, f"{number:10}"))),
-    "get": lambda key, _: Call("crud.get", ("t", key)),
-}
+WORKLOAD = tpcb.Workload(branches=CLIENTS, accounts=KEYS)
 CALLGRIND = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=callgrind"]
+
+
+def put(session, numbers):
+    # Values are short, because Tarantool compresses writes of its log from 2 KiB on.
+    sessions.execute_batch(session, [Call("crud.replace", ("t", (n % KEYS, f"{n:10}"))) for n in numbers])
+
+
+def get(session, numbers):
+    sessions.execute_batch(session, [Call("crud.get", ("t", n % KEYS)) for n in numbers])
+
+
+def transact(session, numbers):
+    """Runs a transaction for each number, in lockstep. They change different rows, so that none waits."""
+    begun = []
+    for number in numbers:
+        session.send(Call("sql", ("BEGIN",)))
+        sessions.wait(session)
+        begun.append(([number % limit for limit in WORKLOAD.values()], session.options))
+    for statement in [*tpcb.STATEMENTS, "COMMIT"]:
+        text, places = tpcb.with_own_parameters(statement)
+        calls = [Call("sql", (text, [values[at] for at in places], options)) for values, options in begun]
+        sessions.execute_batch(session, calls)
+
+
+# Each runs a batch, and has the number of batches in a turn.
+OPERATIONS = {"put": (put, 60), "get": (get, 60), "TPC-B": (transact, 10)}
 
 
 class Counted:
@@ -35,11 +56,11 @@ class Counted:
         # Under callgrind an instance answers slowly, which must not look like a failure.
         for setting, value in [("offline_after_ms", 60_000), ("lease_ms", 10_000)]:
             self.database.masters[0].call("set_setting", setting, value)
-        self.database.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
+        self.database.load(["CREATE TABLE t (id INT PRIMARY KEY, v TEXT)", *WORKLOAD.setup()])
         (self.session,), self.numbers = servers.sessions(self.database, 1), itertools.count()
-        self.send("put", KEYS // CLIENTS)
+        self.send(put, KEYS // CLIENTS)
         self._command("instrumentation on")
-        for operation in OPERATIONS:
+        for operation, _ in OPERATIONS.values():
             self.send(operation, 5)
         instructions, seconds = self._during(lambda: time.sleep(IDLE_S))
         self.idle_per_s, self.periodic_shares = instructions / seconds, []
@@ -63,26 +84,25 @@ class Counted:
 
     def send(self, operation, batches):
         for _ in range(batches):
-            numbers = itertools.islice(self.numbers, CLIENTS)
-            sessions.execute_batch(self.session, [OPERATIONS[operation](n % KEYS, n) for n in numbers])
+            operation(self.session, list(itertools.islice(self.numbers, CLIENTS)))
 
-    def per_request(self, operation):
+    def per_operation(self, operation, batches):
         """Leaves out the instances' periodic work, whose share would depend on the speed of the machine."""
-        instructions, seconds = self._during(lambda: self.send(operation, BATCHES))
+        instructions, seconds = self._during(lambda: self.send(operation, batches))
         self.periodic_shares.append(self.idle_per_s * seconds / instructions)
-        return (instructions - self.idle_per_s * seconds) / (BATCHES * CLIENTS)
+        return (instructions - self.idle_per_s * seconds) / (batches * CLIENTS)
 
 
 def instructions(servers, settings):
     builds = [Counted(servers, build) for build in (settings.build, settings.old_build) if build]
     rows = []
-    for operation in OPERATIONS:
-        turns = [[build.per_request(operation) for build in builds] for _ in range(settings.turns)]
+    for name, operation in OPERATIONS.items():
+        turns = [[build.per_operation(*operation) for build in builds] for _ in range(settings.turns)]
         new, *old = map(statistics.median, zip(*turns, strict=True))
         compared = (f"{old[0]:.0f}", f"{new / old[0]:.3f}") if old else ("", "")
-        rows.append((operation, f"{new:.0f}", *compared, "1.03"))
+        rows.append((name, f"{new:.0f}", *compared, "1.02"))
     report = table(["", "this build", "the old build", "ratio", "target"], rows)
-    title = f"### Instructions of a request with no transaction open: 2 replicasets, batches of {CLIENTS}"
+    title = f"### Instructions of an operation: 2 replicasets, batches of {CLIENTS}"
     share = statistics.median(builds[0].periodic_shares)
-    note = f"Periodic work, {share:.0%} of the counts, is subtracted. Above 10% the machine is too busy to resolve 3%."
+    note = f"Periodic work, {share:.0%} of the counts, is subtracted. Above 10% the machine is too busy to resolve 2%."
     return f"{title}\n\n{report}\n\n{note}"

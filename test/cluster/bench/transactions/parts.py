@@ -48,7 +48,7 @@ def comparison(title, figure, baseline, subjects):
     def row(load, target):
         ratio = statistics.median(a / b for a, b in zip(load.turns[figure], baseline.turns[figure], strict=True))
         medians = [f"{load.median(name):.0f}" for name in ("cpu_us", "latency_us", "rate")]
-        return load.name, *medians, load.errors.total(), f"{ratio:.2f}", target
+        return load.name, *medians, load.errors.total(), f"{ratio:.3f}", target
 
     rows = [row(baseline, ""), *itertools.starmap(row, subjects)]
     header = ["", "CPU us", "last call us", "per second", "errors", RATIOS[figure], "target"]
@@ -75,6 +75,17 @@ def tpcb(servers, settings):
         tpcb_workload.check(database)
     title = f"TPC-B: {workload.branches} branches, {workload.accounts:,} accounts, {CLIENTS} clients"
     return comparison(title, "cpu_us", theirs, [(one, 0.5), (two, 0.7)])
+
+
+def tpcb_builds(servers, settings):
+    """Without an old build it compares the build with itself, which shows the noise."""
+    workload, sections = tpcb_workload.Workload(branches=CLIENTS, accounts=50_000 if settings.quick else 200_000), []
+    builds = {"the old build": settings.old_build, "this build": settings.build}
+    for count in (1, 2):
+        old, new = loads = [tpcb_on(name, servers.picodata(count, build=it), workload) for name, it in builds.items()]
+        servers.alternate(loads, settings.seconds, settings.turns)
+        sections.append(comparison(f"TPC-B of two builds; replicasets: {count}", "cpu_us", old, [(new, 1.02)]))
+    return "\n\n".join(sections)
 
 
 def hot_row(servers, settings):

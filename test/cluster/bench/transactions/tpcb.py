@@ -1,6 +1,7 @@
 """TPC-B's transaction as pgbench runs it: four tables, and five statements in separate calls."""
 
 import dataclasses
+import re
 
 TELLERS_PER_BRANCH = 10
 BATCH_ROWS = 50_000
@@ -12,6 +13,11 @@ STATEMENTS = [
     "UPDATE pgbench_branches SET bbalance = bbalance + $4 WHERE bid = $3",
     "INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES ($2, $3, $1, $4, CURRENT_TIMESTAMP)",
 ]
+
+
+def with_own_parameters(statement):
+    """Returns the text with its parameters as question marks, and their positions among those of the transaction."""
+    return re.sub(r"\$\d", "?", statement), [int(number) - 1 for number in re.findall(r"\$(\d)", statement)]
 
 
 @dataclasses.dataclass(frozen=True)

@@ -33,6 +33,9 @@
 //!
 //! The facade in `lua/` loads this library as `picodata.core`.
 
+#[macro_use]
+mod host;
+
 mod access;
 mod admin;
 mod backup;
@@ -41,7 +44,6 @@ mod bulk;
 mod crud;
 mod functions;
 mod governor;
-mod host;
 mod http;
 mod local;
 mod mastership;

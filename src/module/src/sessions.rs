@@ -58,7 +58,7 @@ struct Savepoint {
     lock_timeout: Option<Duration>,
 }
 
-thread_local! {
+tx_local! {
     static OPEN: RefCell<BTreeMap<TransactionId, Rc<Interactive>>> = const { RefCell::new(BTreeMap::new()) };
     static ACCESS_VERSION: Cell<u64> = const { Cell::new(0) };
     static EXPIRY: OnceCell<&'static WorkSignal> = const { OnceCell::new() };

@@ -2,10 +2,12 @@
 //!
 //! It is compiled from the module's sources, because a test executable cannot link code that needs Tarantool's symbols.
 
-#[path = "../../../src/module/src/bridge/mod.rs"]
-pub mod bridge;
+#[macro_use]
 #[path = "../../../src/module/src/host/mod.rs"]
 pub mod host;
+
+#[path = "../../../src/module/src/bridge/mod.rs"]
+pub mod bridge;
 #[path = "../../../src/module/src/net/mod.rs"]
 pub mod net;
 

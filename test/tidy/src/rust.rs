@@ -46,6 +46,7 @@ pub fn check(source: &Source) -> Vec<Finding> {
     }
     if source.path.starts_with("src/module/") {
         tests_that_never_run(source, &mut findings);
+        thread_locals(source, &mut findings);
     }
     findings
 }
@@ -105,6 +106,19 @@ fn tests_that_never_run(source: &Source, findings: &mut Vec<Finding>) {
     }
 }
 
+fn thread_locals(source: &Source, findings: &mut Vec<Finding>) {
+    if source.path.ends_with("/tx_local.rs") {
+        return;
+    }
+    for (at, _) in source.text.lines().enumerate().filter(|(_, line)| line.contains("thread_local!")) {
+        findings.push(Finding::new(
+            source,
+            at + 1,
+            "its destructor would run after Tarantool's shutdown: use tx_local!",
+        ));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,6 +150,13 @@ mod tests {
         for line in ["// No #[test] here.", "#[serde(rename = \"test\")]", "#[derive(Latest)]"] {
             assert_eq!(findings("src/module/src/a.rs", &file(line)), [""; 0], "{line}");
         }
+    }
+
+    #[test]
+    fn refuses_ordinary_thread_locals_in_the_module() {
+        let file = "//! A file.\nthread_local! {}\n";
+        assert_eq!(findings("src/module/src/a.rs", file).len(), 1);
+        assert_eq!(findings("src/sql/src/a.rs", file), [""; 0]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ const TASK_IDS_MAX: usize = 1_000;
 /// Longer statements are not searched for keywords, and count as both reading and writing.
 const SEARCHED_BYTES_MAX: usize = 16 << 10;
 
-thread_local! {
+tx_local! {
     static AUDITED: RefCell<HashMap<RoleId, AuditScope>> = RefCell::default();
     /// The access version that `AUDITED` was built from.
     static VERSION: Cell<u64> = const { Cell::new(0) };

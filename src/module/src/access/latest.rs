@@ -29,7 +29,7 @@ const FIBERS_MAX: usize = 16;
 const DRIFT: u64 = 20;
 const PROPAGATION_MS: u64 = 200;
 
-thread_local! {
+tx_local! {
     /// The access version of the local catalog, and whether this instance is online in it.
     static LOCAL_VERSION: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     /// The generation of the lease during which this instance last caught up with the Raft log.

@@ -29,7 +29,7 @@ const RETRY_MS: u64 = 200;
 /// The function that the connection pools of client drivers call to find the running instances.
 const BOX_INFO: &str = "box.info";
 
-thread_local! {
+tx_local! {
     static DUE: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
     /// The master term, the logins version and the format for which Tarantool's users were last written.
     static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };

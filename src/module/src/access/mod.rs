@@ -34,7 +34,7 @@ struct CachedRights {
     tables: HashMap<TableId, Rights>,
 }
 
-thread_local! {
+tx_local! {
     static RIGHTS_CACHE: RefCell<HashMap<RoleId, CachedRights>> = RefCell::default();
 }
 

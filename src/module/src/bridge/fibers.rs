@@ -28,7 +28,7 @@ struct Fibers {
     idle: Cell<usize>,
 }
 
-thread_local! {
+tx_local! {
     static POOLS: RefCell<[Option<Rc<Fibers>>; 2]> = const { RefCell::new([None, None]) };
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 static LAST: AtomicU64 = AtomicU64::new(0);
 
-thread_local! {
+tx_local! {
     /// The fibers that worker threads wait for, by call number.
     static AWAITED: RefCell<BTreeMap<u64, FiberHandle>> = const { RefCell::new(BTreeMap::new()) };
 }

@@ -15,7 +15,7 @@ use wire::slots::{Key, Slots};
 /// The most fibers that can wait for worker threads at once.
 pub const RUNNING_MAX: usize = 8 << 10;
 
-thread_local! {
+tx_local! {
     /// The waiting fibers. Their results are stored separately, in `ResultCell`s.
     static WAITING: RefCell<Slots<Waiter>> = RefCell::new(Slots::new(RUNNING_MAX));
     static IS_STOPPED: Cell<bool> = const { Cell::new(false) };

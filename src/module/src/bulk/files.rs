@@ -11,7 +11,7 @@ use std::fs::File;
 use tlua::ffi::lua_State;
 use wire::message::{decode, encode};
 
-thread_local! {
+tx_local! {
     static READER: RefCell<Option<BatchReader<File>>> = const { RefCell::new(None) };
 }
 

@@ -28,7 +28,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 const OPTIONS: &[&str] = &["columns", "idempotency_key", "after", "overriding_system_value", "timeout"];
 
-thread_local! {
+tx_local! {
     /// The batches that calls on this instance are importing.
     static RUNNING: RefCell<Vec<BatchId>> = const { RefCell::new(Vec::new()) };
     static ENDED: OnceCell<Rc<Event>> = const { OnceCell::new() };

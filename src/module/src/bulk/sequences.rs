@@ -19,7 +19,7 @@ use sql::front::dml::bulk::GivenRows;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-thread_local! {
+tx_local! {
     /// For each sequence, an epoch and a value before which nothing is leased in that epoch. Without it, a file that is
     /// not sorted by id would end the leases after each batch.
     static LEASES_BEGIN: RefCell<BTreeMap<SequenceId, (u64, i64)>> = const { RefCell::new(BTreeMap::new()) };

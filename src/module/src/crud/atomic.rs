@@ -69,7 +69,7 @@ struct Blocker {
     is_repeatable: bool,
 }
 
-thread_local! {
+tx_local! {
     /// The open transactions, by fiber id.
     static RUNNING: RefCell<BTreeMap<usize, Rc<OpenTransaction>>> = const { RefCell::new(BTreeMap::new()) };
     /// What has blocked each fiber's last `picodata.atomic`, by fiber id.

@@ -38,7 +38,7 @@ const SURVEY_S: f64 = 1.0;
 const SURVEY_SOON_S: f64 = 0.2;
 const NS_IN_MS: u64 = 1_000_000;
 
-thread_local! {
+tx_local! {
     static WAKEUP: RefCell<Option<Rc<Event>>> = const { RefCell::new(None) };
 }
 

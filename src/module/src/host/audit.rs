@@ -42,7 +42,7 @@ struct Audit {
 
 static WAITING_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-thread_local! {
+tx_local! {
     /// Cached clients, by session and user.
     static CONNECTED: RefCell<HashMap<(u64, u32), Client>> = RefCell::default();
     static AUDIT: RefCell<Option<Audit>> = const { RefCell::new(None) };

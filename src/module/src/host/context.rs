@@ -14,7 +14,7 @@ pub struct CallContext {
     pub task: Option<String>,
 }
 
-thread_local! {
+tx_local! {
     static BY_FIBER: RefCell<BTreeMap<usize, CallContext>> = const { RefCell::new(BTreeMap::new()) };
 }
 

@@ -166,7 +166,7 @@ pub const PEER_PREFIX: &str = "picodata.peer.";
 const REPLY_TO_PEER_BYTES_MAX: usize = wire::FRAME_BYTES_MAX - 1024;
 const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 
-thread_local! {
+tx_local! {
     static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
     static OBSERVER: Cell<Option<CallObserver>> = const { Cell::new(None) };
     static WRAPPER: Cell<Option<CallWrapper>> = const { Cell::new(None) };

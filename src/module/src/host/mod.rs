@@ -6,6 +6,9 @@
 //!
 //! All of it runs on the tx thread; other threads post closures to the `inbox`.
 
+#[macro_use]
+mod tx_local;
+
 mod abi;
 pub mod audit;
 mod calls;
@@ -33,6 +36,7 @@ pub use scheduling::work_signal::WorkSignal;
 pub use session::Session;
 pub use space::{IteratorKind, Space, TupleIterator};
 pub use tuple::Tuple;
+pub use tx_local::TxLocal;
 pub use txn::Transaction;
 
 use abi::{ffi, layout, raw_memory, symbols};
@@ -43,7 +47,8 @@ use std::cell::Cell;
 /// The longest timeout that Tarantool's timers accept. Longer waits are capped at it and repeated.
 const TIMEOUT_MAX_S: f64 = 365.0 * 86_400.0;
 
-thread_local! {
+tx_local! {
+    /// Other threads have their own copy, which stays false.
     static IS_TX: Cell<bool> = const { Cell::new(false) };
 }
 

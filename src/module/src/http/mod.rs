@@ -25,7 +25,6 @@ use boot::http::HttpConfig;
 use model::{Code, Error, Result};
 use postgres::session::Port;
 use std::cell::{Cell, RefCell};
-use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::sync::Arc;
 use tls::Certificate;
@@ -35,9 +34,8 @@ const CONNECTIONS_MAX: usize = 1_024;
 /// The server leaves most of the process's file descriptors to the database.
 const SHARE_OF_OPEN_FILES: usize = 4;
 
-thread_local! {
-    /// It is not dropped when the process exits, so that the exit does not wait for the server's threads.
-    static SERVER: ManuallyDrop<RefCell<Option<Server>>> = const { ManuallyDrop::new(RefCell::new(None)) };
+tx_local! {
+    static SERVER: RefCell<Option<Server>> = const { RefCell::new(None) };
     static ACCESS_VERSION: Cell<u64> = const { Cell::new(0) };
 }
 

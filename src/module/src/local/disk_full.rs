@@ -9,7 +9,7 @@ use std::cell::Cell;
 const FULL_S: f64 = 1.0;
 const PAUSE_S: f64 = 0.25;
 
-thread_local! {
+tx_local! {
     /// The time since which WAL writes have been failing.
     static SINCE_S: Cell<Option<f64>> = const { Cell::new(None) };
 }

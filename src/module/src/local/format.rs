@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 /// An environment variable with which tests simulate an older build, by setting a lower format number.
 const VARIABLE: &str = "PICODATA_FORMAT";
 
-thread_local! {
+tx_local! {
     /// The format that the data folder is marked with.
     static MARKED: Cell<Format> = const { Cell::new(Format::FIRST) };
 }

@@ -17,7 +17,7 @@ const REFRESH_AFTER_BYTES: i64 = 2 << 20;
 /// How long memory counts as full after a row was rejected, unless such a row fits again earlier.
 const FULL_S: f64 = 60.0;
 
-thread_local! {
+tx_local! {
     /// The bytes that may be written before memory usage is refreshed.
     static LEFT: Cell<i64> = const { Cell::new(0) };
     static FREE_SLOTS: RefCell<FreeSlots> = RefCell::default();

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-thread_local! {
+tx_local! {
     /// The folder that this process has locked.
     static FOLDER: RefCell<Option<Rc<DataFolder>>> = const { RefCell::new(None) };
 }

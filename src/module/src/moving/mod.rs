@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub const PULL_RPC: &str = "picodata.peer.move_pull";
 pub const RELEASE_BUCKETS_RPC: &str = "picodata.peer.move_release";
 
-thread_local! {
+tx_local! {
     /// Incoming moves that have a running fiber, each with the tenure in which it started.
     static INCOMING: RefCell<HashSet<(MoveId, Tenure)>> = RefCell::default();
 }

@@ -67,7 +67,7 @@ struct SizeSampler {
     due: WorkSignal,
 }
 
-thread_local! {
+tx_local! {
     static SAMPLER: Cell<Option<&'static SizeSampler>> = const { Cell::new(None) };
 }
 

@@ -19,7 +19,6 @@ use model::{Code, Error, ReplicasetName, Result};
 use sharding::moves::{MovePhase, PullRequest, Source, SourceCommand, SourceState, Tenure};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
-use std::mem::ManuallyDrop;
 use std::rc::Rc;
 use wire::message::decode;
 
@@ -199,9 +198,8 @@ impl OutgoingMove {
 /// The outgoing moves, each with the tenure in which its state machine was created.
 type OutgoingMoves = HashMap<MoveId, (Tenure, Rc<OutgoingMove>)>;
 
-thread_local! {
-    /// Not dropped at exit: dropping a move uses other thread-locals, which may be gone by then.
-    static OUTGOING: RefCell<ManuallyDrop<OutgoingMoves>> = RefCell::default();
+tx_local! {
+    static OUTGOING: RefCell<OutgoingMoves> = RefCell::default();
     /// Leftover rows are deleted for one move at a time, concurrently with later moves.
     static DELETING: Result<Rc<FiberMutex>> = FiberMutex::new("the leftovers of other moves");
 }
@@ -209,7 +207,7 @@ thread_local! {
 /// Drops all outgoing moves: this instance is no longer master, so the guarantees that it gave their destinations have
 /// expired.
 pub fn forget_all() {
-    OUTGOING.with_borrow_mut(|outgoing| outgoing.clear());
+    OUTGOING.with_borrow_mut(HashMap::clear);
 }
 
 /// Creates or updates the state machine of every outgoing move after a catalog change.

@@ -11,7 +11,7 @@ pub enum StalledOperation {
     Relocation,
 }
 
-thread_local! {
+tx_local! {
     static STALLS: RefCell<BTreeMap<StalledOperation, String>> = RefCell::default();
 }
 

@@ -10,7 +10,7 @@ use std::cell::Cell;
 /// The burst allowance: after sending below the rate limit, a source may make up for this much time.
 const BURST_S: f64 = 0.05;
 
-thread_local! {
+tx_local! {
     /// The time at which this instance may send again.
     static DUE_S: Cell<f64> = const { Cell::new(0.0) };
 }

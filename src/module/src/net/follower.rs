@@ -46,7 +46,7 @@ fn round_trip_us(fd: c_int) -> Option<u32> {
 /// The interval between checks of the connections: Tarantool does not report when it reconnects.
 const CHECK_INTERVAL_S: f64 = 1.0;
 
-thread_local! {
+tx_local! {
     static FOLLOWING: OnceCell<&'static Following> = const { OnceCell::new() };
 }
 

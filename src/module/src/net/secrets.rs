@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-thread_local! {
+tx_local! {
     static KNOWN: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -31,7 +31,7 @@ const ADMIN_UID: u32 = 1;
 /// The minimum interval between log lines about refused callers, which retry several times a second.
 const LOG_PAUSE_MS: u64 = 60_000;
 
-thread_local! {
+tx_local! {
     /// This process's identity, once it belongs to a cluster.
     static OWN: RefCell<Option<Member>> = const { RefCell::new(None) };
     /// The sessions of accepted callers by their descriptors. Descriptors are reused and session ids are not, so

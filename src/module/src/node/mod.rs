@@ -74,7 +74,7 @@ pub struct RaftSender {
     recorded: Option<String>,
 }
 
-thread_local! {
+tx_local! {
     static NODE: OnceCell<&'static Node> = const { OnceCell::new() };
 }
 

@@ -99,7 +99,7 @@ pub type Lags = BTreeMap<InstanceName, Lag>;
 /// The key in `Lags` whose entry applies to all instances that are not listed. No instance has this name.
 pub const UNLISTED_INSTANCES_KEY: &str = "";
 
-thread_local! {
+tx_local! {
     /// The last list of lagging instances from the leader, and the time when it arrived.
     static LEADER_LAGS: RefCell<(Lags, f64)> = const { RefCell::new((Lags::new(), f64::NEG_INFINITY)) };
 }

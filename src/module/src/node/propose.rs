@@ -39,7 +39,7 @@ pub struct ProposalResult {
     pub rows: Option<Vec<u8>>,
 }
 
-thread_local! {
+tx_local! {
     /// The precondition attached to each fiber's Raft proposals, by fiber id.
     static GUARDS: RefCell<BTreeMap<usize, CasGuard>> = const { RefCell::new(BTreeMap::new()) };
 }

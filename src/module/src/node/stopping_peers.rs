@@ -11,7 +11,7 @@ pub struct StoppingPeer {
     pub incarnation: u64,
 }
 
-thread_local! {
+tx_local! {
     static STOPPING: RefCell<Vec<StoppingPeer>> = const { RefCell::new(Vec::new()) };
 }
 

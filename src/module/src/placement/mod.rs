@@ -41,7 +41,7 @@ pub struct PlacementReport {
     pub bytes: BTreeMap<ReplicasetName, (u64, u64)>,
 }
 
-thread_local! {
+tx_local! {
     /// The latest encoded report, and the time when it was created or received.
     static LATEST: RefCell<(Vec<u8>, f64)> = const { RefCell::new((Vec::new(), f64::NEG_INFINITY)) };
     static RECEIVED: Result<Rc<Event>> = Event::new().map(Rc::new);

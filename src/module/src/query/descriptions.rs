@@ -16,7 +16,7 @@ use std::cell::RefCell;
 use std::fmt::Write;
 use std::sync::Arc;
 
-thread_local! {
+tx_local! {
     static DESCRIPTIONS: RefCell<StatementCache<Description>> =
         RefCell::new(StatementCache::new(STATEMENTS_MAX, STATEMENT_BYTES_MAX));
 }

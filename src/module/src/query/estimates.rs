@@ -39,7 +39,7 @@ struct RemoteCounts {
     failures: usize,
 }
 
-thread_local! {
+tx_local! {
     static REMOTE_COUNTS: RefCell<HashMap<TierName, RemoteCounts>> = RefCell::default();
 }
 

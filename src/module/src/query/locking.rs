@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// A LIMIT that no query of the light executor reaches.
 const ALL_ROWS: usize = i32::MAX as usize;
 
-thread_local! {
+tx_local! {
     /// Rewritten queries by SQL text and schema version; None for a statement that needs a worker thread.
     static REWRITTEN: RefCell<StatementCache<Option<LockingText>>> =
         RefCell::new(StatementCache::new(STATEMENTS_MAX, STATEMENT_BYTES_MAX));

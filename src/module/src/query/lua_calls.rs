@@ -8,7 +8,7 @@ use std::cell::Cell;
 /// Maximum number of Lua procedure calls that run or wait on one instance.
 const CALLS_MAX: usize = 1_000;
 
-thread_local! {
+tx_local! {
     static COUNT: Cell<usize> = const { Cell::new(0) };
 }
 

@@ -112,7 +112,7 @@ impl Sql {
     }
 }
 
-thread_local! {
+tx_local! {
     /// Point plans by SQL text and schema version; None for a statement that needs DataFusion.
     static STATEMENTS: RefCell<StatementCache<Option<PointPlan>>> =
         RefCell::new(StatementCache::new(STATEMENTS_MAX, STATEMENT_BYTES_MAX));

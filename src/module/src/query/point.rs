@@ -16,7 +16,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::rc::Rc;
 
-thread_local! {
+tx_local! {
     /// A pool of buffers from finished executions.
     static SPARE: RefCell<Vec<Buffers>> = RefCell::default();
 }

@@ -36,7 +36,7 @@ const EXECUTIONS_MAX: usize = 100;
 /// The number of executions without a pinned snapshot. The first may fail only because the clocks were far apart.
 const UNPINNED_EXECUTIONS: usize = 2;
 
-thread_local! {
+tx_local! {
     static PLANS: RefCell<PlanCache> = RefCell::new(PlanCache::new(CACHE_BYTES_MAX));
 }
 

@@ -16,17 +16,15 @@ use model::{Code, Engine, Error, Result};
 use sql::cluster::{self, Scan, ScanRequest, TupleBatch};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::mem::ManuallyDrop;
 use std::rc::Rc;
 use std::sync::Arc;
 use transactions::participant::Horizon;
 use transactions::participant::ReadScope;
 use transactions::protocol::Context;
 
-thread_local! {
-    /// Cursors by number; None while one is being read. Not dropped at exit: their iterators refer to tuples, whose
-    /// memory Tarantool has freed by then.
-    static CURSORS: RefCell<ManuallyDrop<HashMap<u64, Option<ScanCursor>>>> = RefCell::default();
+tx_local! {
+    /// Cursors by number; None while one is being read.
+    static CURSORS: RefCell<HashMap<u64, Option<ScanCursor>>> = RefCell::default();
     static LAST: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -113,7 +111,7 @@ fn find_read_view(
 
 /// How many scans are open here.
 pub fn open_count() -> usize {
-    CURSORS.with_borrow(|cursors| cursors.len())
+    CURSORS.with_borrow(HashMap::len)
 }
 
 /// The number of an open cursor. Dropping it on any thread closes the cursor: the worker may have been cancelled while

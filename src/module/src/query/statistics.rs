@@ -25,7 +25,7 @@ pub const RESET_RPC: &str = "picodata.peer.statements_reset";
 /// The timeout for another instance's entries.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
-thread_local! {
+tx_local! {
     static STATISTICS: RefCell<Statistics> = RefCell::default();
     static SLOW_LOG: RefCell<SlowLogLimit> = RefCell::default();
     /// The settings `sql_statistics` and `sql_slow_ms`; the latter is `u64::MAX` while the log is off.

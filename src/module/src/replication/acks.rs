@@ -31,7 +31,7 @@ const NO_REPLICA_ID: u32 = u32::MAX;
 
 type Rules = replication::Acks<InstanceName>;
 
-thread_local! {
+tx_local! {
     static ACKS: OnceCell<&'static Acks> = const { OnceCell::new() };
 }
 
@@ -68,7 +68,7 @@ struct Acks {
     nudged: Cell<u64>,
 }
 
-thread_local! {
+tx_local! {
     static COMMITS: OnceCell<&'static Commits> = const { OnceCell::new() };
 }
 

@@ -9,7 +9,7 @@ use replication::lease;
 use std::cell::Cell;
 use std::time::Duration;
 
-thread_local! {
+tx_local! {
     static END_NS: Cell<u64> = const { Cell::new(0) };
     static LEASE_COUNT: Cell<u64> = const { Cell::new(0) };
     /// The approximate start time of this process. An older lease timestamp cannot be its own.

@@ -35,7 +35,7 @@ const CALLS_MAX: usize = 2_000;
 const CHECK_MS: u64 = 1_000;
 const ERROR_BYTES_MAX: usize = 1_000;
 
-thread_local! {
+tx_local! {
     static LOADED: RefCell<BTreeMap<ProgramGroup, Weak<LoadedRole>>> = const { RefCell::new(BTreeMap::new()) };
 }
 

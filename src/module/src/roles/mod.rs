@@ -46,7 +46,7 @@ pub const ROLES_APPLIED_RPC: &str = "picodata.peer.roles_applied";
 /// How long the start of the process waits for roles.
 const START_MS: u64 = 60_000;
 
-thread_local! {
+tx_local! {
     static AGENTS: RefCell<BTreeMap<String, Rc<Agent>>> = const { RefCell::new(BTreeMap::new()) };
     static CHANGED: Cell<Option<&'static Event>> = const { Cell::new(None) };
     /// The last catalog version that the agents were notified of.

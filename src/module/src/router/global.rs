@@ -23,7 +23,7 @@ const APPLY_MS: u64 = 1_000;
 /// How long a write waits for an instance that does not apply it.
 const STALL_MS: u64 = 250;
 
-thread_local! {
+tx_local! {
     /// The index of the last write that this instance was told of; 0 once it has applied that.
     static AWAITED_WRITE: Cell<u64> = const { Cell::new(0) };
 }

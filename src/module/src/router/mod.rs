@@ -317,7 +317,7 @@ pub struct Router {
     pub changed: Event,
 }
 
-thread_local! {
+tx_local! {
     static ROUTER: OnceCell<&'static Router> = const { OnceCell::new() };
 }
 

@@ -17,7 +17,7 @@ struct Outage {
     since_s: f64,
 }
 
-thread_local! {
+tx_local! {
     static OUTAGES: RefCell<BTreeMap<ReplicasetName, Outage>> = const { RefCell::new(BTreeMap::new()) };
 }
 

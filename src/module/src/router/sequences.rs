@@ -39,7 +39,7 @@ struct Leases {
     answered: Event,
 }
 
-thread_local! {
+tx_local! {
     static LEASES: OnceCell<&'static Leases> = const { OnceCell::new() };
 }
 

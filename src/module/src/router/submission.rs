@@ -15,7 +15,7 @@ use sql::cluster::Operation;
 use tasks::request::Request;
 use tasks::{HashedShardingKey, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState};
 
-thread_local! {
+tx_local! {
     static LAST_STAGED_US: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 

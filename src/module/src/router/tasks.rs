@@ -35,7 +35,7 @@ struct RequestBatch {
     completed: Event,
 }
 
-thread_local! {
+tx_local! {
     /// Batches that have not been sent yet.
     static OPEN: RefCell<Vec<Rc<RequestBatch>>> = const { RefCell::new(Vec::new()) };
 }

@@ -22,7 +22,7 @@ const RECHECK_MAX_MS: u64 = 30_000;
 /// Maximum number of reported differences: they are sent with every report.
 const REPORTED_MAX: usize = 10;
 
-thread_local! {
+tx_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
     /// The catalog version for which an inspection was last requested.
     static REQUESTED_VERSION: Cell<u64> = const { Cell::new(0) };

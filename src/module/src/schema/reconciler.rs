@@ -26,7 +26,7 @@ const MEMBERS_TIMEOUT_MS: u64 = 1_000;
 /// The number of tables compared with their spaces in one event loop iteration.
 pub(super) const TABLES_PER_YIELD: usize = 100;
 
-thread_local! {
+tx_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
 }
 

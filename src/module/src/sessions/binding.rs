@@ -46,7 +46,7 @@ pub(super) enum Binding {
     },
 }
 
-thread_local! {
+tx_local! {
     static BOUND: RefCell<BTreeMap<usize, Binding>> = const { RefCell::new(BTreeMap::new()) };
 }
 

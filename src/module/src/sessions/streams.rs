@@ -33,7 +33,7 @@ pub(super) struct Stream {
     transaction: OnceCell<Result<Rc<Interactive>>>,
 }
 
-thread_local! {
+tx_local! {
     /// By the id of the box transaction.
     static STREAMS: RefCell<BTreeMap<u64, Rc<Stream>>> = const { RefCell::new(BTreeMap::new()) };
 }

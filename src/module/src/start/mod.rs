@@ -47,7 +47,7 @@ const COPY_PAUSE_MAX_S: f64 = 30.0;
 /// The pause before discarding storage that was copied from the master but cannot be opened.
 const REOPEN_PAUSE_S: f64 = 1.0;
 
-thread_local! {
+tx_local! {
     static STARTED: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -33,7 +33,7 @@ const SCANS_OF_OTHER_BUCKETS_MAX: u64 = 16;
 
 static BUDGET: LazyLock<Arc<ColumnCacheBudget>> = LazyLock::new(Arc::default);
 
-thread_local! {
+tx_local! {
     static COPIES: RefCell<Copies> = RefCell::default();
 }
 

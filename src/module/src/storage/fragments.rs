@@ -28,7 +28,7 @@ const CACHE_BYTES_MAX: usize = 16 << 20;
 /// The work, in index entries, after which a batch lets other fibers run.
 const SLICE_ENTRIES: usize = 4_096;
 
-thread_local! {
+tx_local! {
     static FRAGMENTS: RefCell<ClockCache<u128, Fragment>> = RefCell::new(ClockCache::new(usize::MAX, CACHE_BYTES_MAX));
 }
 

@@ -23,7 +23,7 @@ struct Hold {
     is_in_use: bool,
 }
 
-thread_local! {
+tx_local! {
     static HOLDS: RefCell<BTreeMap<i64, Hold>> = const { RefCell::new(BTreeMap::new()) };
 }
 

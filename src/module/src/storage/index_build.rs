@@ -26,7 +26,7 @@ static LUA: Script = Script { name: c"=picodata.index_build", source: include_st
 
 const ATTEMPTS_MAX: usize = 3;
 
-thread_local! {
+tx_local! {
     /// The table whose writes are blocked during the final attempt to build its index. The schema reconciler builds one
     /// index at a time.
     static LOCKED: Cell<Option<TableId>> = const { Cell::new(None) };

@@ -172,7 +172,7 @@ pub struct Storage {
     pub reassigned: Event,
 }
 
-thread_local! {
+tx_local! {
     static STORAGE: OnceCell<&'static Storage> = const { OnceCell::new() };
 }
 

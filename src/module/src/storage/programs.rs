@@ -41,7 +41,7 @@ impl Drop for CompiledProcedure {
     }
 }
 
-thread_local! {
+tx_local! {
     /// The newest version of each procedure that was called. Never dropped: Lua is already closed when the thread
     /// exits.
     static BODIES: &'static RefCell<BTreeMap<String, Rc<CompiledProcedure>>> = Box::leak(Box::default());

@@ -23,7 +23,7 @@ struct ReadViews {
     by_table: HashMap<TableId, Vec<SharedReadView>>,
 }
 
-thread_local! {
+tx_local! {
     static READ_VIEWS: RefCell<ReadViews> = RefCell::default();
 }
 

@@ -19,7 +19,7 @@ enum Seal {
     Tables,
 }
 
-thread_local! {
+tx_local! {
     static SEAL: Cell<Option<(RelocationStage, Seal)>> = const { Cell::new(None) };
 }
 

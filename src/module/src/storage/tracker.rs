@@ -39,7 +39,7 @@ pub struct ChangeTracker {
     has_missed_changes: Cell<bool>,
 }
 
-thread_local! {
+tx_local! {
     static TRACKERS: RefCell<Vec<Weak<ChangeTracker>>> = const { RefCell::new(Vec::new()) };
 }
 

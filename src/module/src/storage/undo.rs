@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
-thread_local! {
+tx_local! {
     /// Indexes that have a row in `_index` and are not yet known to be built.
     static BUILDING: RefCell<BTreeSet<(TableId, u32)>> = const { RefCell::new(BTreeSet::new()) };
 }

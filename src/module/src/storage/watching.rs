@@ -24,7 +24,7 @@ use tlua::ffi::lua_State;
 /// The key of a dummy local record. Committing it waits until all earlier transactions have ended.
 const MARK: &str = "settled";
 
-thread_local! {
+tx_local! {
     /// For each table with the trigger, the number of its users.
     static TRIGGERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     /// For each table, the number of those users that want its changed rows.

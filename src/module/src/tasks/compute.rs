@@ -43,7 +43,7 @@ pub struct ComputePool {
     pub changed: Event,
 }
 
-thread_local! {
+tx_local! {
     static POOL: Cell<Option<&'static ComputePool>> = const { Cell::new(None) };
 }
 

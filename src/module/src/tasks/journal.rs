@@ -13,7 +13,7 @@ const LINES_MAX: usize = 100;
 /// The end of the current one-second window, and the number of lines requested in it.
 type Window = Cell<Option<(Deadline, usize)>>;
 
-thread_local! {
+tx_local! {
     static ERRORS: Window = const { Cell::new(None) };
     static WARNINGS: Window = const { Cell::new(None) };
 }

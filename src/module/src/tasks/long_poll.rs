@@ -34,7 +34,7 @@ pub struct TaskPoller {
     changed: Event,
 }
 
-thread_local! {
+tx_local! {
     static POLLERS: RefCell<BTreeMap<(ClaimFilter, RoleId), Weak<TaskPoller>>> = const { RefCell::new(BTreeMap::new()) };
 }
 

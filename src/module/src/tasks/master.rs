@@ -51,7 +51,7 @@ pub struct TaskMaster {
     pub stopped_us: i64,
 }
 
-thread_local! {
+tx_local! {
     static MASTER: Cell<Option<&'static TaskMaster>> = const { Cell::new(None) };
 }
 

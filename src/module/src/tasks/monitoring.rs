@@ -15,7 +15,7 @@ struct Outcomes {
     failed: u64,
 }
 
-thread_local! {
+tx_local! {
     static OUTCOMES: RefCell<BTreeMap<String, Outcomes>> = const { RefCell::new(BTreeMap::new()) };
 }
 

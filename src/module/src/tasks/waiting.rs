@@ -20,7 +20,7 @@ const WATCHES_RESERVED: usize = 1_000;
 /// How long to wait for a missing task, which may be a follow-up that is still being delivered.
 const ARRIVAL_MS: u64 = 1_000;
 
-thread_local! {
+tx_local! {
     static WAITING: Cell<usize> = const { Cell::new(0) };
 }
 

@@ -29,7 +29,7 @@ pub enum Phase {
     Closed,
 }
 
-thread_local! {
+tx_local! {
     static PHASE: Cell<Phase> = const { Cell::new(Phase::Serving) };
     /// The kind and the serial number of each fiber's work.
     static RUNNING: RefCell<HashMap<usize, (WorkKind, u64)>> = RefCell::default();

@@ -9,7 +9,7 @@ use wire::parts::{RequestAssembler, RequestId, RequestPart};
 /// A request is dropped when no part has arrived for this long: its sender has died or given up.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
-thread_local! {
+tx_local! {
     static REQUESTS: RefCell<RequestAssembler> = RefCell::default();
 }
 

@@ -38,7 +38,7 @@ struct Host {
 
 static HOST: OnceLock<Host> = OnceLock::new();
 
-thread_local! {
+tx_local! {
     /// The number of running IPROTO calls.
     static CALLS: Cell<usize> = const { Cell::new(0) };
     /// The function of the `picodata.role.call` that has just returned, and its result, if that has binary data.

@@ -11,7 +11,7 @@ use std::cell::{Cell, RefCell};
 const CHANGE_SLOTS: usize = 256;
 const ZERO: Timestamp = Timestamp { index: 0, counter: 0 };
 
-thread_local! {
+tx_local! {
     static NOW: Cell<Timestamp> = const { Cell::new(ZERO) };
     static IS_SHARED: Cell<bool> = const { Cell::new(false) };
     /// The last box transaction that was stamped, and its stamp.

@@ -20,7 +20,7 @@ mod place {
 const MEMBERS_MAX: u32 = 32;
 const RELAY_FOLLOWS: i32 = 1;
 
-thread_local! {
+tx_local! {
     /// The offset of the relay pointer in `struct replica`; None until it is verified.
     static RELAY: Cell<Option<usize>> = const { Cell::new(None) };
 }

@@ -60,7 +60,7 @@ struct Trigger {
 
 type Run = unsafe extern "C" fn(*const Trigger, usize) -> c_int;
 
-thread_local! {
+tx_local! {
     /// The position of `run` among a trigger's words, and the layout of statements, once both are verified.
     static LAYOUT: Cell<Option<(usize, StatementLayout)>> = const { Cell::new(None) };
     /// Triggers are never freed, because a fiber that has yielded in another trigger may still point to them.

@@ -20,7 +20,7 @@ const ENDED_BY_YIELD: u32 = 154;
 /// The transaction id of a fiber that has none.
 const NO_TRANSACTION: i64 = -1;
 
-thread_local! {
+tx_local! {
     static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
     /// The id of the last transaction started by `Transaction::begin`.
     static LAST_OWN_ID: Cell<i64> = const { Cell::new(-1) };

@@ -15,7 +15,7 @@ const WAL_IO: u32 = Host::WalIo as u32;
 /// A write that was rolled back because an earlier one failed on a full disk. The crate uses the code's older name.
 const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
 
-thread_local! {
+tx_local! {
     /// The instance name and data folder, appended to disk errors because those are also read on other machines.
     static LOCATION: RefCell<String> = const { RefCell::new(String::new()) };
 }

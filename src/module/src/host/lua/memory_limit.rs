@@ -17,7 +17,7 @@ struct Signals {
     changed: Event,
 }
 
-thread_local! {
+tx_local! {
     static SIGNALS: Cell<Option<&'static Signals>> = const { Cell::new(None) };
     static IS_INSPECTED: Cell<bool> = const { Cell::new(false) };
 }

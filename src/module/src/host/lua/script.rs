@@ -94,7 +94,7 @@ impl From<LuaError> for Error {
     }
 }
 
-thread_local! {
+tx_local! {
     /// Idle Lua threads. The Lua registry keeps them alive forever.
     static IDLE: RefCell<Vec<*mut lua_State>> = const { RefCell::new(Vec::new()) };
 }

@@ -36,7 +36,7 @@ unsafe extern "C-unwind" {
     fn lua_topointer(l: *mut lua_State, index: c_int) -> *const c_void;
 }
 
-thread_local! {
+tx_local! {
     /// The traceback, from the message handler until the protected call returns. No fiber switch happens in between.
     static CAPTURED: Cell<String> = const { Cell::new(String::new()) };
     /// The address of an error that is being raised again, and its first traceback.

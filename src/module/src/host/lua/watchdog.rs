@@ -81,7 +81,7 @@ static SIGNALLED: AtomicUsize = AtomicUsize::new(0);
 static MEMORY_BYTES: AtomicUsize = AtomicUsize::new(0);
 static BUSY_MAX_MS: AtomicU64 = AtomicU64::new(200);
 
-thread_local! {
+tx_local! {
     static IS_STARTED: Cell<bool> = const { Cell::new(false) };
     static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
     /// The program groups that are not closed, each with the root group that identifies its sandbox.

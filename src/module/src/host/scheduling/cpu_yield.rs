@@ -44,7 +44,7 @@ struct YieldTimer {
 // SAFETY: the timer is a process-wide id that any thread may use.
 unsafe impl Sync for YieldTimer {}
 
-thread_local! {
+tx_local! {
     static YIELD_TIMER: OnceCell<&'static YieldTimer> = const { OnceCell::new() };
 }
 

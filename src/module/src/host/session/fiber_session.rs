@@ -25,7 +25,7 @@ struct SessionGetter {
     thread: *mut lua_State,
 }
 
-thread_local! {
+tx_local! {
     static ID: Cell<Option<SessionGetter>> = const { Cell::new(None) };
     static USER: Cell<Option<SessionGetter>> = const { Cell::new(None) };
     static SOCKET: Cell<Option<SessionGetter>> = const { Cell::new(None) };
@@ -111,7 +111,7 @@ pub fn user_exists(user: u32) -> Result<bool> {
 }
 
 #[inline]
-fn call_getter(cache: &'static std::thread::LocalKey<Cell<Option<SessionGetter>>>, name: &CStr) -> Option<u64> {
+fn call_getter(cache: &crate::host::TxLocal<Cell<Option<SessionGetter>>>, name: &CStr) -> Option<u64> {
     let source = cache.get().or_else(|| find(name))?;
     cache.set(Some(source));
     // SAFETY: the function leaves one number on the stack of a thread that nothing else uses, and does not yield.

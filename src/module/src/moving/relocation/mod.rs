@@ -23,7 +23,7 @@ const CALL_TIMEOUT_MS: u64 = 10_000;
 /// The pause before a failed step is retried, unless the catalog changes first.
 const RETRY_MS: u64 = 100;
 
-thread_local! {
+tx_local! {
     static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -35,7 +35,7 @@ pub(super) struct RelocateRequest<'a> {
     pub content: RelocateAction<'a>,
 }
 
-thread_local! {
+tx_local! {
     static GATE: RefCell<StaleBatchFilter> = RefCell::default();
     static WRITE_LOCK: Result<Rc<FiberMutex>> = FiberMutex::new("other rows from another tier");
 }

@@ -32,7 +32,7 @@ const GATHER_MS: u64 = 10;
 const SEALED_MS: u64 = 200;
 const DOUBLINGS_MAX: u32 = 8;
 
-thread_local! {
+tx_local! {
     static REQUEST_NUMBER: Cell<u64> = const { Cell::new(0) };
     static PROGRESS: Cell<Option<(u64, u64, u64)>> = const { Cell::new(None) };
 }

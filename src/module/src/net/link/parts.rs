@@ -18,7 +18,7 @@ const IN_FLIGHT_MAX: usize = 4;
 /// master look dead.
 const OPERATION_BYTES_MAX: usize = 256 << 20;
 
-thread_local! {
+tx_local! {
     /// This process's random sender id, and its request count.
     static REQUESTS: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }

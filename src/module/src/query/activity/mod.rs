@@ -40,7 +40,7 @@ struct Entry {
     ended: Event,
 }
 
-thread_local! {
+tx_local! {
     static SESSIONS: RefCell<HashMap<i32, Rc<Entry>>> = RefCell::default();
     /// Starts at a random value, so that a restarted instance does not repeat its pids at once.
     static LAST_NUMBER: Cell<u64> = Cell::new(random::number().unsigned_abs() % PIDS_PER_INSTANCE);

@@ -31,7 +31,7 @@ const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED)
 /// The session of a connection. A running call has the only other reference to it.
 struct Prompt(Arc<ConsoleSession>);
 
-thread_local! {
+tx_local! {
     static PROMPTS: RefCell<HashMap<u64, Rc<Prompt>>> = RefCell::default();
 }
 

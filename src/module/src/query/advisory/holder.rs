@@ -70,7 +70,7 @@ pub struct Holder {
     renewed: Event,
 }
 
-thread_local! {
+tx_local! {
     static HOLDER: OnceCell<&'static Holder> = const { OnceCell::new() };
 }
 

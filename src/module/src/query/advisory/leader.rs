@@ -32,7 +32,7 @@ pub struct Leader {
     renewed: WorkSignal,
 }
 
-thread_local! {
+tx_local! {
     static LATEST: RefCell<Option<Rc<Leader>>> = const { RefCell::new(None) };
 }
 

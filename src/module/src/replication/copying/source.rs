@@ -54,7 +54,7 @@ struct CopyFile {
     size: u64,
 }
 
-thread_local! {
+tx_local! {
     static COPIES: OnceCell<&'static JoinSnapshots> = const { OnceCell::new() };
 }
 

@@ -69,7 +69,7 @@ struct Lineage {
     due: WorkSignal,
 }
 
-thread_local! {
+tx_local! {
     static LINEAGE: OnceCell<&'static Lineage> = const { OnceCell::new() };
 }
 

@@ -29,7 +29,7 @@ const FINISH_MS: u64 = 60_000;
 const FINISH_PAUSE_MS: u64 = 200;
 const ABANDONED_AFTER_ENTRIES: u64 = 1_000;
 
-thread_local! {
+tx_local! {
     static IS_FINISHING_ABANDONED: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -14,7 +14,7 @@ use transactions::protocol::{Request, Response, TransactionInfo};
 const STATEMENTS_MAX: usize = 1_000;
 const STATEMENTS_PER_YIELD: usize = 32;
 
-thread_local! {
+tx_local! {
     static LAST: Cell<u64> = const { Cell::new(0) };
     static REGISTERED: RefCell<BTreeMap<TransactionId, Weak<Transaction>>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -35,8 +35,7 @@ pub(super) fn register(transaction: &Rc<Transaction>) {
 }
 
 pub(super) fn unregister(id: TransactionId) {
-    // The registry is gone when the thread exits.
-    _ = REGISTERED.try_with(|all| all.borrow_mut().remove(&id));
+    REGISTERED.with_borrow_mut(|all| all.remove(&id));
 }
 
 pub(super) fn find(id: TransactionId) -> Option<Rc<Transaction>> {

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use transactions::participant::{TableIntents, lost_error};
 use transactions::steps::participant::{SLICE_BYTES, intents_of, is_small};
 
-thread_local! {
+tx_local! {
     static TASK_OBSERVER: Cell<TaskObserver> = const { Cell::new(|_| ()) };
 }
 

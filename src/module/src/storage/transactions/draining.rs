@@ -26,7 +26,7 @@ const ROUND_MS: u64 = 100;
 /// Lists the cluster's waits for advisory locks, between transactions.
 pub type AdvisoryWaits = fn() -> Result<Vec<Wait>>;
 
-thread_local! {
+tx_local! {
     static ADVISORY_WAITS: Cell<AdvisoryWaits> = const { Cell::new(|| Ok(Vec::new())) };
 }
 

@@ -62,7 +62,7 @@ struct Registry {
     coverage: HashMap<Option<TableId>, usize>,
 }
 
-thread_local! {
+tx_local! {
     static REGISTRY: RefCell<Registry> = RefCell::default();
 }
 
@@ -185,9 +185,7 @@ impl Drop for Attachment {
     fn drop(&mut self) {
         let snapshot = &self.0;
         snapshot.attachments.update(|count| count - 1);
-        // The registry is gone when the thread exits.
-        _ = REGISTRY.try_with(|registry| {
-            let mut registry = registry.borrow_mut();
+        REGISTRY.with_borrow_mut(|registry| {
             let at = registry.attached.iter().position(|other| other.number == snapshot.number);
             if let (0, Some(at)) = (snapshot.attachments.get(), at) {
                 registry.attached.swap_remove(at);

@@ -59,7 +59,7 @@ impl Waits {
     }
 }
 
-thread_local! {
+tx_local! {
     /// The lock that made the last write outside a transaction fail.
     static LAST_BLOCKER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// The rows of vinyl tables that writes outside transactions are changing, with those writes.

@@ -21,7 +21,7 @@ const TIMEOUT_MAX_MS: f64 = 1e11;
 /// Handles a request to a coordinator, or gives any other request back.
 pub type CoordinatorHandler = fn(Request) -> Result<Result<Response>, Box<Request>>;
 
-thread_local! {
+tx_local! {
     static COORDINATOR: Cell<CoordinatorHandler> = const { Cell::new(|request| Err(Box::new(request))) };
 }
 

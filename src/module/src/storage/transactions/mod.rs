@@ -61,7 +61,7 @@ pub struct Transactions {
     maintenance: WorkSignal,
 }
 
-thread_local! {
+tx_local! {
     static TRANSACTIONS: OnceCell<&'static Transactions> = const { OnceCell::new() };
 }
 

@@ -20,7 +20,7 @@ const FULL_ROUND_MS: u64 = 250;
 /// The list of transactions in doubt travels with every report to the Raft leader.
 const IN_DOUBT_LISTED_MAX: usize = 100;
 
-thread_local! {
+tx_local! {
     static IS_RESTORED: Cell<bool> = const { Cell::new(true) };
     static IS_IDLE: Cell<bool> = const { Cell::new(true) };
     static NEXT_FULL_ROUND: Cell<Deadline> = Cell::new(Deadline::after_ms(0));

@@ -306,7 +306,12 @@ pub fn unexpected_response() -> Error {
 
 /// Encodes a message without the names of its fields. All instances of a cluster with transactions have the same ones.
 pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>> {
-    rmp_serde::to_vec(message).map_err(|error| Error::internal(format!("a message cannot be encoded: {error}")))
+    /// Most messages fit. An empty buffer would grow five times for them.
+    const USUAL_BYTES: usize = 256;
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    rmp_serde::encode::write(&mut bytes, message)
+        .map_err(|error| Error::internal(format!("a message cannot be encoded: {error}")))?;
+    Ok(bytes)
 }
 
 /// Errors: `Argument` when the bytes are something else.

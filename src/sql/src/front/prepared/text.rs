@@ -129,7 +129,7 @@ fn token_at(text: &str, at: usize) -> Token {
     let end_of =
         |from: usize, belongs: fn(u8) -> bool| from + bytes[from..].iter().take_while(|byte| belongs(**byte)).count();
     let previous = at.checked_sub(1).map_or(b' ', |previous| bytes[previous]);
-    let follows_operator = b"+-*/<>=~!@#%^&|`?".contains(&previous);
+    let follows_operator = || b"+-*/<>=~!@#%^&|`?".contains(&previous);
     match &bytes[at..] {
         [b'\'', ..] if is_word_byte(previous) || previous == b'&' => Token::Unknown,
         [b'\'', ..] => string_at(text, at),
@@ -138,11 +138,11 @@ fn token_at(text: &str, at: usize) -> Token {
         }
         [b'-', b'-', ..] => {
             let end = end_of(at, |byte| byte != b'\n');
-            let is_plain = !follows_operator && !text[at..end].trim_end_matches('\r').contains('\r');
+            let is_plain = !follows_operator() && !text[at..end].trim_end_matches('\r').contains('\r');
             if is_plain { Token::Comment(end) } else { Token::Unknown }
         }
         [b'/', b'*', ..] => match text[at + 2..].find("*/") {
-            Some(length) if !follows_operator && !text[at + 2..at + length + 3].contains("/*") => {
+            Some(length) if !follows_operator() && !text[at + 2..at + length + 3].contains("/*") => {
                 Token::Comment(at + length + 4)
             }
             _ => Token::Unknown,

@@ -2,6 +2,7 @@
 //!
 //! The conversion is exact: `1.5` is a decimal, a double parameter stays a double, and a timestamp keeps its type.
 
+use crate::syntax::call::{CAST_TO_MARKED, builtin_call};
 use model::{ColumnType, Decimal, Result, Value, text};
 use sqlparser::ast::{
     self, Array, CastKind, DataType, ExactNumberInfo, Expr, TimezoneInfo, TypedString, UnaryOperator, ValueWithSpan,
@@ -100,6 +101,26 @@ pub fn cast_operand(value: &Value) -> Expr {
     match value {
         Value::Array(items) => expression(&Value::Text(model::array::to_text(items, false))),
         other => expression(other),
+    }
+}
+
+/// Replaces a CAST of a string to an array if it would return an array of plain strings.
+pub fn keep_element_type(cast: &mut Expr) {
+    let Expr::Cast { expr: value, data_type, .. } = &*cast else { return };
+    if let Ok(ty) = crate::syntax::types::column_type(data_type)
+        && matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
+    {
+        *cast = builtin_call(CAST_TO_MARKED, vec![Expr::clone(value), expression(&Value::Text(ty.to_string()))]);
+    }
+}
+
+/// Applies `keep_element_type` to the named items of a query's select list.
+pub fn keep_element_types(query: &mut ast::Query) {
+    let ast::SetExpr::Select(select) = &mut *query.body else { return };
+    for item in &mut select.projection {
+        if let ast::SelectItem::ExprWithAlias { expr, .. } = item {
+            keep_element_type(expr);
+        }
     }
 }
 

@@ -4,13 +4,11 @@
 
 use crate::front::params::substitute;
 use crate::front::parse::template::parse_query_template;
-use crate::syntax::call::{CAST_TO_MARKED, builtin_call};
 use crate::syntax::literal::{self, double_text};
 use crate::syntax::parts::quoted_text;
-use crate::syntax::types::column_type;
 use model::msgpack::Reader;
-use model::{Code, ColumnType, Error, Result, Value};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use model::{Code, Error, Result, Value};
+use sqlparser::ast::Query;
 
 /// The maximum size of all literals of a statement together.
 const BYTES_MAX: usize = 32 << 20;
@@ -65,22 +63,8 @@ impl<'b> RowArrays<'b> {
         let mut query =
             parse_query_template(&format!("SELECT {} FROM (SELECT {}) AS v", casts.join(", "), arrays.join(", ")))?;
         substitute(&mut query, &literals);
-        if let SetExpr::Select(select) = &mut *query.body {
-            select.projection.iter_mut().for_each(keep_element_type);
-        }
+        literal::keep_element_types(&mut query);
         Ok(query)
-    }
-}
-
-/// Replaces a CAST that would return an array of plain strings.
-fn keep_element_type(item: &mut SelectItem) {
-    let SelectItem::ExprWithAlias { expr, .. } = item else { return };
-    let Expr::Cast { expr: value, data_type, .. } = &*expr else { return };
-    if let Ok(ty) = column_type(data_type)
-        && matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
-    {
-        *expr =
-            builtin_call(CAST_TO_MARKED, vec![Expr::clone(value), literal::expression(&Value::Text(ty.to_string()))]);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs locking clauses on a worker thread: in a query, in its subqueries, and those that a transaction implies.
 
 use super::recheck::{literal_table, replace_table};
-use super::{Execution, Executor};
+use super::{Execution, Executor, TypedRows};
 use crate::cluster::{LockRequest, Schema};
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
@@ -13,7 +13,6 @@ use crate::front::parse::Parsed;
 use crate::front::parse::shadowing;
 use crate::front::routine::typed::walk_whole_statement;
 use crate::front::statement::{Delete, Part, Statement, Update};
-use crate::result::{RowSet, StatementResult};
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::{Code, Error, LockMode, LockWait, Result, Value, text};
@@ -70,13 +69,13 @@ impl Execution<'_> {
                 let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
                     return Err(Error::internal("a subquery is not a query"));
                 };
-                let rows = self.run_locking_query(&inner).await.map_err(|error| match error.code {
+                let (rows, types) = self.run_locking_query(&inner).await.map_err(|error| match error.code {
                     Code::NoSuchColumn | Code::NoSuchTable if error.hint.is_none() => {
                         error.with_hint("a subquery with a locking clause cannot refer to the outer query")
                     }
                     _ => error,
                 })?;
-                walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(query, &rows)?)?;
+                walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(query, &rows, &types)?)?;
             }
             if let Statement::Query(query) = &mut statement {
                 query.locks = own;
@@ -86,7 +85,7 @@ impl Execution<'_> {
     }
 
     /// Runs a query that has locking clauses, and none in its subqueries.
-    pub(super) async fn run_locking_query(&self, query: &Query) -> Result<RowSet> {
+    pub(super) async fn run_locking_query(&self, query: &Query) -> Result<TypedRows> {
         let rewritten = self.locking_query(query)?;
         if rewritten.needs_recheck {
             let statement = Statement::Query(Box::new(query.clone()));
@@ -103,7 +102,7 @@ impl Execution<'_> {
         self.drive_locking(&rewritten, OnChange::RunAgain).await
     }
 
-    async fn drive_locking(&self, query: &LockingQuery, on_change: OnChange) -> Result<RowSet> {
+    async fn drive_locking(&self, query: &LockingQuery, on_change: OnChange) -> Result<TypedRows> {
         let (limit, offset) =
             (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
         let (mut locking, mut step) =
@@ -111,11 +110,14 @@ impl Execution<'_> {
         if on_change != OnChange::RunAgain {
             locking.use_rechecks();
         }
+        let mut types = Vec::new();
         loop {
             step = match step {
                 Step::Query(limit) => {
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
-                    locking.on_rows(self.rows_of(&query.with_limit(limit)).await?)?
+                    let (set, found) = self.rows_of(&query.with_limit(limit)).await?;
+                    types = found;
+                    locking.on_rows(set)?
                 }
                 Step::Recheck(_) if on_change == OnChange::Fail => {
                     return Err(Error::new(Code::Conflict, "a row changed before it was locked"));
@@ -125,19 +127,19 @@ impl Execution<'_> {
                     for (target, rows) in query.targets.iter().zip(&rows) {
                         replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;
                     }
-                    locking.on_rechecked(&self.rows_of(&recheck).await?)?
+                    locking.on_rechecked(&self.rows_of(&recheck).await?.0)?
                 }
                 Step::Lock(request) => locking.on_locks(self.cluster.lock_rows(request, self.deadline).await?)?,
-                Step::Done(set) => return Ok(set),
+                Step::Done(set) => {
+                    types.truncate(set.columns.len());
+                    return Ok((set, types));
+                }
             };
         }
     }
 
-    async fn rows_of(&self, query: &Query) -> Result<RowSet> {
-        match self.execute_query(self.bind_query(query).await?).await? {
-            StatementResult::Rows(set) => Ok(set),
-            _ => Err(Error::internal("a query returned no rows")),
-        }
+    async fn rows_of(&self, query: &Query) -> Result<TypedRows> {
+        self.collect_rows(self.bind_query(query).await?).await
     }
 
     async fn row_count(&self, expr: Option<&Expr>) -> Result<Option<usize>> {

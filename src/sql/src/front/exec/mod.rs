@@ -38,7 +38,7 @@ use crate::front::statement::{Insert, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::{RowSet, RowSink, StatementResult};
 use crate::stop::StopFlag;
-use model::{Code, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
+use model::{Code, ColumnType, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
 use postgres::excerpt::locate_name;
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -273,6 +273,9 @@ pub fn may_be_stale_catalog(code: Code) -> bool {
     )
 }
 
+/// The rows of a query, and its `RowStream::stored_types`, which are more exact than the types that clients see.
+type TypedRows = (RowSet, Vec<Option<ColumnType>>);
+
 /// The state of one statement's execution.
 pub(super) struct Execution<'a> {
     pub(super) executor: &'a Executor,
@@ -304,7 +307,7 @@ impl Execution<'_> {
         let statement = resolved.as_ref().unwrap_or(statement);
         match statement {
             Statement::Query(query) if !query.locks.is_empty() => {
-                self.run_locking_query(query).await.map(StatementResult::Rows)
+                self.run_locking_query(query).await.map(|(set, _)| StatementResult::Rows(set))
             }
             Statement::Query(query) => {
                 self.lock_fixed_keys(query).await?;
@@ -399,6 +402,10 @@ impl Execution<'_> {
     }
 
     pub(super) async fn execute_query(&self, query: Box<Query>) -> Result<StatementResult> {
+        self.collect_rows(query).await.map(|(set, _)| StatementResult::Rows(set))
+    }
+
+    async fn collect_rows(&self, query: Box<Query>) -> Result<TypedRows> {
         let limits = &self.executor.limits;
         let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         let (mut rows, mut count) = (Vec::new(), 0);
@@ -415,7 +422,7 @@ impl Execution<'_> {
                 return too_large(format!("{} bytes", limits.result_bytes_max));
             }
         }
-        Ok(StatementResult::Rows(RowSet { columns: stream.columns().iter().cloned().collect(), rows, count }))
+        Ok((RowSet { columns: stream.columns().iter().cloned().collect(), rows, count }, stream.stored_types()))
     }
 
     /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its

@@ -3,11 +3,12 @@
 use crate::front::parse::template::parse_query_template;
 use crate::result::{ResultType, RowSet};
 use crate::syntax::parts::quoted;
+use crate::syntax::types::data_type_of;
 use crate::syntax::{fold_case, literal};
 use generics::walk::RewritingVisitor;
 use model::msgpack::Reader;
-use model::{Error, Result, Value};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr, TableFactor, With};
+use model::{ColumnType, Error, Result, Value};
+use sqlparser::ast::{CastKind, Expr, Query, SelectItem, SetExpr, TableFactor, With};
 use std::collections::BTreeSet;
 
 /// Finds the first query with a locking clause, and the names of the WITH queries that it might see.
@@ -55,17 +56,25 @@ pub(in crate::front) struct ReplaceWithRows<'s> {
     set: &'s RowSet,
     rows: Vec<Vec<Expr>>,
     nulls: Vec<Expr>,
+    /// For each column whose literals are strings that stand for another type, that type.
+    casts: Vec<Option<ColumnType>>,
 }
 
 impl<'s> ReplaceWithRows<'s> {
-    pub fn new(query: Query, set: &'s RowSet) -> Result<Self> {
-        let nulls = set.columns.iter().map(|column| typed_null(column.ty)).collect::<Result<Vec<_>>>()?;
+    /// `types` has the stored type of each column.
+    pub fn new(query: Query, set: &'s RowSet, types: &[Option<ColumnType>]) -> Result<Self> {
+        let (mut nulls, mut casts) = (Vec::new(), Vec::new());
+        for (column, stored) in set.columns.iter().zip(types) {
+            let cast = stored.filter(|ty| needs_cast(*ty) && column.ty != ResultType::Array(None));
+            nulls.push(typed_null(if cast.is_some() { ResultType::Text } else { column.ty }, *stored)?);
+            casts.push(cast);
+        }
         let mut reader = Reader::new(&set.rows);
         let row = |_| {
             reader.array_len()?;
             nulls.iter().map(|null| Ok(typed(&reader.value()?, null))).collect()
         };
-        Ok(Self { query: Some(query), set, rows: (0..set.count).map(row).collect::<Result<_>>()?, nulls })
+        Ok(Self { query: Some(query), set, rows: (0..set.count).map(row).collect::<Result<_>>()?, nulls, casts })
     }
 
     fn take_if_same(&mut self, query: &Query) -> bool {
@@ -73,8 +82,23 @@ impl<'s> ReplaceWithRows<'s> {
     }
 }
 
-fn typed_null(ty: ResultType) -> Result<Expr> {
+/// Whether the type of a result column is too vague for these values, or a plain CAST to it loses their type.
+fn needs_cast(ty: ColumnType) -> bool {
+    matches!(ty, ColumnType::Char { .. } | ColumnType::Jsonb)
+        || matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
+}
+
+fn cast_to(value: Expr, ty: Option<ColumnType>) -> Result<Expr> {
+    let Some(ty) = ty else { return Ok(value) };
+    let (expr, data_type) = (Box::new(value), data_type_of(ty)?);
+    let mut cast = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+    literal::keep_element_type(&mut cast);
+    Ok(cast)
+}
+
+fn typed_null(ty: ResultType, stored: Option<ColumnType>) -> Result<Expr> {
     let name: &str = match ty {
+        ResultType::Decimal => &stored.map_or_else(|| ty.name().to_owned(), |stored| stored.to_string()),
         ResultType::Array(Some(ty)) => &ty.to_string(),
         ResultType::Enum(ty) => &ty.to_string(),
         ResultType::Array(None) => return Ok(literal::expression(&Value::Null)),
@@ -107,12 +131,13 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         match expr {
             _ if self.nulls.len() != 1 => {}
             Expr::Subquery(query) if self.rows.len() <= 1 && self.take_if_same(query) => {
-                *expr = self.rows.first().unwrap_or(&self.nulls)[0].clone();
+                *expr = cast_to(self.rows.first().unwrap_or(&self.nulls)[0].clone(), self.casts[0])?;
             }
             Expr::InSubquery { expr: left, subquery, negated }
                 if !self.rows.is_empty() && self.take_if_same(subquery) =>
             {
-                *expr = Expr::InList { expr: left.clone(), list: self.rows.concat(), negated: *negated };
+                let list = self.rows.concat().into_iter().map(|value| cast_to(value, self.casts[0]));
+                *expr = Expr::InList { expr: left.clone(), list: list.collect::<Result<_>>()?, negated: *negated };
             }
             _ => {}
         }
@@ -128,9 +153,11 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         *query = *parse_query_template(&format!("SELECT 1 FROM (VALUES (1)) AS v ({}) {condition}", names.join(", ")))?;
         let unexpected = || Error::internal("generated SQL has an unexpected structure");
         let SetExpr::Select(select) = &mut *query.body else { return Err(unexpected()) };
-        let columns = names.iter().map(|name| Expr::Identifier(quoted(name))).zip(self.set.columns.iter());
-        select.projection =
-            columns.map(|(expr, column)| SelectItem::ExprWithAlias { expr, alias: quoted(&column.name) }).collect();
+        select.projection.clear();
+        for ((name, ty), column) in names.iter().zip(&self.casts).zip(self.set.columns.iter()) {
+            let expr = cast_to(Expr::Identifier(quoted(name)), *ty)?;
+            select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&column.name) });
+        }
         let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) else {
             return Err(unexpected());
         };

@@ -28,6 +28,7 @@ pub(super) fn relation<'r>(
     );
     let mut query = parse_query_template(&text)?;
     let outer = only_from(&mut query.body)?;
+    literal::keep_element_types(subquery(outer)?);
     let inner = only_from(&mut subquery(outer)?.body)?;
     let SetExpr::Values(values) = &mut *subquery(inner)?.body else { return Err(bad_template()) };
     let pattern = values.rows.pop().ok_or_else(bad_template)?;
@@ -79,9 +80,9 @@ fn sql_type(ty: ColumnType) -> String {
         T::Double => "DOUBLE PRECISION".into(),
         T::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
         T::Char { length } => format!("CHAR({length})"),
-        T::Varchar { .. } | T::Text | T::Json | T::Uuid => "VARCHAR".into(),
+        T::Varchar { .. } | T::Text => "VARCHAR".into(),
         T::Jsonb => "JSONB".into(),
-        T::Interval | T::Inet | T::Enum(_) | T::Array(_) => ty.to_string(),
+        T::Json | T::Uuid | T::Interval | T::Inet | T::Enum(_) | T::Array(_) => ty.to_string(),
         T::Varbinary => "BYTEA".into(),
         T::Date => "DATE".into(),
         T::Time => "TIME".into(),

@@ -33,6 +33,19 @@ def after_wait(db, connect, change, statement):
     return outcome()
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "DELETE FROM t WHERE t IS NOT NULL",
+        "DELETE FROM t AS x WHERE (x.*) IS NOT NULL",
+        "DELETE FROM t WHERE EXISTS (SELECT 1 FROM (SELECT t.*) AS x (a, b) WHERE b > 0)",
+        "MERGE INTO t USING (SELECT 1) AS s ON true WHEN MATCHED AND t IS NOT NULL THEN DELETE",
+    ],
+)
+def test_a_condition_on_a_whole_row_is_rechecked(db, keys, connect, statement):
+    assert after_wait(db, connect, "UPDATE t SET v = NULL", statement) == 0
+
+
 def test_rows_that_were_picked_at_random_stay_picked(db, keys, connect):
     db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
     update = "UPDATE t SET v = v + 10 WHERE id IN (SELECT id FROM t ORDER BY random() LIMIT 5) RETURNING v"

@@ -24,8 +24,8 @@ use crud::change::ChangeColumns;
 use generics::walk;
 use model::{Error, Result, Table, Value};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr,
-    TableAlias, TableFactor, TableWithJoins, With,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
+    SetExpr, TableAlias, TableFactor, TableWithJoins, With,
 };
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -281,10 +281,22 @@ pub(super) fn computed_defaults(table: &Table, assignments: &[Assignment], set: 
 /// then an extra value is compared, which is harmless.
 pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Expr>) -> Vec<usize> {
     struct Names<'t>(&'t Table, BTreeSet<usize>);
+    impl Names<'_> {
+        fn add_all(&mut self) {
+            self.1.extend(self.0.visible_positions().filter(|column| !self.0.primary_key.contains(column)));
+        }
+    }
     impl walk::ReadingVisitor for Names<'_> {
+        fn enter_select(&mut self, select: &Select) -> Result<()> {
+            if select.projection.iter().any(|item| matches!(item, SelectItem::QualifiedWildcard(..))) {
+                self.add_all();
+            }
+            Ok(())
+        }
+
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             if may_take_row(expr, self.0) {
-                self.1.extend(self.0.visible_positions().filter(|column| !self.0.primary_key.contains(column)));
+                self.add_all();
             }
             let name = match expr {
                 Expr::Identifier(ident) => Some(ident),
@@ -304,15 +316,25 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
     names.1.into_iter().collect()
 }
 
-/// Whether an expression converts a whole row to JSON, which may be one of this table.
+/// Whether an expression may be a whole row of this table. The parser limits the depth of parentheses.
+fn may_be_row(expr: &Expr, table: &Table) -> bool {
+    match expr {
+        Expr::Nested(inner) => may_be_row(inner, table),
+        Expr::Identifier(name) => table.column_position(&fold_case(name).text).is_none(),
+        other => matches!(other, Expr::QualifiedWildcard(..)),
+    }
+}
+
+/// Whether an expression tests a whole row for NULL or converts it to JSON. It may be a row of this table.
 fn may_take_row(expr: &Expr, table: &Table) -> bool {
+    if let Expr::IsNull(operand) | Expr::IsNotNull(operand) = expr {
+        return may_be_row(operand, table);
+    }
     let Expr::Function(function) = expr else { return false };
     let FunctionArguments::List(list) = &function.args else { return false };
     let is_row = |arg: &FunctionArg| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)) => true,
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) => {
-            table.column_position(&fold_case(name).text).is_none()
-        }
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => may_be_row(value, table),
         _ => false,
     };
     let name = function.name.0.last().and_then(ObjectNamePart::as_ident);

@@ -7,6 +7,7 @@ use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
 use crate::engine::resolve::select::strip_parentheses;
+use crate::engine::resolve::whole_rows::columns_of_row;
 use crate::engine::rewrite::{call, text};
 use crate::functions;
 use crate::syntax::PUBLIC_SCHEMA;
@@ -99,7 +100,8 @@ impl Resolver<'_> {
     fn row(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if let Some(relation) = self.levels[at].relation(name)? {
-                let mut columns: Vec<Expr> = relation.columns.iter().map(|column| column.expr.clone()).collect();
+                let mut columns: Vec<Expr> =
+                    columns_of_row(relation).iter().map(|(column, _)| column.expr.clone()).collect();
                 let row = match columns.len() {
                     1 => Expr::Nested(Box::new(columns.remove(0))),
                     _ => Expr::Tuple(columns),

@@ -7,6 +7,7 @@ use crate::engine::resolve::exprs::no_such_table_in_from;
 use crate::engine::resolve::scope::{Column, Relation};
 use crate::engine::rewrite::{call, text};
 use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
+use model::table::is_hidden_name;
 use model::{Code, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{CaseWhen, CastKind, DataType, Expr};
@@ -46,8 +47,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Returns the text of a row's object, and a column that no row has NULL in, if one is known.
-fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
+/// Returns the columns that make up a whole row, and for each whether it is known to be NOT NULL.
+pub(super) fn columns_of_row(relation: &Relation) -> Vec<(&Column, bool)> {
     // The query of an UPDATE also has the hidden columns of its table.
     let stored: Vec<&model::Column> = match &relation.table {
         Some(table) => {
@@ -55,13 +56,20 @@ fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
         }
         None => Vec::new(),
     };
+    // In a recheck, in RETURNING and in DO UPDATE, a subquery stands for that table.
+    let is_added = |at: usize, name: &str| is_hidden_name(name) || at == 0 && name == ROW_NUMBER_COLUMN;
+    let columns = relation.columns.iter().enumerate().filter_map(|(at, column)| match stored.get(at) {
+        Some(stored) => (!stored.hidden).then_some((column, !stored.nullable)),
+        None => (!is_added(at, &column.name)).then_some((column, false)),
+    });
+    columns.collect()
+}
+
+/// Returns the text of a row's object, and a column that no row has NULL in, if one is known.
+fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
     let (mut pieces, mut required) = (Vec::new(), None);
-    for (at, Column { name, expr }) in relation.columns.iter().enumerate() {
-        // In a recheck, a subquery stands for that table.
-        if stored.get(at).map_or_else(|| model::table::is_hidden_name(name), |column| column.hidden) {
-            continue;
-        }
-        if required.is_none() && stored.get(at).is_some_and(|column| !column.nullable) {
+    for (Column { name, expr }, is_required) in columns_of_row(relation) {
+        if required.is_none() && is_required {
             required = Some(expr.clone());
         }
         let mut key = String::from(if pieces.is_empty() { "{" } else { "," });

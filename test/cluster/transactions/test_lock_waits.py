@@ -78,6 +78,20 @@ def test_a_row_without_a_primary_key_is_followed_to_its_new_sharding_key(
     assert sorted(outcome()) == [[3, 3], [100, 1]]
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT v FROM t WHERE id IN ({}) FOR UPDATE",
+        "UPDATE t SET v = v FROM ({}) AS picked WHERE id = n RETURNING v",
+        "WITH picked AS ({}) DELETE FROM t WHERE id IN (SELECT n FROM picked) RETURNING v",
+    ],
+)
+def test_keys_that_were_picked_at_random_without_a_table_stay_picked(db, keys, connect, statement):
+    db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
+    picked = "SELECT n FROM generate_series(-99, -1) AS n ORDER BY random() LIMIT 5"
+    assert after_wait(db, connect, "UPDATE t SET v = 1", statement.format(picked)) == [[1]] * 5
+
+
 def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
     samples = {
         "UNSIGNED": "7",

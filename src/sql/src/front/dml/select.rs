@@ -252,6 +252,10 @@ impl TargetRowsQuery {
         if tables.windows(2).any(|pair| chooses_by_other_rows || pair[0] != pair[1]) {
             return Ok(true);
         }
+        if chooses_by_other_rows && let SetExpr::Select(select) = &*self.query.body {
+            let choice = parts::select(Vec::new(), select.from.clone(), self.selection.clone());
+            return engine.is_nondeterministic(&Query { with: self.query.with.clone(), ..choice });
+        }
         Ok(self.selection.is_some() && engine.is_nondeterministic(&condition)?)
     }
 

@@ -21,7 +21,7 @@ pub(in crate::front) struct LockingQuery {
     /// The query without locking clauses, LIMIT and OFFSET. Its last columns are those of the targets.
     pub query: Box<Query>,
     pub targets: Arc<[Target]>,
-    /// Whether it may wait, and reads other rows, which must stay as they were before the wait.
+    /// Whether it may wait, and reads other rows or picks at random. These must stay as they were before the wait.
     pub needs_recheck: bool,
     pub limit: Option<Expr>,
     pub offset: Option<Expr>,
@@ -48,7 +48,8 @@ impl LockingQuery {
         let (limit, offset) = take_limit(&mut query);
         // Both sides of a plain self-join see the newest rows.
         let needs_recheck = targets.iter().any(|target| target.wait == LockWait::Wait)
-            && table_references(&query)?.windows(2).any(|pair| usage.has_subquery || pair[0] != pair[1]);
+            && (table_references(&query)?.windows(2).any(|pair| usage.has_subquery || pair[0] != pair[1])
+                || usage.has_subquery && engine.is_nondeterministic(&query)?);
         let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("expected a SELECT")) };
         let mut added = Vec::new();
         for Target { table, qualifier, columns, .. } in &mut targets {

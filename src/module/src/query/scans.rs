@@ -22,7 +22,7 @@ use transactions::participant::Horizon;
 use transactions::participant::ReadScope;
 use transactions::protocol::Context;
 
-thread_local! {
+tx_local! {
     /// Cursors by number; None while one is being read.
     static CURSORS: RefCell<HashMap<u64, Option<ScanCursor>>> = RefCell::default();
     static LAST: Cell<u64> = const { Cell::new(0) };

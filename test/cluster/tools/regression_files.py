@@ -3,7 +3,7 @@
 python -m tools.regression_files FOLDER [NAME ...]     FOLDER is src/test/regress/sql of PostgreSQL 15's sources
 
 A statement that picodata refuses is undone in PostgreSQL, so that both keep the same tables and rows. After each write
-and each end of a transaction, all tables must have the same rows.
+and each end of a transaction, all tables must have the same rows. A table that stays different is reported once.
 """
 
 import argparse
@@ -58,6 +58,8 @@ class Comparison:
         self.theirs, self.ours = theirs, ours
         # Whether the open transaction is aborted only because picodata has refused a statement.
         self.is_after_refusal = False
+        # The rows in both databases that were last reported as different, by table.
+        self.reported = {}
 
     def on_both(self, statement):
         return self.theirs.run(statement), self.ours.run(statement)
@@ -115,7 +117,8 @@ class Comparison:
         if starts_with(f"{WRITE}|{END}|ROLLBACK|TRUNCATE", statement):
             for table in self.theirs.tables():
                 rows = self.on_both(f'SELECT * FROM "{table}"')
-                if rows[0] != rows[1]:
+                if rows[0] != rows[1] and self.reported.get(table) != rows:
+                    self.reported[table] = rows
                     return WRONG, (table, rows[0]), (table, rows[1])
         return SAME, expected, found
 

@@ -22,7 +22,7 @@ from tools.postgres_suites.specs import Spec
 from tools.postgres_suites.text import starts_with
 
 SAME, OTHER_VICTIM, DOCUMENTED, REFUSED, WRONG = VERDICTS = ("same", "other victim", "documented", "refused", "WRONG")
-# The differences that docs/transactions.md states: a spec, and a pattern of the permutations that show it.
+# The differences that the docs state: a spec, and a pattern of the permutations that show it.
 DIFFERENCES = {
     "a row whose primary key was changed counts as deleted": [("lock-committed-keyupdate", "s2b1")],
     "a locked row has its newest version in all parts of a query": [("eval-plan-qual", "partiallock")],
@@ -31,6 +31,8 @@ DIFFERENCES = {
         ("lock-update-delete", "s2_blocker3 s2c s2_unlock"),
     ],
     "inserting a key that was deleted after the snapshot is a conflict": [("partition-key-update-3", "s2beginrr")],
+    "DO UPDATE whose WHERE is false decides by the row in its snapshot": [("insert-conflict-do-update-3", "insert1")],
+    "RETURNING * has only the columns of the changed table": [("eval-plan-qual", "wx1 (upd|del)wcte ")],
 }
 
 

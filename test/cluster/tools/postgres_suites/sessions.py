@@ -32,6 +32,7 @@ LOG_TAIL_CHARACTERS = 4000
 
 _NAMES = {code: name for name, code in CODES.items()}
 _KINDS = SQLSTATES | {
+    "21000": "INVALID_STATEMENT",
     "22001": "VALUE_OUT_OF_RANGE",
     "22003": "VALUE_OUT_OF_RANGE",
     "2BP01": "IN_USE",

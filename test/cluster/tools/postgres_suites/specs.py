@@ -33,6 +33,7 @@ ADAPTATIONS = [
         rf"WHERE (SELECT id FROM {ADVISORY} WHERE id = \1 FOR SHARE)",
     ),
 ]
+_NO_TRIGGERS = Adaptation("no triggers that only print", r"^(CREATE|DROP) (FUNCTION|TRIGGER) .*")
 # For the specs whose setup has objects that only some permutations use.
 OF_ONE_SPEC = {
     "eval-plan-qual": [
@@ -44,12 +45,16 @@ OF_ONE_SPEC = {
             "CREATE TABLE jointest (id INT PRIMARY KEY, data INT); INSERT INTO jointest",
         ),
     ],
+    "merge-delete": [_NO_TRIGGERS],
+    "merge-match-recheck": [_NO_TRIGGERS],
+    "merge-update": [
+        Adaptation("a partitioned table is a plain one", r"^CREATE TABLE part\d .*|.* ATTACH PARTITION .*")
+    ],
     "multiple-row-versions": [Adaptation("10,000 rows instead of a million", r"\b(10|5)00000\b", r"\g<1>000")],
     "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],
 }
 # The features that picodata lacks. A permutation that uses one of these is left out.
 MISSING = {
-    "MERGE": r"\bMERGE INTO\b",
     "triggers": r"\bCREATE (CONSTRAINT )?TRIGGER\b",
     "partitions": r"\b(ATTACH|DETACH) PARTITION\b|\bpg_partition",
     "inheritance": r"\bINHERITS?\b|\b(FROM|UPDATE) p\b",
@@ -58,13 +63,12 @@ MISSING = {
     "LISTEN and NOTIFY": r"^(LISTEN|NOTIFY)\b",
     "PREPARE and PREPARE TRANSACTION": r"^PREPARE\b",
     "temporary tables and schemas": r"^CREATE (TEMP|TEMPORARY|SCHEMA)\b",
-    "GIN, GiST and expression indexes": r"\bUSING (gin|gist)\b|^CREATE (UNIQUE )?INDEX [^(]*\(\w+\(",
+    "GIN and GiST indexes": r"\bUSING (gin|gist)\b",
     "PL/pgSQL and functions that write": r"^CREATE (OR REPLACE )?FUNCTION\b|^DO\b|\b(noisy_oper|update_checking)\(",
     "system catalogs and columns": r"\b(pg_(?!advisory_(un)?lock\()\w+|ctid|xmin|tableoid)\b",
     "SET ROLE": r"^SET ROLE\b",
     "SET statement_timeout": r"^SET statement_timeout\b",
     "ALTER SEQUENCE": r"^ALTER SEQUENCE\b",
-    "writes in WITH": r"^WITH .*\bAS \( ?(INSERT|UPDATE|DELETE)\b",
     "rows as values": r"\bROW\(",
     "DEFERRABLE transactions": r"READ ONLY DEFERRABLE",
 }

@@ -182,7 +182,10 @@ pub fn result_type(field: &Field) -> ResultType {
         DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => {
             ResultType::Array(stored_type(field))
         }
-        _ => ResultType::Text,
+        _ => match stored_type(field) {
+            Some(padded @ ColumnType::Char { .. }) => padded.into(),
+            _ => ResultType::Text,
+        },
     }
 }
 

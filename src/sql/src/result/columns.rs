@@ -8,8 +8,9 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-/// The type of a result column. Unlike `ColumnType` it has no lengths or precisions, which the engine does not keep: a
-/// statement's result must not depend on its execution path. It also has the types that only expressions can have.
+/// The type of a result column. Unlike `ColumnType` it has no precisions and no length of a VARCHAR, which the engine
+/// does not keep: a statement's result must not depend on its execution path. It also has the types that only
+/// expressions can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResultType {
     Boolean,
@@ -21,6 +22,10 @@ pub enum ResultType {
     Double,
     Decimal,
     Text,
+    /// Its values are padded to the length. Clients of IPROTO know it as `text`.
+    Char {
+        length: u32,
+    },
     Varbinary,
     Uuid,
     Date,
@@ -48,7 +53,7 @@ impl ResultType {
             Self::Real => "real",
             Self::Double => "double",
             Self::Decimal => "decimal",
-            Self::Text | Self::Enum(_) => "text",
+            Self::Text | Self::Char { .. } | Self::Enum(_) => "text",
             Self::Varbinary => "varbinary",
             Self::Uuid => "uuid",
             Self::Date => "date",
@@ -84,7 +89,8 @@ impl From<ColumnType> for ResultType {
             ColumnType::Real => Self::Real,
             ColumnType::Double => Self::Double,
             ColumnType::Decimal { .. } => Self::Decimal,
-            ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Text => Self::Text,
+            ColumnType::Char { length } => Self::Char { length },
+            ColumnType::Varchar { .. } | ColumnType::Text => Self::Text,
             ColumnType::Varbinary => Self::Varbinary,
             ColumnType::Uuid => Self::Uuid,
             ColumnType::Date => Self::Date,

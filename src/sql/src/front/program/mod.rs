@@ -13,7 +13,7 @@ use crate::cluster::Schema;
 use crate::expression::reads_time_zone;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
-use crate::syntax::types::{column_type_among, time_rounding};
+use crate::syntax::types::{column_type_among, data_type_of, time_rounding};
 use model::program::{STEPS_MAX, Step};
 use model::{Code, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::{self, CastKind, Expr};
@@ -181,6 +181,20 @@ pub(super) fn immutable(expr: &Expr, to: Option<ColumnType>, scope: Scope<'_>) -
     Ok((steps, to))
 }
 
+/// Adds the CAST that an assignment of a REAL to a DECIMAL implies. Its value, a double, has more digits.
+pub(super) fn with_assignment_cast(expr: Expr, to: Option<ColumnType>, scope: Scope<'_>) -> Result<Expr> {
+    let is_real = |expr: &Expr| {
+        literal::constant(expr).is_none() && matches!(sql::compile(expr, None, scope), Ok((_, Some(ColumnType::Real))))
+    };
+    match to {
+        Some(to @ ColumnType::Decimal { .. }) if is_real(&expr) => {
+            let (expr, data_type) = (Box::new(Expr::Nested(Box::new(expr))), data_type_of(to)?);
+            Ok(Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None })
+        }
+        _ => Ok(expr),
+    }
+}
+
 /// Returns the operand, if the expression is a cast to this type.
 pub(super) fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
     match expr {
@@ -283,8 +297,18 @@ pub(super) fn check_casts(program: &Program) -> Result<()> {
 
 /// Compiles an expression over a procedure's variables; None when it must run as a query.
 pub(super) fn compile_over_variables(expr: &Expr, variables: &[ColumnType], form: Form) -> Option<Program> {
-    let (program, _) =
-        compile(expr, Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form }).ok()?;
+    compile_assigned_over_variables(expr, None, variables, form)
+}
+
+/// Like `compile_over_variables`, for a value that is assigned to the type `to`, if that is given.
+pub(super) fn compile_assigned_over_variables(
+    expr: &Expr,
+    to: Option<ColumnType>,
+    variables: &[ColumnType],
+    form: Form,
+) -> Option<Program> {
+    let scope = Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form };
+    let (program, _) = compile(&with_assignment_cast(expr.clone(), to, scope).ok()?, scope).ok()?;
     check_casts(&program).is_ok().then_some(program)
 }
 

@@ -8,7 +8,9 @@ use crate::front::expand::arguments::order_arguments;
 use crate::front::expand::function;
 use crate::front::names::{NameResolver, Relation};
 use crate::front::parse::template::select_expression;
-use crate::front::program::{ExprContext, Form, Scope, TypeClass, check_casts, compile, condition, is_assignable};
+use crate::front::program::{
+    ExprContext, Form, Scope, TypeClass, check_casts, compile, condition, is_assignable, with_assignment_cast,
+};
 use crate::front::rights;
 use crate::front::routine::script::{
     Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable,
@@ -19,6 +21,7 @@ use crate::front::submission::is_task_insert;
 use crate::result::ResultColumns;
 use crate::syntax::jsonb::spell_as_json;
 use crate::syntax::nextval::nextval_of;
+use crate::syntax::parts::quoted;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, plain_select};
 use crud::Layout;
 use crud::wire::OpKind;
@@ -121,7 +124,7 @@ impl<'a> Compiler<'a> {
             let value = match &variable.initial {
                 Some(initial) => {
                     self.expression_rights(initial)?;
-                    self.program(initial, None, frame)?
+                    self.assigned(initial, Some(variable.ty), None, frame)?
                 }
                 None => constant(Value::Null),
             };
@@ -152,7 +155,7 @@ impl<'a> Compiler<'a> {
                 body::Step::Statement { statement, into } => self.statement(statement, into.as_ref(), frame)?,
                 body::Step::Assign { to, value } => {
                     self.expression_rights(value)?;
-                    let value = self.program(value, None, frame)?;
+                    let value = self.assigned(value, Some(frame.types[*to]), None, frame)?;
                     self.push(Step::Assign { to: frame.offset + to, value })?;
                 }
                 body::Step::If { branches, otherwise } => {
@@ -194,7 +197,22 @@ impl<'a> Compiler<'a> {
     }
 
     fn program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<Program> {
-        self.typed_program(expr, row, frame).map(|(program, _)| program)
+        self.assigned(expr, None, row, frame)
+    }
+
+    /// Compiles a value that is assigned to the type `to`, if that is given.
+    fn assigned(
+        &mut self,
+        expr: &Expr,
+        to: Option<ColumnType>,
+        row: Option<&Row>,
+        frame: &Frame<'_>,
+    ) -> Result<Program> {
+        let expr = self.expand_calls(expr, frame)?;
+        let types = self.types(frame);
+        let scope = scope(row, &types, self.schema);
+        let (program, _) = compile(&with_assignment_cast(expr, to, scope)?, scope)?;
+        Ok(self.relocate(program, frame))
     }
 
     fn typed_program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<(Program, TypeClass)> {
@@ -324,7 +342,7 @@ impl<'a> Compiler<'a> {
         let mut values = Vec::with_capacity(arguments.len());
         for (argument, parameter) in arguments.iter().zip(&routine.parameters) {
             values.push(match argument {
-                Some(expr) => self.program(expr, None, frame)?,
+                Some(expr) => self.assigned(expr, Some(parameter.ty), None, frame)?,
                 None => constant(parameter.default.clone().unwrap_or(Value::Null)),
             });
         }
@@ -438,7 +456,7 @@ impl<'a> Compiler<'a> {
                 return Err(not_on_keys(format!("column \"{}\" is GENERATED ALWAYS", name.text)));
             }
             let value = match value {
-                Some(value) => self.program(value, Some(row), frame)?,
+                Some(value) => self.assigned(value, Some(table.columns[column].ty), Some(row), frame)?,
                 None => self.default(table, column, frame)?,
             };
             assigned.push((column, value));
@@ -513,7 +531,7 @@ impl<'a> Compiler<'a> {
                     Some(_) if table.columns[at].is_always_generated() => {
                         return Err(not_on_keys(format!("column \"{}\" is GENERATED ALWAYS", table.columns[at].name)));
                     }
-                    Some(value) => self.program(value, None, frame)?,
+                    Some(value) => self.assigned(value, Some(table.columns[at].ty), None, frame)?,
                     None => self.default(&table, at, frame)?,
                 });
             }
@@ -549,13 +567,26 @@ impl<'a> Compiler<'a> {
             },
             _ => return Err(not_on_keys("a join is not a single-key statement")),
         };
+        let targets: Vec<ColumnType> = match &into {
+            RowDestination::Into { variables, .. } => variables.iter().map(|at| self.script.variables[*at]).collect(),
+            RowDestination::Returned(types) => types.clone(),
+            RowDestination::Discard => Vec::new(),
+        };
         let mut items = Vec::with_capacity(select.projection.len());
         for item in &select.projection {
             match (item, &row) {
                 (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }, row) => {
-                    items.push(self.program(expr, row.as_ref(), frame)?);
+                    items.push(self.assigned(expr, targets.get(items.len()).copied(), row.as_ref(), frame)?);
                 }
-                (SelectItem::Wildcard(_), Some(row)) => items.extend(row.columns.iter().map(|(_, at, _)| column(*at))),
+                (SelectItem::Wildcard(_), Some(row)) => {
+                    for (name, at, ty) in &row.columns {
+                        let to = targets.get(items.len()).copied();
+                        items.push(match ty {
+                            ColumnType::Real => self.assigned(&Expr::Identifier(quoted(name)), to, Some(row), frame)?,
+                            _ => column(*at),
+                        });
+                    }
+                }
                 _ => return Err(not_on_keys(format!("\"{item}\" is not supported in a script"))),
             }
         }

@@ -3,14 +3,16 @@
 //!
 //! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
 
+use crate::cluster::Schema;
+use crate::front::dml::SourceCasts;
 use crate::front::expand::function::cast;
 use crate::front::program::variable;
-use crate::front::statement::Statement;
 use crate::front::statement::traversal::walk_statement;
 pub(in crate::front) use crate::front::statement::traversal::walk_whole_statement;
-use crate::syntax::literal;
+use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
+use crate::syntax::{Name, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::{ColumnType, Result, Value, text};
+use model::{ColumnType, Result, Table, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 
 /// The statement with a CAST around each variable whose value would lose its type.
@@ -21,6 +23,71 @@ pub(in crate::front) fn with_types(statement: &Statement, types: &[ColumnType], 
     let mut computed = assigned.into_iter().filter(|value| variable(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
     Ok(statement)
+}
+
+/// Replaces each REAL variable that is assigned directly to a DECIMAL column with the text of its converted value.
+/// With a CAST instead, a statement on keys would need an executor.
+///
+/// Errors: `ValueOutOfRange`.
+pub(in crate::front) fn convert_reals(
+    statement: &mut Statement,
+    types: &[ColumnType],
+    values: &[Value],
+    schema: &dyn Schema,
+) -> Result<()> {
+    if !types.contains(&ColumnType::Real) {
+        return Ok(());
+    }
+    for (expr, to) in assigned_to_columns(statement, schema) {
+        if let Some((from, value)) = variable(expr).and_then(|at| types.get(at).zip(values.get(at)))
+            && matches!((*from, to), (ColumnType::Real, ColumnType::Decimal { .. }))
+        {
+            let mut converted = [value.clone()];
+            SourceCasts::new(&[Some(*from)], &[Some(to)]).apply(&mut converted)?;
+            if let [Value::Decimal(decimal)] = converted {
+                *expr = literal::expression(&Value::Text(decimal.to_string()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The expressions of VALUES and SET, each with the type of its column. Those of unknown columns are left out.
+fn assigned_to_columns<'s>(statement: &'s mut Statement, schema: &dyn Schema) -> Vec<(&'s mut Expr, ColumnType)> {
+    match statement {
+        Statement::Insert(insert) => {
+            let Some(table) = schema.table(&insert.table.text) else { return Vec::new() };
+            let targets: Vec<Option<ColumnType>> = match &insert.columns {
+                Some(names) => names.iter().map(|name| type_of(&table, name)).collect(),
+                None => table.visible_positions().map(|at| Some(table.columns[at].ty)).collect(),
+            };
+            let mut assigned = Vec::new();
+            if let InsertSource::Values(rows) = &mut insert.source {
+                let cells = rows.iter_mut().flat_map(|row| row.iter_mut().zip(&targets));
+                assigned.extend(cells.filter_map(|(value, ty)| value.as_mut().zip(*ty)));
+            }
+            if let OnConflict::Update { assignments, .. } = &mut insert.on_conflict {
+                assigned.extend(assigned_by_set(assignments, &table));
+            }
+            assigned
+        }
+        Statement::Update(update) => match schema.table(&update.table.text) {
+            Some(table) => assigned_by_set(&mut update.assignments, &table),
+            None => Vec::new(),
+        },
+        Statement::Compound(compound) => {
+            compound.parts.iter_mut().flat_map(|part| assigned_to_columns(&mut part.statement, schema)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn assigned_by_set<'s>(assignments: &'s mut [Assignment], table: &Table) -> Vec<(&'s mut Expr, ColumnType)> {
+    assignments.iter_mut().filter_map(|(name, value)| value.as_mut().zip(type_of(table, name))).collect()
+}
+
+fn type_of(table: &Table, column: &Name) -> Option<ColumnType> {
+    table.column_position(&column.text).map(|at| table.columns[at].ty)
 }
 
 /// The way in which an expression uses its operands.

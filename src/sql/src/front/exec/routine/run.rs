@@ -2,17 +2,17 @@
 
 use crate::cluster::{Cluster, ScriptInput};
 use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
-use crate::front::dml::restore_instants;
+use crate::front::dml::{SourceCasts, restore_instants};
 use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
 use crate::front::parse::template::select_expression;
-use crate::front::program::{Form, compile_over_variables};
-use crate::front::routine::typed::with_types;
+use crate::front::program::{Form, compile_assigned_over_variables};
+use crate::front::routine::typed::{convert_reals, with_types};
 use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, column_count_error, procedure};
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::as_task_insert;
-use crate::result::{ResultColumns, RowSet, StatementResult};
+use crate::result::{ResultColumns, ResultType, RowSet, StatementResult};
 use crate::syntax::literal;
 use crate::syntax::time_zone::defer_instant_literal;
 use futures::future::BoxFuture;
@@ -34,7 +34,7 @@ impl Execution<'_> {
         let mut arguments = Vec::with_capacity(routine.parameters.len());
         for (argument, parameter) in order_arguments(&routine, &call.arguments)?.into_iter().zip(&routine.parameters) {
             let value = match argument {
-                Some(expr) => self.value(expr, self.params).await?,
+                Some(expr) => self.assigned(expr, self.params, Some(parameter.ty)).await?,
                 None => parameter.default.clone().unwrap_or(Value::Null),
             };
             arguments.push(coerce_argument(self.in_zone(value, parameter.ty)?, parameter)?);
@@ -139,6 +139,11 @@ impl Execution<'_> {
 
     /// The value of an expression without columns; `params` stand for its placeholders.
     pub(in crate::front::exec) async fn value(&self, expr: &Expr, params: &[Value]) -> Result<Value> {
+        self.assigned(expr, params, None).await
+    }
+
+    /// Like `value`, for one that is assigned to the type `to`, if that is given.
+    async fn assigned(&self, expr: &Expr, params: &[Value], to: Option<ColumnType>) -> Result<Value> {
         let mut expr = expr.clone();
         substitute(&mut expr, params);
         defer_instant_literal(&mut expr, self.time_zone());
@@ -147,7 +152,7 @@ impl Execution<'_> {
         }
         let query = select_expression(expr)?;
         let row = match self.execute_query(self.bind_query(&query).await?).await? {
-            StatementResult::Rows(set) if set.count == 1 => self.first_row(&set)?,
+            StatementResult::Rows(set) if set.count == 1 => self.first_row(&set, &[to])?,
             _ => Vec::new(),
         };
         only(row)
@@ -162,9 +167,22 @@ impl Execution<'_> {
         for_assignment(value, ty, self.time_zone())
     }
 
-    fn first_row(&self, set: &RowSet) -> Result<Vec<Value>> {
-        read_row(&mut Reader::new(&set.rows), set, self.time_zone())
+    /// `targets` are the types that the values are assigned to.
+    fn first_row(&self, set: &RowSet, targets: &[Option<ColumnType>]) -> Result<Vec<Value>> {
+        let mut row = read_row(&mut Reader::new(&set.rows), set, self.time_zone())?;
+        source_casts(set, targets).apply(&mut row)?;
+        Ok(row)
     }
+}
+
+/// The casts for the columns whose values do not show their types.
+fn source_casts(set: &RowSet, targets: &[Option<ColumnType>]) -> SourceCasts {
+    let sources = set.columns.iter().map(|column| match column.ty {
+        ResultType::Char { length } => Some(ColumnType::Char { length }),
+        ResultType::Real => Some(ColumnType::Real),
+        _ => None,
+    });
+    SourceCasts::new(&sources.collect::<Vec<_>>(), targets)
 }
 
 fn only(row: Vec<Value>) -> Result<Value> {
@@ -216,7 +234,7 @@ impl Interpreter<'_> {
     async fn begin(&mut self, body: &Body) -> Result<()> {
         for variable in &body.variables[self.values.len()..] {
             let value = match &variable.initial {
-                Some(initial) => self.value(initial).await?,
+                Some(initial) => self.assigned(initial, Some(variable.ty)).await?,
                 None => Value::Null,
             };
             self.values.push(self.coerce(value, variable.ty)?);
@@ -238,7 +256,12 @@ impl Interpreter<'_> {
     }
 
     fn typed(&self, statement: &Statement) -> Result<Statement> {
-        with_types(statement, &self.types, &self.values)
+        self.with_converted_reals(with_types(statement, &self.types, &self.values)?)
+    }
+
+    fn with_converted_reals(&self, mut statement: Statement) -> Result<Statement> {
+        convert_reals(&mut statement, &self.types, &self.values, &*self.cluster.schema())?;
+        Ok(statement)
     }
 
     /// Runs statements and submissions of tasks as one transaction; returns how many rows changed.
@@ -249,7 +272,7 @@ impl Interpreter<'_> {
             // columns.
             let typed = |statement: &Statement| match as_task_insert(statement, &*schema) {
                 Some(_) => self.typed(statement),
-                None => Ok(statement.clone()),
+                None => self.with_converted_reals(statement.clone()),
             };
             let statements = statements.iter().map(typed).collect::<Result<_>>()?;
             let transaction = Statement::Transaction { modes: TransactionModes::default(), statements };
@@ -257,13 +280,18 @@ impl Interpreter<'_> {
         })
     }
 
-    /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
+        self.assigned(expr, None)
+    }
+
+    /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine. `to` is the type that it
+    /// is assigned to.
+    fn assigned<'s>(&'s self, expr: &'s Expr, to: Option<ColumnType>) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
             // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
             // A program computes in UTC.
             let is_utc = self.execution.time_zone().is_utc();
-            let program = is_utc.then(|| compile_over_variables(expr, &self.types, Form::Sql)).flatten();
+            let program = is_utc.then(|| compile_assigned_over_variables(expr, to, &self.types, Form::Sql)).flatten();
             let program = program.filter(|it| !it.uses_jsonb() || self.execution.cluster.schema().supports_jsonb());
             match program.map(|program| program.evaluate(self)) {
                 // A query has higher limits.
@@ -274,7 +302,7 @@ impl Interpreter<'_> {
             // Run it as a statement, so that its privileges are checked.
             let query = self.typed(&Statement::Query(select_expression(expr.clone())?))?;
             match self.inner().execute_statement(&query).await? {
-                StatementResult::Rows(set) if set.count == 1 => only(self.execution.first_row(&set)?),
+                StatementResult::Rows(set) if set.count == 1 => only(self.execution.first_row(&set, &[to])?),
                 _ => only(Vec::new()),
             }
         })
@@ -296,7 +324,7 @@ impl Interpreter<'_> {
                 match step {
                     Step::Statement { statement, into } => self.statement(statement, into.as_ref()).await?,
                     Step::Assign { to, value } => {
-                        let value = self.value(value).await?;
+                        let value = self.assigned(value, Some(self.types[*to])).await?;
                         self.assign(*to, value)?;
                     }
                     Step::If { branches, otherwise } => {
@@ -401,7 +429,12 @@ impl Interpreter<'_> {
         if set.columns.len() != variables.len() {
             return Err(column_count_error(set.columns.len(), variables.len()));
         }
-        let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { self.execution.first_row(set)? };
+        let targets: Vec<_> = variables.iter().map(|variable| Some(self.types[*variable])).collect();
+        let row = if set.count == 0 {
+            vec![Value::Null; variables.len()]
+        } else {
+            self.execution.first_row(set, &targets)?
+        };
         variables.iter().zip(row).map(|(variable, value)| self.coerce(value, self.types[*variable])).collect()
     }
 
@@ -440,9 +473,12 @@ impl Interpreter<'_> {
             return Err(column_count_error(set.columns.len(), columns.len()));
         }
         let (mut reader, zone) = (Reader::new(&set.rows), self.execution.time_zone());
+        let casts = source_casts(set, &columns.iter().map(|(_, ty)| Some(*ty)).collect::<Vec<_>>());
         for _ in 0..set.count {
+            let mut row = read_row(&mut reader, set, zone)?;
+            casts.apply(&mut row)?;
             msgpack::write_array_len(out, columns.len());
-            for (value, (_, ty)) in read_row(&mut reader, set, zone)?.into_iter().zip(columns) {
+            for (value, (_, ty)) in row.into_iter().zip(columns) {
                 text::assignment_cast(for_assignment(value, *ty, zone)?, *ty)?.write_result(out);
             }
         }

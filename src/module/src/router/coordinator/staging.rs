@@ -165,12 +165,12 @@ impl Statement {
             let command = self.transaction.next_command();
             let undo = |keeps_locks| self.rollback_to(command, keeps_locks, deadline).map_err(AttemptFailure::NotSent);
             let wait = if changes.len() > 1 { LockWait::NoWait } else { LockWait::Wait };
-            let mut staged = self.stage_parts((table, &changes), &parts, wait, deadline);
+            let mut staged = self.stage_parts((table, &changes), rekeyed > 0, &parts, wait, deadline);
             let code = |staged: &Result<u64, AttemptFailure>| staged.as_ref().err().map(|failure| failure.error().code);
             if matches!(code(&staged), Some(Code::LockNotAvailable | Code::Conflict)) && changes.len() > 1 {
                 undo(false)?;
                 self.lock_changed_rows(&route, &changes, deadline)?;
-                staged = self.stage_parts((table, &changes), &parts, LockWait::Wait, deadline);
+                staged = self.stage_parts((table, &changes), rekeyed > 0, &parts, LockWait::Wait, deadline);
             }
             // A single request has undone itself.
             if staged.is_err()
@@ -193,6 +193,7 @@ impl Statement {
     fn stage_parts(
         &self,
         (table, changes): (&Arc<Table>, &Rc<Vec<EncodedChange>>),
+        changes_keys: bool,
         parts: &[Rc<Part>],
         wait: LockWait,
         deadline: Deadline,
@@ -213,12 +214,20 @@ impl Statement {
         };
         let results = concurrently::run("pico_write", TARGETS_MAX, parts.iter().map(task).collect());
         let results = results.map_err(|error| AttemptFailure::NotSent(self.fail(error)))?;
+        let failures = || results.iter().filter_map(|result| result.as_ref().err());
+        let is_contended =
+            |failure: &&AttemptFailure| matches!(failure.error().code, Code::LockNotAvailable | Code::Conflict);
         // An error of the statement itself comes before one that a retry may remove.
         let is_final = |failure: &&AttemptFailure| {
-            !matches!(failure.error().code, Code::LockNotAvailable | Code::Conflict)
-                && matches!(retry::decide((*failure).clone(), false), RetryDecision::Fail(_))
+            !is_contended(failure) && matches!(retry::decide((*failure).clone(), false), RetryDecision::Fail(_))
         };
-        match results.iter().filter_map(|result| result.as_ref().err()).find(is_final) {
+        match failures().find(is_final) {
+            // The row with a new key is computed from the old one, which another site may find locked or changed.
+            Some(failure)
+                if changes_keys && matches!(failure.error().code, Code::DuplicateKey | Code::CheckViolation) =>
+            {
+                Err(failures().find(is_contended).unwrap_or(failure).clone())
+            }
             Some(failure) => Err(failure.clone()),
             None => results.into_iter().sum(),
         }

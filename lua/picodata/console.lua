@@ -91,13 +91,14 @@ function Session:request(send, ...)
 end
 
 -- Handles Ctrl-C: cancels the running statement, or clears the input line. Exits if there is neither, or if the
--- statement was already cancelled and is still running.
+-- statement was already cancelled and is still running. A short statement ends before it can be cancelled, so
+-- `is_cancelled` stays set until the next line of the prompt, and no further statement runs.
 function Session:interrupt()
     if self.is_running and not self.is_cancelled then
         self.is_cancelled = true
         if self.interrupt_line then io.write('\n') end
         local ok, failure = pcall(self.options.cancel)
-        if not ok then io.stderr:write(('%s; press Ctrl-C again to quit\n'):format(failure)) end
+        if not ok and self.is_running then io.stderr:write(('%s; press Ctrl-C again to quit\n'):format(failure)) end
     elseif self.interrupt_line and not self.is_running then
         self.interrupt_line()
     else
@@ -130,7 +131,7 @@ function Session:execute(item, source)
         self.settings.lock_timeout = parameter.seconds
     end
     local started = clock.monotonic()
-    self.is_running, self.is_cancelled = true, false
+    self.is_running = true
     local ok, result, tag, is_gathered = pcall(transaction.run, transaction, item, self.settings, source ~= nil)
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
@@ -145,13 +146,14 @@ function Session:execute(item, source)
 end
 
 -- Rolls back a transaction that the input has left open. That is an error of its own only if the input `has_ended`
--- without stopping at another one. Returns whether all statements succeeded.
+-- without stopping at another one. Returns whether all statements succeeded, and raises after Ctrl-C.
 function Session:close(has_ended)
     if self.transaction.state and has_ended then
         self.failed = true
         io.stderr:write('ERROR: the input ended within a transaction, which was rolled back; end it with COMMIT\n')
     end
     self.transaction:discard()
+    if self.is_cancelled then error(terminal.INTERRUPTED, 0) end
     return not self.failed
 end
 
@@ -225,11 +227,12 @@ function Session:command(item, source)
 end
 
 -- Runs a script that arrives in chunks, stopping at the first error unless `force` is set. Returns false if it stopped
--- on an error.
+-- on an error or on Ctrl-C.
 function Session:run_script(parts, source)
     for item in script.reader(true):all(parts) do
         local ok
         if item.command then ok = self:command(item, source) else ok = self:execute(item, source) end
+        if ok and self.is_cancelled then ok = self:fail('interrupted after this statement had run', item, source) end
         if not ok and (not self.options.force or self.is_cancelled) then return false end
         if self.finished then break end
     end
@@ -286,8 +289,10 @@ local function run_terminal(session)
         end
         for item in function() return reader:next() end do
             if item.command then session:command(item) else session:execute(item) end
-            if session.finished then break end
+            if session.finished or session.is_cancelled then break end
         end
+        if session.is_cancelled then reader:clear() end
+        session.is_cancelled = false
     end
 end
 

@@ -1,0 +1,77 @@
+"""`picodata sql` runs exactly the statements of its input, with their values, and none after Ctrl-C."""
+
+import signal
+import subprocess
+
+import pytest
+
+from harness import environment
+from harness.cli import PROGRAM, address, run, sql_prompt
+from harness.transactions import Session, wait_blocked
+from harness.waiting import WAIT_S
+
+LOCKING = "UPDATE locked SET n = 1 WHERE id = 1"
+
+
+@pytest.fixture(scope="module")
+def instance(shared_factory):
+    instance = shared_factory.cluster(1).start()[0]
+    instance.sql("CREATE TABLE t (v TEXT)")
+    instance.sql("CREATE TABLE locked (id INT PRIMARY KEY, n INT)")
+    instance.sql("INSERT INTO locked VALUES (1, 0)")
+    return instance
+
+
+@pytest.fixture
+def db(instance):
+    instance.sql("DELETE FROM t")
+    return instance
+
+
+@pytest.fixture
+def holder(db):
+    session = Session(db).begin()
+    session.sql("SELECT * FROM locked FOR UPDATE")
+    yield session
+    session.sql("ROLLBACK")
+
+
+def start_script(db, file, *flags):
+    with open(file) as text:
+        words = [PROGRAM, "sql", address(db), *flags]
+        return subprocess.Popen(words, stdin=text, stdout=subprocess.PIPE, env=environment())
+
+
+@pytest.mark.parametrize("flags", [(), ("--force",)])
+def test_ctrl_c_stops_a_script_of_short_statements(db, tmp_path, flags):
+    # The output exceeds the buffer of a pipe, so the script cannot end before the signal is sent.
+    queries = "SELECT repeat('x', 1000) AS x;\n" * 1000
+    (tmp_path / "s.sql").write_text(f"BEGIN; INSERT INTO t VALUES ('a');\n{queries}COMMIT; INSERT INTO t VALUES ('b');")
+    with start_script(db, tmp_path / "s.sql", *flags) as process:
+        process.stdout.readline()
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=WAIT_S)
+    assert (process.returncode, db.sql("SELECT v FROM t")) == (130, [])
+
+
+def test_a_script_whose_statement_is_cancelled_by_ctrl_c_exits_with_130(db, holder, tmp_path):
+    (tmp_path / "s.sql").write_text(f"{LOCKING}; INSERT INTO t VALUES ('a');")
+    with start_script(db, tmp_path / "s.sql", "--force") as process:
+        wait_blocked(db)
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=WAIT_S)
+    assert (process.returncode, db.sql("SELECT v FROM t")) == (130, [])
+
+
+def test_ctrl_c_discards_the_rest_of_the_typed_line(db, holder, tmp_path):
+    (tmp_path / "s.sql").write_text("SET timezone = 'UTC'; SELECT 'go' || 'es on';")
+    with sql_prompt(db, tmp_path) as prompt:
+        prompt.shows("picodata> ")
+        prompt.type(f"{LOCKING}; INSERT INTO t VALUES ('a'); SELECT 'unclosed\n")
+        wait_blocked(db)
+        prompt.type("\x03")
+        prompt.shows("ERROR")
+        prompt.shows("> ")
+        assert db.sql("SELECT v FROM t") == []
+        prompt.type("\\i s.sql\n")
+        prompt.shows("goes on")

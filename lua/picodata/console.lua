@@ -191,6 +191,14 @@ local function set_password(session, user)
     print('the password is set')
 end
 
+-- A file that cannot be read fails the transaction, which COMMIT would otherwise commit without its statements.
+local function run_file(session, name)
+    local is_read, text = pcall(script.read_file, name)
+    if is_read then return session:run_text(text, name) end
+    session.transaction:abort()
+    error(text, 0)
+end
+
 local COMMANDS = {
     ['\\q'] = function(session) session.finished = true end,
     ['\\?'] = function() print(HELP) end,
@@ -204,7 +212,7 @@ local COMMANDS = {
         output.rows(session.execute_text(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
     end,
     ['\\password'] = set_password,
-    ['\\i'] = function(session, name) return session:run_text(script.read_file(name), name) end,
+    ['\\i'] = run_file,
 }
 COMMANDS['\\h'], COMMANDS['\\dt'] = COMMANDS['\\?'], COMMANDS['\\d']
 -- pg_dump encloses its output in these two commands, so that an object name cannot inject another command.
@@ -217,9 +225,11 @@ end
 function Session:command(item, source)
     local name, argument = item.command:match('^(\\%S*)%s*(.-)%s*;?%s*$')
     local command = COMMANDS[name]
-    if not command then return self:fail(name .. ' is not a command; \\? lists them', item, source) end
-    if self.restricted_by and name ~= '\\unrestrict' then
-        return self:fail(name .. ' is not allowed between \\restrict and \\unrestrict', item, source)
+    if not command or self.restricted_by and name ~= '\\unrestrict' then
+        -- It may have been meant to write, as psql's \copy does.
+        self.transaction:abort()
+        local reason = command and 'allowed between \\restrict and \\unrestrict' or 'a command; \\? lists them'
+        return self:fail(('%s is not %s'):format(name, reason), item, source)
     end
     local ok, result = pcall(command, self, argument)
     if not ok then return self:fail(result, item, source) end

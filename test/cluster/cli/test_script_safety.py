@@ -75,3 +75,10 @@ def test_ctrl_c_discards_the_rest_of_the_typed_line(db, holder, tmp_path):
         assert db.sql("SELECT v FROM t") == []
         prompt.type("\\i s.sql\n")
         prompt.shows("goes on")
+
+
+@pytest.mark.parametrize("command", ["\\copy t FROM 'rows.csv'", "\\i /nonexistent/rows.sql"])
+def test_a_transaction_is_not_committed_without_a_command_that_could_not_run(db, command):
+    db.sql("INSERT INTO t VALUES ('old')")
+    script = f"BEGIN; DELETE FROM t;\n{command}\nCOMMIT; SELECT v FROM t"
+    assert run("sql", address(db), "--force", "--csv", text=script)[:2] == (1, "v\nold\n")

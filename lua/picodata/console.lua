@@ -193,7 +193,7 @@ end
 
 -- A file that cannot be read fails the transaction, which COMMIT would otherwise commit without its statements.
 local function run_file(session, name)
-    local is_read, text = pcall(script.read_file, name)
+    local is_read, text = pcall(script.read_file, name, script.decode_sql)
     if is_read then return session:run_text(text, name) end
     session.transaction:abort()
     error(text, 0)
@@ -262,7 +262,7 @@ function console.run_texts(texts, options)
     local session = new_session(options)
     local has_ended
     for _, text in ipairs(texts) do
-        has_ended = session:run_text(script.decode(text), text:find('\n') and '' or nil)
+        has_ended = session:run_text(script.decode_sql(text), text:find('\n') and '' or nil)
         if not has_ended or session.finished then break end
     end
     return session:close(has_ended)
@@ -328,7 +328,7 @@ function console.run(options)
     end
     if terminal.is_file(0) then
         -- Read the whole file first, so that nothing runs if part of it cannot be decoded.
-        return session:close(session:run_text(script.decode(io.stdin:read('*a')), ''))
+        return session:close(session:run_text(script.decode_sql(io.stdin:read('*a')), ''))
     end
     return session:close(session:run_script(script.parts(terminal.read), ''))
 end

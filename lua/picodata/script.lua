@@ -31,9 +31,9 @@ local function is_utf16(bytes)
     return mark == '\255\254' or mark == '\254\255'
 end
 
---- Decodes a whole file, or whole lines of one, to UTF-8 with line feeds. `first_line` is the number of the first line
---- in `bytes`; only line 1 may have a byte order mark. The error for invalid UTF-8 names the line.
-function script.decode(bytes, first_line)
+-- Decodes a whole file, or whole lines of one, to UTF-8. `first_line` is the number of the first line in `bytes`; only
+-- line 1 may have a byte order mark. The error for invalid UTF-8 names the line.
+local function to_utf8(bytes, first_line)
     for _, mark in ipairs((first_line or 1) == 1 and BYTE_ORDER_MARKS or {}) do
         local sign, encoding = unpack(mark)
         if bytes:sub(1, #sign) == sign then
@@ -53,18 +53,34 @@ function script.decode(bytes, first_line)
         error(('line %d is not in UTF-8: it has the byte 0x%02X; save the text as UTF-8'):format(line,
             bytes:byte(invalid_at)), 0)
     end
-    -- Convert the line ends of classic Mac OS; in other files a carriage return is white space.
-    return bytes:find('\n', 1, true) and bytes or (bytes:gsub('\r', '\n'))
+    return bytes
 end
 
---- Reads and decodes a file. Errors name the file.
-function script.read_file(path)
+--- Decodes a file to UTF-8, and converts the line ends of classic Mac OS. The error for invalid UTF-8 names the line.
+function script.decode(bytes)
+    local text = to_utf8(bytes)
+    return text:find('\n', 1, true) and text or (text:gsub('\r', '\n'))
+end
+
+--- Like `decode`, for SQL or whole lines of it from `first_line` on. Carriage returns are line ends only in a script
+--- without line feeds that has one outside quotes: in a string they are part of the value.
+function script.decode_sql(bytes, first_line)
+    local text = to_utf8(bytes, first_line)
+    if (first_line or 1) > 1 or text:find('\n', 1, true) or not text:find('\r', 1, true) then return text end
+    for kind, first, last in script.pieces(text) do
+        if kind ~= 'quoted' and text:sub(first, last):find('\r', 1, true) then return (text:gsub('\r', '\n')) end
+    end
+    return text
+end
+
+--- Reads a file, and decodes it with `decode`, by default `script.decode`. Errors name the file.
+function script.read_file(path, decode)
     local file, reason = io.open(path, 'rb')
     if not file then error(reason, 0) end
     local bytes, failure = file:read('*a')
     file:close()
     if not bytes then error(('%s: %s'):format(path, failure), 0) end
-    local is_text, text = pcall(script.decode, bytes)
+    local is_text, text = pcall(decode or script.decode, bytes)
     if not is_text then error(('%s: %s'):format(path, text), 0) end
     return text
 end
@@ -83,7 +99,7 @@ function script.parts(read)
             if at_eof then last = #rest end
             if last then part, rest = rest:sub(1, last), rest:sub(last + 1) end
         until part
-        local text = script.decode(part, line)
+        local text = script.decode_sql(part, line)
         line = line + count_lines(text)
         return text
     end

@@ -82,3 +82,17 @@ def test_a_transaction_is_not_committed_without_a_command_that_could_not_run(db,
     db.sql("INSERT INTO t VALUES ('old')")
     script = f"BEGIN; DELETE FROM t;\n{command}\nCOMMIT; SELECT v FROM t"
     assert run("sql", address(db), "--force", "--csv", text=script)[:2] == (1, "v\nold\n")
+
+
+@pytest.mark.parametrize("before", ["", "SELECT 1;\n"])
+@pytest.mark.parametrize("source", ["pipe", "file", "\\i", "-c"])
+def test_a_carriage_return_in_a_string_is_kept(db, tmp_path, source, before):
+    script, file = f"{before}INSERT INTO t VALUES ('a\rb');", tmp_path / "s.sql"
+    file.write_bytes(script.encode())
+    if source == "file":
+        with start_script(db, file) as process:
+            process.communicate(timeout=WAIT_S)
+    else:
+        words = {"pipe": [], "\\i": ["-c", f"\\i {file}"], "-c": ["-c", script]}[source]
+        run("sql", address(db), *words, text=script)
+    assert db.sql("SELECT v FROM t") == [["a\rb"]]

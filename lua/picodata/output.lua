@@ -156,9 +156,9 @@ local function print_table(result)
     output.line(table_text(result.metadata or {}, result.rows or {}, terminal.is_terminal(1)))
 end
 
--- NULL is an empty field, so an empty string is quoted.
+-- NULL is an empty field, so an empty string is quoted. So is \N, which an import would read as NULL.
 local function csv_field(text)
-    return (text == '' or text:find('[",\r\n]')) and '"' .. text:gsub('"', '""') .. '"' or text
+    return (text == '' or text == '\\N' or text:find('[",\r\n]')) and '"' .. text:gsub('"', '""') .. '"' or text
 end
 
 -- Decimals, intervals and JSON can arrive as strings too, but their minus sign begins no formula.

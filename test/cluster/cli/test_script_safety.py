@@ -96,3 +96,9 @@ def test_a_carriage_return_in_a_string_is_kept(db, tmp_path, source, before):
         words = {"pipe": [], "\\i": ["-c", f"\\i {file}"], "-c": ["-c", script]}[source]
         run("sql", address(db), *words, text=script)
     assert db.sql("SELECT v FROM t") == [["a\rb"]]
+
+
+def test_the_csv_of_a_query_keeps_a_string_that_an_import_would_take_for_null(db, tmp_path):
+    (tmp_path / "rows.csv").write_text(run("sql", address(db), "--csv", "-c", "SELECT '\\N' AS v")[1])
+    status, _, err = run("import", "t", tmp_path / "rows.csv", address(db), "--journal", tmp_path / "journal")
+    assert (status, db.sql("SELECT v FROM t")) == (0, [["\\N"]]), err

@@ -45,6 +45,8 @@ end
 -- Returns the name and the value that a statement sets, in lower case and without quotes.
 local function assignment(text)
     local name, value = text:gsub('pg_catalog%.', ''):match("^select set_config ?%( ?'([%w_.]+)' ?,(.*), ?false ?%)$")
+    -- The last parenthesis must close the first, or the query has other items.
+    if name and not text:gsub("'[^']*'", ''):find('^[^(]*%b()$') then return nil end
     local rest = text:match('^set session (.*)$') or text:match('^set (.*)$')
     if rest then
         rest = rest:gsub('^time zone ', 'timezone = '):gsub('^names ', 'client_encoding = ')

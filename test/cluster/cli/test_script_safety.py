@@ -102,3 +102,10 @@ def test_the_csv_of_a_query_keeps_a_string_that_an_import_would_take_for_null(db
     (tmp_path / "rows.csv").write_text(run("sql", address(db), "--csv", "-c", "SELECT '\\N' AS v")[1])
     status, _, err = run("import", "t", tmp_path / "rows.csv", address(db), "--journal", tmp_path / "journal")
     assert (status, db.sql("SELECT v FROM t")) == (0, [["\\N"]]), err
+
+
+def test_a_query_that_begins_and_ends_with_set_config_is_not_skipped(db):
+    call = "set_config('application_name', 'a), (b', false)"
+    assert run("sql", address(db), "-c", f"SELECT {call}")[:2] == (0, "SET\n")
+    status, out, err = run("sql", address(db), "-c", f"SELECT {call}, 1, {call}")
+    assert (status, out) == (1, "") and "set_config" in err

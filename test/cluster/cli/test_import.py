@@ -74,6 +74,16 @@ def test_an_export_imports_as_the_same_rows(db, files, name):
     assert sorted(path.name for path in files.folder.iterdir()) == [name, "state"] and not files.journals()
 
 
+@pytest.mark.parametrize("name", ["arrays.csv", "arrays.jsonl"])
+def test_arrays_of_types_with_a_length_or_a_scale_import_as_they_were_exported(db, files, name):
+    columns = "a DECIMAL(5,2)[], b DECIMAL[], c VARCHAR(3)[], d CHAR(3)[]"
+    db.sql(f"DROP TABLE IF EXISTS source, copy; CREATE TABLE source ({columns}); CREATE TABLE copy ({columns})")
+    db.sql("INSERT INTO source VALUES ('{1.5,NULL,-2}', '{}', '{a,b}', '{c}')")
+    assert files.run("export", "source", name)[0] == 0
+    assert files.load("copy", name) == (1, 0)
+    assert texts(db, "copy") == texts(db, "source")
+
+
 def test_rows_get_the_defaults_and_checks_of_insert(db, files):
     db.sql("""CREATE TABLE orders (
         id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, item VARCHAR(5) NOT NULL, count INT CHECK (count > 0),

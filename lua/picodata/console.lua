@@ -91,13 +91,14 @@ function Session:request(send, ...)
 end
 
 -- Handles Ctrl-C: cancels the running statement, or clears the input line. Exits if there is neither, or if the
--- statement was already cancelled and is still running.
+-- statement was already cancelled and is still running. A short statement ends before it can be cancelled, so
+-- `is_cancelled` stays set until the next line of the prompt, and no further statement runs.
 function Session:interrupt()
     if self.is_running and not self.is_cancelled then
         self.is_cancelled = true
         if self.interrupt_line then io.write('\n') end
         local ok, failure = pcall(self.options.cancel)
-        if not ok then io.stderr:write(('%s; press Ctrl-C again to quit\n'):format(failure)) end
+        if not ok and self.is_running then io.stderr:write(('%s; press Ctrl-C again to quit\n'):format(failure)) end
     elseif self.interrupt_line and not self.is_running then
         self.interrupt_line()
     else
@@ -130,7 +131,7 @@ function Session:execute(item, source)
         self.settings.lock_timeout = parameter.seconds
     end
     local started = clock.monotonic()
-    self.is_running, self.is_cancelled = true, false
+    self.is_running = true
     local ok, result, tag, is_gathered = pcall(transaction.run, transaction, item, self.settings, source ~= nil)
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
@@ -145,13 +146,14 @@ function Session:execute(item, source)
 end
 
 -- Rolls back a transaction that the input has left open. That is an error of its own only if the input `has_ended`
--- without stopping at another one. Returns whether all statements succeeded.
+-- without stopping at another one. Returns whether all statements succeeded, and raises after Ctrl-C.
 function Session:close(has_ended)
     if self.transaction.state and has_ended then
         self.failed = true
         io.stderr:write('ERROR: the input ended within a transaction, which was rolled back; end it with COMMIT\n')
     end
     self.transaction:discard()
+    if self.is_cancelled then error(terminal.INTERRUPTED, 0) end
     return not self.failed
 end
 
@@ -189,6 +191,14 @@ local function set_password(session, user)
     print('the password is set')
 end
 
+-- A file that cannot be read fails the transaction, which COMMIT would otherwise commit without its statements.
+local function run_file(session, name)
+    local is_read, text = pcall(script.read_file, name, script.decode_sql)
+    if is_read then return session:run_text(text, name) end
+    session.transaction:abort()
+    error(text, 0)
+end
+
 local COMMANDS = {
     ['\\q'] = function(session) session.finished = true end,
     ['\\?'] = function() print(HELP) end,
@@ -202,7 +212,7 @@ local COMMANDS = {
         output.rows(session.execute_text(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
     end,
     ['\\password'] = set_password,
-    ['\\i'] = function(session, name) return session:run_text(script.read_file(name), name) end,
+    ['\\i'] = run_file,
 }
 COMMANDS['\\h'], COMMANDS['\\dt'] = COMMANDS['\\?'], COMMANDS['\\d']
 -- pg_dump encloses its output in these two commands, so that an object name cannot inject another command.
@@ -215,9 +225,11 @@ end
 function Session:command(item, source)
     local name, argument = item.command:match('^(\\%S*)%s*(.-)%s*;?%s*$')
     local command = COMMANDS[name]
-    if not command then return self:fail(name .. ' is not a command; \\? lists them', item, source) end
-    if self.restricted_by and name ~= '\\unrestrict' then
-        return self:fail(name .. ' is not allowed between \\restrict and \\unrestrict', item, source)
+    if not command or self.restricted_by and name ~= '\\unrestrict' then
+        -- It may have been meant to write, as psql's \copy does.
+        self.transaction:abort()
+        local reason = command and 'allowed between \\restrict and \\unrestrict' or 'a command; \\? lists them'
+        return self:fail(('%s is not %s'):format(name, reason), item, source)
     end
     local ok, result = pcall(command, self, argument)
     if not ok then return self:fail(result, item, source) end
@@ -225,11 +237,12 @@ function Session:command(item, source)
 end
 
 -- Runs a script that arrives in chunks, stopping at the first error unless `force` is set. Returns false if it stopped
--- on an error.
+-- on an error or on Ctrl-C.
 function Session:run_script(parts, source)
     for item in script.reader(true):all(parts) do
         local ok
         if item.command then ok = self:command(item, source) else ok = self:execute(item, source) end
+        if ok and self.is_cancelled then ok = self:fail('interrupted after this statement had run', item, source) end
         if not ok and (not self.options.force or self.is_cancelled) then return false end
         if self.finished then break end
     end
@@ -249,7 +262,7 @@ function console.run_texts(texts, options)
     local session = new_session(options)
     local has_ended
     for _, text in ipairs(texts) do
-        has_ended = session:run_text(script.decode(text), text:find('\n') and '' or nil)
+        has_ended = session:run_text(script.decode_sql(text), text:find('\n') and '' or nil)
         if not has_ended or session.finished then break end
     end
     return session:close(has_ended)
@@ -286,8 +299,10 @@ local function run_terminal(session)
         end
         for item in function() return reader:next() end do
             if item.command then session:command(item) else session:execute(item) end
-            if session.finished then break end
+            if session.finished or session.is_cancelled then break end
         end
+        if session.is_cancelled then reader:clear() end
+        session.is_cancelled = false
     end
 end
 
@@ -313,7 +328,7 @@ function console.run(options)
     end
     if terminal.is_file(0) then
         -- Read the whole file first, so that nothing runs if part of it cannot be decoded.
-        return session:close(session:run_text(script.decode(io.stdin:read('*a')), ''))
+        return session:close(session:run_text(script.decode_sql(io.stdin:read('*a')), ''))
     end
     return session:close(session:run_script(script.parts(terminal.read), ''))
 end

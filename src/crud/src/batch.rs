@@ -6,7 +6,7 @@
 //! buckets with unconfirmed writes (not yet on all in-sync members) are deferred too, because they must wait for the
 //! confirmation.
 
-use crate::compare::compare;
+use crate::compare::is_same_value;
 use crate::guard::BucketGuard;
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
@@ -721,8 +721,7 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
         let (Some(cell), Some(found)) = (layout.codecs.get(position), layout.column(tuple, position)) else {
             return Ok(false);
         };
-        // The same value may be stored in several forms: decimal 1.0 and 1.00.
-        if found != wanted && compare(cell.ty, found, wanted).is_ne() {
+        if !is_same_value(cell.ty, found, wanted) {
             return Ok(false);
         }
     }

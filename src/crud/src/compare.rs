@@ -1,8 +1,8 @@
 //! Compares stored values in the order of Tarantool's indexes: null first, then by value.
 
 use crate::column_codec::{decimal_of, double, integer};
-use model::ColumnType;
 use model::msgpack::Reader;
+use model::{ColumnType, Value};
 use std::cmp::Ordering;
 
 /// Compares two stored values of one column. Each is one MessagePack object.
@@ -31,6 +31,15 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
         // UUIDs compare bytewise: their fields are big-endian and follow an identical two-byte header.
         Uuid => a.cmp(b),
     }
+}
+
+/// Whether no statement can tell two stored values of one column apart. Their bytes may differ: a column reads the
+/// decimals 1.0 and 1.00 at its own scale. Equality is not enough: `1 mon` equals `30 days`, and JSONB 1.0 equals 1.00.
+pub(crate) fn is_same_value(ty: ColumnType, a: &[u8], b: &[u8]) -> bool {
+    // Both sides are normalized, so that a value is never found changed only because a statement has printed it again.
+    let normal = |stored: &[u8]| Value::read_stored(&mut Reader::new(stored), ty).and_then(|it| it.coerce(ty)).ok();
+    let has_equal_forms = matches!(ty, ColumnType::Interval | ColumnType::Jsonb);
+    a == b || (compare(ty, a, b).is_eq() && (!has_equal_forms || normal(a) == normal(b)))
 }
 
 /// Sorts NaN after all numbers and equal to itself. Indexes never contain NaN.
@@ -135,6 +144,22 @@ mod tests {
                 prop_assert_eq!(compare(ty, &[0xc0], &raw_a), Ordering::Less);
             }
         }
+    }
+
+    #[test]
+    fn equal_values_are_the_same_only_if_they_print_alike() {
+        let is_same = |ty, a: &str, b: &str| {
+            let [a, b] = [a, b].map(|text| {
+                let mut out = Vec::new();
+                Value::Text(text.into()).write_stored(&mut out);
+                out
+            });
+            is_same_value(ty, &a, &b)
+        };
+        assert!(is_same(ColumnType::Interval, "1 month", "1 mon"));
+        assert!(!is_same(ColumnType::Interval, "1 mon", "30 days"));
+        assert!(is_same(ColumnType::Jsonb, "[1.0,2]", "[1.0, 2]"));
+        assert!(!is_same(ColumnType::Jsonb, "[1.0]", "[1.00]"));
     }
 
     #[test]

@@ -92,6 +92,25 @@ def test_keys_that_were_picked_at_random_without_a_table_stay_picked(db, keys, c
     assert after_wait(db, connect, "UPDATE t SET v = 1", statement.format(picked)) == [[1]] * 5
 
 
+@pytest.mark.parametrize(
+    ("ty", "old", "new", "change", "result"),
+    [
+        ("INTERVAL", "1 month", "30 days", "v + INTERVAL '1 day'", "31 days"),
+        ("JSONB", "[1.0]", "[1.00]", "v || '[2]'", "[1.00, 2]"),
+    ],
+)
+def test_a_change_to_an_equal_value_is_not_lost(db, connect, ty, old, new, change, result):
+    table = f"equal_{ty.lower()}"
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, v {ty})")
+    db.sql(f"INSERT INTO {table} VALUES (1, '{old}')")
+    update = f"UPDATE {table} SET v = {change} RETURNING v::text"
+    assert after_wait(db, connect, f"UPDATE {table} SET v = '{new}'", update) == [[result]]
+    # The value that a statement expects is the stored one, not the equal one of its condition.
+    for executor in ("auto", "datafusion"):
+        db.sql(f"UPDATE {table} SET v = '{old}'")
+        assert db.sql(f"UPDATE {table} SET v = v WHERE v = '{new}'", executor=executor) == 1
+
+
 def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
     samples = {
         "UNSIGNED": "7",

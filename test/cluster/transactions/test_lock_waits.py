@@ -111,6 +111,20 @@ def test_a_change_to_an_equal_value_is_not_lost(db, connect, ty, old, new, chang
         assert db.sql(f"UPDATE {table} SET v = v WHERE v = '{new}'", executor=executor) == 1
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE t SET v = v FROM sample WHERE sample.id = t.id RETURNING v",
+        "DELETE FROM t USING sample AS s WHERE s.id = t.id RETURNING v",
+        "SELECT v FROM t JOIN public.sample AS s (n) ON n = id FOR UPDATE OF t",
+    ],
+)
+def test_rows_that_a_view_has_picked_at_random_stay_picked(db, keys, connect, statement):
+    db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
+    db.sql("CREATE OR REPLACE VIEW sample AS SELECT id FROM t ORDER BY random() LIMIT 5")
+    assert after_wait(db, connect, "UPDATE t SET v = 1", statement) == [[1]] * 5
+
+
 def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):
     samples = {
         "UNSIGNED": "7",

@@ -12,13 +12,15 @@
 use super::Execution;
 use super::compound::tables_of;
 use super::row_arrays::RowArrays;
+use crate::cluster::Schema;
 use crate::front::dml::{DmlResult, Retries, RowCheck, TargetRowsQuery};
+use crate::front::names::Relation;
 use crate::front::statement::Statement;
 use crate::syntax::{fold_case, parts};
 use futures::future::BoxFuture;
 use generics::walk::{self, RewritingVisitor};
 use model::{Code, ColumnType, Result, Table, Value};
-use sqlparser::ast::{Query, TableFactor, With};
+use sqlparser::ast::{Query, SelectItem, TableFactor, WildcardAdditionalOptions, With};
 
 /// The number of changed rows that one query rechecks for an UPDATE or DELETE.
 const CHUNK_ROWS: usize = 10_000;
@@ -93,8 +95,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Replaces the uncorrelated subqueries that might give a recheck other rows, as those with LIMIT or `random()`
-    /// might, with their rows.
+    /// Replaces the views and uncorrelated subqueries that might give a recheck other rows, as those with LIMIT or
+    /// `random()` might, with their rows.
     pub(super) async fn materialize_subqueries(&self, query: &mut Query) -> Result<()> {
         let (mut with, mut bytes) = (query.with.take(), 0);
         if let Some(with) = with.as_mut().filter(|with| !with.recursive) {
@@ -104,6 +106,7 @@ impl Execution<'_> {
                 with.cte_tables.push(cte);
             }
         }
+        visit_children(query, |_| (), |factor| wrap_view(factor, &*self.cluster.schema()))?;
         let mut subqueries = Vec::new();
         visit_children(query, |subquery| subqueries.push(subquery.clone()), |_| ())?;
         for subquery in &mut subqueries {
@@ -126,6 +129,17 @@ impl Execution<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Rewrites a view in FROM as `(SELECT * FROM view) AS view`, so that it is treated as any subquery.
+fn wrap_view(factor: &mut TableFactor, schema: &dyn Schema) {
+    let TableFactor::Table { name, alias, args: None, .. } = factor else { return };
+    let Ok(Relation::Unqualified(view) | Relation::Public(view)) = Relation::named(name) else { return };
+    if schema.view(&view.text).is_some() {
+        let alias = alias.take().unwrap_or_else(|| parts::alias(&view.text));
+        let all = vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())];
+        *factor = parts::derived(parts::select(all, vec![parts::without_joins(factor.clone())], None), alias, false);
     }
 }
 

@@ -17,3 +17,16 @@ def test_hidden_columns_are_not_part_of_a_row(db, condition, a, executor):
     assert db.sql(f"SELECT a FROM pairs WHERE {condition} FOR UPDATE", executor=executor) == [[a]]
     update = f"UPDATE pairs SET b = b WHERE {condition} RETURNING a, {condition}"
     assert db.sql(update, executor=executor) == [[a, True]]
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_a_wildcard_in_a_subquery_has_no_hidden_columns(db, executor):
+    condition = "EXISTS (SELECT pairs.* INTERSECT SELECT 1, 1)"
+    assert db.sql(f"SELECT a FROM pairs WHERE {condition} FOR UPDATE", executor=executor) == [[1]]
+    update = f"UPDATE pairs SET b = b WHERE {condition} RETURNING a, {condition}"
+    assert db.sql(update, executor=executor) == [[1, True]]
+
+
+def test_a_column_named_as_a_number_sign_is_part_of_a_row(db):
+    select = 'SELECT x.*, x IS NULL, to_json(x)::text FROM (SELECT 1 AS "#", NULL::int AS b) AS x'
+    assert db.sql(select) == [[1, None, False, '{"#":1,"b":null}']]

@@ -1,7 +1,8 @@
 //! The places in which a whole row, such as `t` or `t.*`, is a value.
 
-/// The column that numbers the rows which RETURNING and DO UPDATE read, from 0.
-pub const ROW_NUMBER_COLUMN: &str = "#";
+/// The column that numbers the rows which RETURNING and DO UPDATE read, from 0. It is recognized by its name, which
+/// therefore must not be one that users give to columns.
+pub const ROW_NUMBER_COLUMN: &str = "pico$row";
 
 pub const ROW_TO_JSON: &str = "row_to_json";
 

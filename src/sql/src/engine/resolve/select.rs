@@ -5,6 +5,7 @@ use crate::engine::resolve::from::add_outer_join_match_columns;
 use crate::engine::resolve::labels::label;
 use crate::engine::resolve::outputs::{Output, OutputNaming};
 use crate::engine::resolve::scope::{Column, QueryLevel};
+use crate::engine::resolve::whole_rows::columns_of_row;
 use crate::engine::resolve::{Resolver, groups, key_columns};
 use crate::engine::rewrite::call;
 use crate::syntax::fold_case;
@@ -112,7 +113,7 @@ impl Resolver<'_> {
     fn columns_of_table(&self, table: &str) -> Result<Vec<Column>> {
         for level in self.levels.iter().rev() {
             if let Some(relation) = level.relation(table)? {
-                return Ok(relation.columns.clone());
+                return Ok(columns_of_row(relation).into_iter().map(|(column, _)| column.clone()).collect());
             }
         }
         Err(no_such_table_in_from(table))

@@ -26,8 +26,8 @@ pub(in crate::front) struct ValuesLayout {
 enum CellKind {
     Literal(Discriminant<Value>),
     Cast(Discriminant<ColumnType>),
-    /// `ARRAY[...]` or a cast to an array, with the kind of its first element.
-    Array(Option<Box<CellKind>>),
+    /// `ARRAY[...]` or a cast to an array, with the distinct kinds of its elements.
+    Array(Vec<CellKind>),
     Computed,
 }
 
@@ -35,10 +35,18 @@ impl CellKind {
     fn of(cell: &Expr) -> Self {
         match (cell, literal::constant(cell)) {
             (_, Some(Ok(value))) => Self::Literal(discriminant(&value)),
-            (Expr::Array(array), _) => Self::Array(array.elem.first().map(|first| Box::new(Self::of(first)))),
+            (Expr::Array(array), _) => {
+                let mut kinds = Vec::new();
+                for kind in array.elem.iter().map(Self::of) {
+                    if !kinds.contains(&kind) {
+                        kinds.push(kind);
+                    }
+                }
+                Self::Array(kinds)
+            }
             (Expr::Cast { data_type, .. }, _) => column_type(data_type).map_or(Self::Computed, |ty| {
                 let kind = Self::Cast(discriminant(&ty.scalar()));
-                if ty.element().is_some() { Self::Array(Some(Box::new(kind))) } else { kind }
+                if ty.element().is_some() { Self::Array(vec![kind]) } else { kind }
             }),
             _ => Self::Computed,
         }

@@ -199,10 +199,20 @@ impl Check {
             );
         }
         let message = format!("a row of table \"{table}\" violates the check constraint \"{}\"", self.name);
-        Error::new(Code::CheckViolation, message)
+        let error = Error::new(Code::CheckViolation, message)
             .with_hint(format!("the row must satisfy {}", self.program.text))
             .with_table(table)
-            .with_constraint(&self.name)
+            .with_constraint(&self.name);
+        match self.required_column() {
+            Some(column) => error.with_column(column).with_sqlstate(sqlstate::NOT_NULL_VIOLATION),
+            None => error,
+        }
+    }
+
+    /// The name of the column, if this is a constraint that `not_null` has returned.
+    fn required_column(&self) -> Option<&str> {
+        let Some(Step::Column(position)) = self.program.steps.first() else { return None };
+        self.name.strip_suffix(" NOT NULL").filter(|column| *self == Self::not_null(column, *position))
     }
 }
 

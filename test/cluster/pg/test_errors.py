@@ -294,3 +294,12 @@ def test_a_long_key_has_no_detail(both):
 def test_a_missing_command_is_refused_by_name(both, name, text):
     found = diagnostics(both[0], text)
     assert found.sqlstate == "0A000" and f"{name} is not supported" in found.message_primary
+
+
+@pytest.mark.parametrize("other", ["DROP COLUMN a", "ADD COLUMN c INT"])
+def test_set_not_null_beside_another_change_reports_a_null(both, other):
+    for conn in both:
+        conn.execute("DROP TABLE IF EXISTS sparse")
+        conn.execute("CREATE TABLE sparse (id INT PRIMARY KEY, a INT, b INT)")
+        conn.execute("INSERT INTO sparse VALUES (1, 1, NULL)")
+        assert diagnostics(conn, f"ALTER TABLE sparse {other}, ALTER b SET NOT NULL").sqlstate == "23502"

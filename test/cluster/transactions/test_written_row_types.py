@@ -33,3 +33,11 @@ def test_returning_and_do_update_keep_the_types_of_columns(db, expression, value
         f"{upsert} (owner) DO UPDATE SET note = {text}, owner = excluded.owner RETURNING note",
     ):
         assert db.sql(statement, executor=executor) == [[value]], statement
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_computed_values_have_the_same_types_in_returning_and_select(db, executor):
+    items = "(owner) AS a, (SELECT owner) AS b, coalesce(owner, owner) AS c, (doc) AS d, coalesce(doc, doc) AS e"
+    selected = db.call("sql", f"SELECT {items} FROM notes", [], {"executor": executor})
+    returned = db.call("sql", f"UPDATE notes SET note = NULL RETURNING {items}", [], {"executor": executor})
+    assert (returned["metadata"], returned["rows"]) == (selected["metadata"], selected["rows"])

@@ -33,6 +33,19 @@ def after_wait(db, connect, change, statement):
     return outcome()
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "DELETE FROM t WHERE t IS NOT NULL",
+        "DELETE FROM t AS x WHERE (x.*) IS NOT NULL",
+        "DELETE FROM t WHERE EXISTS (SELECT 1 FROM (SELECT t.*) AS x (a, b) WHERE b > 0)",
+        "MERGE INTO t USING (SELECT 1) AS s ON true WHEN MATCHED AND t IS NOT NULL THEN DELETE",
+    ],
+)
+def test_a_condition_on_a_whole_row_is_rechecked(db, keys, connect, statement):
+    assert after_wait(db, connect, "UPDATE t SET v = NULL", statement) == 0
+
+
 def test_rows_that_were_picked_at_random_stay_picked(db, keys, connect):
     db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
     update = "UPDATE t SET v = v + 10 WHERE id IN (SELECT id FROM t ORDER BY random() LIMIT 5) RETURNING v"
@@ -63,6 +76,53 @@ def test_a_row_without_a_primary_key_is_followed_to_its_new_sharding_key(
     wait_blocked(db)
     holder.sql("COMMIT")
     assert sorted(outcome()) == [[3, 3], [100, 1]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT v FROM t WHERE id IN ({}) FOR UPDATE",
+        "UPDATE t SET v = v FROM ({}) AS picked WHERE id = n RETURNING v",
+        "WITH picked AS ({}) DELETE FROM t WHERE id IN (SELECT n FROM picked) RETURNING v",
+    ],
+)
+def test_keys_that_were_picked_at_random_without_a_table_stay_picked(db, keys, connect, statement):
+    db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
+    picked = "SELECT n FROM generate_series(-99, -1) AS n ORDER BY random() LIMIT 5"
+    assert after_wait(db, connect, "UPDATE t SET v = 1", statement.format(picked)) == [[1]] * 5
+
+
+@pytest.mark.parametrize(
+    ("ty", "old", "new", "change", "result"),
+    [
+        ("INTERVAL", "1 month", "30 days", "v + INTERVAL '1 day'", "31 days"),
+        ("JSONB", "[1.0]", "[1.00]", "v || '[2]'", "[1.00, 2]"),
+    ],
+)
+def test_a_change_to_an_equal_value_is_not_lost(db, connect, ty, old, new, change, result):
+    table = f"equal_{ty.lower()}"
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, v {ty})")
+    db.sql(f"INSERT INTO {table} VALUES (1, '{old}')")
+    update = f"UPDATE {table} SET v = {change} RETURNING v::text"
+    assert after_wait(db, connect, f"UPDATE {table} SET v = '{new}'", update) == [[result]]
+    # The value that a statement expects is the stored one, not the equal one of its condition.
+    for executor in ("auto", "datafusion"):
+        db.sql(f"UPDATE {table} SET v = '{old}'")
+        assert db.sql(f"UPDATE {table} SET v = v WHERE v = '{new}'", executor=executor) == 1
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE t SET v = v FROM sample WHERE sample.id = t.id RETURNING v",
+        "DELETE FROM t USING sample AS s WHERE s.id = t.id RETURNING v",
+        "SELECT v FROM t JOIN public.sample AS s (n) ON n = id FOR UPDATE OF t",
+    ],
+)
+def test_rows_that_a_view_has_picked_at_random_stay_picked(db, keys, connect, statement):
+    db.sql(f"INSERT INTO t VALUES {values([(-n, 0) for n in range(1, 100)])}")
+    db.sql("CREATE OR REPLACE VIEW sample AS SELECT id FROM t ORDER BY random() LIMIT 5")
+    assert after_wait(db, connect, "UPDATE t SET v = 1", statement) == [[1]] * 5
 
 
 def test_a_recheck_keeps_the_values_of_all_types(db, keys, connect):

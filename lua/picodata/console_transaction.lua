@@ -100,6 +100,11 @@ function Transaction:begin(item, options)
     end
 end
 
+local function sets_lock_timeout(item)
+    local text = item.text:lower()
+    return text:find('^set%s+%a*%s*lock_timeout') ~= nil or text:find('^reset%s+lock_timeout') ~= nil
+end
+
 function Transaction:gather(item, kind, options)
     table.insert(self.texts, item.source or item.text)
     if kind ~= 'COMMIT' and kind ~= 'ROLLBACK' then return nil end
@@ -129,7 +134,9 @@ function Transaction:send(item, kind, options)
         error('a schema change cannot follow other statements in a transaction, which was rolled back;'
             .. ' put it before BEGIN or after COMMIT', 0)
     end
-    options.transaction, self.is_empty = self.handle, false
+    options.transaction, self.is_empty = self.handle, self.is_empty and sets_lock_timeout(item)
+    -- Schema changes may still follow. Their text then has white space in place of this statement.
+    if self.is_empty then table.insert(self.texts, ((item.source or item.text):gsub('%S', ' '))) end
     if self.has_lock_timeout then options.lock_timeout = nil end
     if kind == 'COMMIT' or kind == 'ROLLBACK' then return self:finish(item, kind, options) end
     local ok, result = pcall(self.execute, item.text, {}, options)

@@ -57,7 +57,7 @@ pub enum Block {
     None,
     Open {
         transaction: TransactionId,
-        /// Whether a schema change may come next: the block may write, and has had no statement.
+        /// Whether a schema change may come next: the block may write, and has had no statement but SET lock_timeout.
         may_defer: bool,
     },
     /// The schema changes so far.
@@ -132,6 +132,11 @@ impl Block {
                 self.end(runner);
                 Ok(Outcome::Done)
             }
+            // Migrations often set this. It limits waits for row locks, so it suits either kind of block.
+            (&Self::Open { transaction, .. }, Some(Control::SetLockTimeout(_))) => {
+                runner.execute(text, Some(transaction)).map(Outcome::Executed)
+            }
+            (Self::Deferring(_), Some(Control::SetLockTimeout(_))) => Ok(Outcome::Deferred),
             (Self::Open { may_defer: true, .. } | Self::Deferring(_), _) if is_schema_change => {
                 self.defer(statement, runner).map(|()| Outcome::Deferred)
             }

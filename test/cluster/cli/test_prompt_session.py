@@ -85,6 +85,20 @@ def test_the_latest_lock_timeout_applies(db, holder, start):
     assert f"ERROR {CODES['LOCK_NOT_AVAILABLE']}" in run("sql", address(db), text=f"{start}; {INCREMENT}")[2]
 
 
+@pytest.mark.parametrize("setting", ["SET lock_timeout = '1s'", "SET LOCAL lock_timeout = '1s'", "RESET lock_timeout"])
+def test_a_lock_timeout_can_be_set_among_schema_changes(db, setting):
+    db.sql("DROP TABLE IF EXISTS migrated; CREATE TABLE migrated (a INT)")
+    changes = f"{setting}; ALTER TABLE migrated ADD COLUMN b INT; {setting}; ALTER TABLE migrated ADD COLUMN c INT"
+    for script, status, columns in [
+        (f"BEGIN; {changes}; ROLLBACK", 0, 1),
+        (f"BEGIN; {INCREMENT}; {changes}; COMMIT", 1, 1),
+        (f"BEGIN READ ONLY; {changes}; COMMIT", 1, 1),
+        (f"BEGIN; {changes}; COMMIT", 0, 3),
+    ]:
+        found, _, err = run("sql", address(db), text=script)
+        assert (found, len(db.call("sql", "SELECT * FROM migrated")["metadata"])) == (status, columns), err
+
+
 def test_a_transaction_that_only_one_side_knows_is_not_committed(db):
     session = Session(db)
 

@@ -46,6 +46,13 @@ def test_schema_changes_are_sent_as_one_text():
     assert sent_for(f"{block} c", {}) == (True, ["BEGIN", "* ROLLBACK", block, "c"])
 
 
+@pytest.mark.parametrize("setting", ["SET lock_timeout = 5", "SET LOCAL lock_timeout = 5"])
+def test_schema_changes_can_follow_a_lock_timeout(setting):
+    block = f"BEGIN;\n{' ' * len(setting)} \nDROP a; COMMIT;"
+    sent = ["BEGIN", f"* {setting}", "* ROLLBACK", block]
+    assert sent_for(f"BEGIN;\n{setting};\nDROP a; COMMIT;", {}) == (True, sent)
+
+
 @pytest.mark.parametrize("code", ["ARGUMENT", "UNSUPPORTED", "NOT_READY"])
 def test_an_older_server_gets_one_text(code):
     assert sent_for("BEGIN; a; COMMIT; b", {"BEGIN": code}) == (True, ["BEGIN", "BEGIN; a; COMMIT;", "b"])

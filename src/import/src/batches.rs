@@ -9,7 +9,7 @@ use crate::export::unescape_formula;
 use crate::names::ColumnNames;
 use crate::options::ReadOptions;
 use crate::rows::{Cell, CellKind, Row, Rows};
-use crate::{dates, file_error, numbers, quoted};
+use crate::{dates, file_error, json_lines, numbers, quoted};
 use model::error::closest_name;
 use model::msgpack::{write_array_len, write_int, write_map_len, write_nil, write_str, write_uint};
 use model::{ColumnType, Result, text};
@@ -342,6 +342,8 @@ impl<R: Read + Seek> BatchReader<R> {
             write_str(out, &conventions.date(text, &self.options)?);
         } else if ty == ColumnType::Time {
             write_str(out, &dates::respell_time(text));
+        } else if let Some(element) = ty.element() {
+            write_str(out, &json_lines::respell_array(text, element)?);
         } else if self.options.unescape_formulas && text::is_text(ty) {
             write_str(out, unescape_formula(text));
         } else {

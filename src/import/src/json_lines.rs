@@ -4,7 +4,7 @@
 //! would be read as NULL; text with line ends; and text with white space around it. These are wrapped in a string, and so
 //! is a string that could be mistaken for a wrapped value.
 
-use model::json;
+use model::{ColumnType, Value, array, json};
 use std::borrow::Cow;
 
 /// Whether a valid JSON text must be wrapped in a string.
@@ -20,6 +20,23 @@ fn wrapped_text(value: &str) -> Option<String> {
 /// Returns the JSON text that a value of a line stands for.
 pub fn unwrap(value: &str) -> Cow<'_, str> {
     wrapped_text(value).map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
+/// Returns an array in SQL's spelling, or the reason why it has none. Any text but a JSON array is left as it is.
+pub fn respell_array(text: &str, element: ColumnType) -> Result<Cow<'_, str>, &'static str> {
+    let mut items = Vec::new();
+    if !text.starts_with('[') || !json::is_json(text) || json::items(text, &mut |item| items.push(item)).is_none() {
+        return Ok(text.into());
+    }
+    let value = |item: &str| match item {
+        "null" => Ok(Value::Null),
+        _ if element.is_json() => Ok(Value::Text(unwrap(item).into_owned())),
+        _ if item.starts_with('[') => Err("has several dimensions"),
+        _ if has_lone_surrogate(item) => Err("has a \\u escape that is half of a surrogate pair"),
+        _ => Ok(json::unquote(item).map_or(Value::Null, Value::Text)),
+    };
+    let values = items.into_iter().map(value).collect::<Result<Vec<_>, _>>()?;
+    Ok(array::to_text(&values, false).into())
 }
 
 /// Whether a valid JSON string has an escape for half of a surrogate pair, which no character stands for.

@@ -84,6 +84,31 @@ def test_arrays_of_types_with_a_length_or_a_scale_import_as_they_were_exported(d
     assert texts(db, "copy") == texts(db, "source")
 
 
+@pytest.mark.parametrize(
+    ("element", "given", "literal"),
+    [
+        ("INT", "[1, null, 2]", "{1,NULL,2}"),
+        ("INT", "[]", "{}"),
+        ("BOOLEAN", "[true,false]", "{t,f}"),
+        ("DECIMAL(5,2)", '[1.5,"2"]', "{1.5,2}"),
+        ("TEXT", r'["a,b","","NULL",null,"\"\\","\u00e9"]', r'{"a,b","","NULL",NULL,"\"\\",é}'),
+        ("JSONB", '[{"a":1},[2],"b"]', r'{"{\"a\":1}",[2],"\"b\""}'),
+    ],
+)
+def test_a_json_array_fills_an_array_column(db, files, element, given, literal):
+    db.sql(f"DROP TABLE IF EXISTS lists; CREATE TABLE lists (a {element}[])")
+    assert files.load("lists", "-", text=f'{{"a":{given}}}\n{json.dumps({"a": literal})}\n') == (2, 0)
+    first, second = texts(db, "lists")
+    assert first == second
+
+
+def test_a_json_array_that_would_be_changed_is_rejected(db, files):
+    db.sql("DROP TABLE IF EXISTS lists; CREATE TABLE lists (a TEXT[])")
+    files.write("a.jsonl", '{"a":[["x"]]}\n{"a":["\\ud800"]}\n{"a":["x"]}\n')
+    assert files.load("lists", "a.jsonl") == (1, 2)
+    assert rows(db, "SELECT a FROM lists") == [[["x"]]]
+
+
 def test_rows_get_the_defaults_and_checks_of_insert(db, files):
     db.sql("""CREATE TABLE orders (
         id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, item VARCHAR(5) NOT NULL, count INT CHECK (count > 0),

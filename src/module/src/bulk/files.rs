@@ -38,11 +38,10 @@ struct Opened<'a> {
 }
 
 impl ColumnMetadata {
-    /// The reader needs only the kind of a type. The cluster applies lengths and scales. An array, such as
-    /// `decimal(5,2)[]`, is passed on as text.
+    /// The reader needs only the kind of a type. The cluster applies lengths and scales.
     fn into_column(self) -> (String, ColumnType) {
-        let kind = self.ty.split('(').next().filter(|_| !self.ty.ends_with("[]")).and_then(ColumnType::from_name);
-        (self.name, kind.unwrap_or(ColumnType::Text))
+        let kind = self.ty.split(['(', '[']).next().and_then(ColumnType::from_name).unwrap_or(ColumnType::Text);
+        (self.name, if self.ty.ends_with("[]") { kind.array() } else { kind })
     }
 }
 

@@ -10,6 +10,7 @@ import tarantool
 
 from harness import wait_until
 from harness.errors import error_of
+from harness.transactions import Session, outcome
 
 ARGUMENT, CONFLICT, NO_SUCH_REPLICASET = 20002, 20300, 20310
 WRITES = 200
@@ -117,6 +118,25 @@ def test_a_switchover_without_a_valid_target_is_refused(cluster):
         "the replica to be offline",
     )
     assert error_of(gateway.call, "switchover", name).code == CONFLICT
+    assert gateway.replicaset(name)["master"] == master.name
+
+
+def test_a_switchover_fails_when_its_successor_is_lost_during_the_drain(cluster):
+    name, master, replica, gateway = cluster.pick()
+    gateway.call("set_setting", "drain_timeout_ms", 60_000)
+    holder, probe, operator = Session(master).begin(), Session(master), Session(master)
+    holder.sql("INSERT INTO t SELECT i, i FROM generate_series(1, 50) s(i)")
+    switched = operator.start(operator.call, "switchover", name)
+
+    def is_draining():
+        result = outcome(probe.begin().sql, "INSERT INTO t SELECT i, i FROM generate_series(51, 99) s(i)", timeout=0.5)
+        probe.sql("ROLLBACK")
+        return result == "TIMEOUT"
+
+    wait_until(is_draining, "the master to refuse new transactions")
+    replica.kill()
+    assert switched() == "CONFLICT"
+    holder.sql("COMMIT")
     assert gateway.replicaset(name)["master"] == master.name
 
 

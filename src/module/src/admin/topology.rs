@@ -74,7 +74,8 @@ pub fn switch_master(
     let deadline = Deadline::after_ms((deadline.left_s() * 1e3) as u64 + draining::duration_ms_max(&state));
     let master = node.wait_for(deadline, "the master to hand over", |state| {
         let replicaset = state.topology.replicasets.get(name)?;
-        replicaset.master.clone().filter(|_| replicaset.master_term > before)
+        // The catalog withdraws the request when the successor leaves the in-sync set.
+        replicaset.master.clone().filter(|_| replicaset.master_term > before || replicaset.successor.is_none())
     });
     let master = master.map_err(|_| {
         Error::new(Code::Unknown, "the cluster has agreed to the switchover, but it was not carried out in time")

@@ -15,8 +15,9 @@ pub(super) fn relation<'r>(
     rows: impl Iterator<Item = &'r [Value]>,
 ) -> Result<TableWithJoins> {
     let casts = table.columns.iter().enumerate().map(|(at, column)| {
-        let name = quoted(&column.name);
-        format!("CAST(\"v\".\"c{at}\" AS {}) AS {name}", sql_type(column.ty))
+        // The engine takes a cast of untyped NULLs to one of these types for a plain string.
+        let as_text = if matches!(column.ty, ColumnType::Json | ColumnType::Uuid) { "::VARCHAR" } else { "" };
+        format!("CAST(\"v\".\"c{at}\"{as_text} AS {}) AS {}", sql_type(column.ty), quoted(&column.name))
     });
     let casts: Vec<String> = casts.collect();
     let names: Vec<String> = (0..table.columns.len()).map(|at| format!("\"c{at}\"")).collect();

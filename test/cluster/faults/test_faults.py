@@ -8,6 +8,7 @@ import tarantool
 
 from harness import wait_until
 from harness.errors import error_of
+from harness.waiting import LATE_TIMEOUT_S
 
 SCHEMA_ABORTED, UNKNOWN = 20311, 20202
 ROWS = 500
@@ -82,7 +83,7 @@ def test_a_partly_applied_write_is_reported_as_unknown(factory):
     dead.kill()
 
     def write_partly(*call):
-        code, message = error_of(gateway.call, *call, {"timeout": 1})
+        code, message = error_of(gateway.call, *call, {"timeout": LATE_TIMEOUT_S})
         written = sum(i.eval("return #box.space.t:select({}, {iterator = 'ALL'})")[0] for i in (gateway, other)) - sum(
             counts
         )

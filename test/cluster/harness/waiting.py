@@ -7,6 +7,9 @@ import tarantool
 # Generous, because a passing test does not wait that long, and a busy machine may stall for many seconds.
 WAIT_S = 120
 POLL_S = 0.02
+# The timeout of a request that must expire in a late step. The earlier steps, such as a Raft commit or a roll-out, take
+# milliseconds on an idle machine and over a second on a busy one. A passing test waits this long.
+LATE_TIMEOUT_S = 10
 
 
 class ClusterNotReady(Exception):

@@ -25,6 +25,7 @@ from harness.placement import (
 )
 from harness.programs import Client, deploy, run, submit, user, wait_finished
 from harness.soak import short_and_long
+from harness.waiting import LATE_TIMEOUT_S
 
 COUNTRIES = ["AT", "DE", "FR", "US"]
 WAIT = " WAIT APPLIED GLOBALLY"
@@ -192,7 +193,9 @@ def test_a_rollback_says_that_its_migrations_wait_for_a_paused_relocation(tiers)
     try:
         db.sql("ALTER TABLE held SET TIER eu")
         assert "waits_for" not in db.call("role.status", "patient"), "it has no migration to run"
-        message = expect_error("UNKNOWN", db.call, "role.rollback", "patient", {"down": True, "timeout": 3})
+        message = expect_error(
+            "UNKNOWN", db.call, "role.rollback", "patient", {"down": True, "timeout": LATE_TIMEOUT_S}
+        )
         status = db.call("role.status", "patient")
     finally:
         db.call("balance", "on")

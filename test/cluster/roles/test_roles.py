@@ -11,6 +11,7 @@ from harness import wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, files, notes, user
 from harness.settings import changed_settings
+from harness.waiting import LATE_TIMEOUT_S
 from harness.workers import Worker
 
 pytestmark = pytest.mark.long_timers
@@ -478,9 +479,11 @@ def test_a_stuck_deploy_names_the_instance_and_the_reason(factory):
     deploy(db, "first", WHO)
     logins = "debug.getregistry()['=picodata.internal.logins']"
     other.eval(f"{logins}.has_users = function() error('out of order') end")
-    assert "has not reached i2 in time" in expect_error("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})
     with ThreadPoolExecutor() as pool:
-        waiting = pool.submit(deploy, Client(db), "third", WHO)
+        waiting = pool.submit(deploy, Client(db), "second", WHO)
         wait_until(lambda: re.search("has not reached i2 yet: .*out of order", db.log()), "a warning")
+        # This deploy comes last, because it lasts long enough to log the same warning.
+        message = expect_error("UNKNOWN", deploy, db, "third", WHO, options={"timeout": LATE_TIMEOUT_S})
         other.eval(f"{logins} = nil")
         assert waiting.result()["state"] == "healthy"
+    assert "has not reached i2 in time" in message

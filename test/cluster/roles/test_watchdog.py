@@ -10,6 +10,7 @@ from harness import wait_until
 from harness.errors import expect_error
 from harness.instance import START
 from harness.programs import Client, deploy, notes
+from harness.waiting import LATE_TIMEOUT_S
 
 OUTSIDE = "local fiber, outside = require('fiber'), getmetatable(_G).__index "
 
@@ -111,7 +112,8 @@ def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path
             rawset(_G, 'saving', require('fiber').self()) require('fiber').sleep(1000)
         end)""")
     try:
-        expect_error("UNKNOWN", db.call, "role.call", "saver.save", [str(tmp_path / "copy")], {"timeout": 1})
+        options = {"timeout": LATE_TIMEOUT_S}
+        expect_error("UNKNOWN", db.call, "role.call", "saver.save", [str(tmp_path / "copy")], options)
         wait_until(lambda: is_dead(db, "saving"), "the call's end")
     finally:
         db.eval("rawset(box, 'snapshot', snapshot)")

@@ -115,7 +115,11 @@ def test_a_transaction_that_only_one_side_knows_is_not_committed(db):
 def test_an_instance_without_console_sessions_gets_handles(factory):
     old = factory.cluster(1).start()[0]
     old.sql("CREATE TABLE t (id INT PRIMARY KEY)")
-    old.connect().eval("box.schema.func.drop('picodata.console_sql')")
+    # The instance would restore a dropped function, so this one stays and answers as a missing one does.
+    old.eval("""box.atomic(function(name)
+        box.schema.func.drop(name)
+        box.schema.func.create(name, {body = 'function() box.error{code = box.error.NO_SUCH_PROC} end'})
+    end, 'picodata.console_sql')""")
     script = f"BEGIN; INSERT INTO t VALUES (1); SELECT count(*) {PROMPTS}; COMMIT;\n SELEC"
     _, out, err = run("sql", address(old), "--csv", text=script)
     assert (out, old.sql("SELECT * FROM t")) == ("count\n0\n", [[1]]) and "line 2, column 2" in err

@@ -1,7 +1,6 @@
 """Resource limits and cancellation of statements, and that a stopped statement leaves nothing open on any
 instance."""
 
-import contextlib
 import pathlib
 import signal
 import threading
@@ -11,7 +10,6 @@ import tarantool
 
 from harness import wait_until
 from harness.errors import error_of
-from harness.waiting import WAIT_S
 
 LIMIT_EXCEEDED, TIMEOUT, CANCELLED, ARGUMENT = 20200, 20201, 20203, 20002
 NO_SUCH_INSTANCE, UNREACHABLE, NO_MASTER = 20309, 20305, 20302
@@ -244,10 +242,7 @@ def test_large_per_row_strings_are_refused_before_they_are_allocated(loaded, tex
         # Reset the peak resident set size.
         pathlib.Path(f"/proc/{instance.process.pid}/clear_refs").write_text("5")
         before[instance.name] = memory_mb(instance, "VmHWM")
-    # Padding takes seconds to reach the limit, and many times longer on a busy machine, where query threads yield.
-    options = {"memory_max_mb": 128, "timeout": 3 * WAIT_S}
-    with contextlib.closing(loaded[0].connect(timeout_s=4 * WAIT_S)) as connection:
-        assert error_of(connection.call, "picodata.sql", (text, [], options)).code == LIMIT_EXCEEDED
+    assert error_of(loaded[0].call, "sql", text, [], {"memory_max_mb": 128}).code == LIMIT_EXCEEDED
     assert_nothing_open(loaded)
     # A replicaset has a third of the rows: 900 MB.
     assert all(memory_mb(instance, "VmHWM") - before[instance.name] < 600 for instance in loaded)

@@ -174,8 +174,11 @@ fn digits_of(mut n: u128, buffer: &mut [u8; 40]) -> &[u8] {
     let mut at = buffer.len();
     loop {
         at -= 1;
-        buffer[at] = (n % 10) as u8;
-        n /= 10;
+        // A division of 128 bits is a slow call, and few values need it.
+        (n, buffer[at]) = match u64::try_from(n) {
+            Ok(small) => ((small / 10).into(), (small % 10) as u8),
+            Err(_) => (n / 10, (n % 10) as u8),
+        };
         if n == 0 {
             return &buffer[at..];
         }
@@ -183,7 +186,7 @@ fn digits_of(mut n: u128, buffer: &mut [u8; 40]) -> &[u8] {
 }
 
 fn digits(n: i128) -> usize {
-    digits_of(n.unsigned_abs(), &mut [0; 40]).len()
+    n.unsigned_abs().checked_ilog10().map_or(1, |exponent| exponent as usize + 1)
 }
 
 impl PartialEq for Decimal {
@@ -202,6 +205,9 @@ impl PartialOrd for Decimal {
 
 impl Ord for Decimal {
     fn cmp(&self, other: &Self) -> Ordering {
+        if self.scale == other.scale {
+            return self.unscaled.cmp(&other.unscaled);
+        }
         // Whole parts first; then fractions, brought to one scale, which always fits.
         let whole = |d: &Self| {
             10i128.checked_pow(u32::from(d.scale)).map_or((0, d.unscaled), |p| (d.unscaled / p, d.unscaled % p))
@@ -292,6 +298,14 @@ mod tests {
             d.write_payload(&mut bytes);
             let back = Decimal::read_payload(&bytes).unwrap();
             prop_assert_eq!((back.unscaled, back.scale), (unscaled, scale));
+        }
+
+        #[test]
+        fn digits_are_those_of_the_text(unscaled in -BOUND..=BOUND, shift in 0..128) {
+            let number = unscaled >> shift;
+            let text: Vec<u8> = number.unsigned_abs().to_string().bytes().map(|digit| digit - b'0').collect();
+            prop_assert_eq!(digits(number), text.len());
+            prop_assert_eq!(digits_of(number.unsigned_abs(), &mut [0; 40]).to_vec(), text);
         }
 
         #[test]

@@ -430,7 +430,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             false
         } else if layout.table.engine == Engine::Vinyl {
             // Vinyl's delete does not return the old tuple, so read it first.
-            let is_found = self.store.get_for_update(space, key, out)?;
+            let is_found = self.store.get_for_delete(space, key, out)?;
             if is_found {
                 self.store.delete(space, key, None)?;
             }
@@ -652,7 +652,11 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let space = layout.table.id;
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
-        let result = self.store.get_for_update(space, key, &mut scratch).and_then(|is_found| match is_found {
+        let is_found = match verb {
+            OpKind::Delete => self.store.get_for_delete(space, key, &mut scratch),
+            _ => self.store.get_for_update(space, key, &mut scratch),
+        };
+        let result = is_found.and_then(|is_found| match is_found {
             true => has_expected(layout, &scratch, expected),
             false => Ok(false),
         });

@@ -42,6 +42,11 @@ pub trait Store {
     fn get_for_update(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.get(space, key, out)
     }
+    /// Like `get_for_update`, with the stronger lock of a deletion. Waiting for that one while holding the weaker one
+    /// would deadlock with a holder of FOR KEY SHARE that updates the row.
+    fn get_for_delete(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        self.get(space, key, out)
+    }
     /// Errors: `DuplicateKey`, and errors from Tarantool.
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;

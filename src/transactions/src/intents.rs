@@ -394,6 +394,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         Ok(append(self.lock_existing(&self.row(space, RowRef::Key(key))?, LockMode::NoKeyUpdate)?, out))
     }
 
+    fn get_for_delete(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        Ok(append(self.lock_existing(&self.row(space, RowRef::Key(key))?, LockMode::Update)?, out))
+    }
+
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         let row = self.row(space, RowRef::Tuple(tuple))?;
         // A row that nobody is deleting is a duplicate at once, even if it is locked, unless reads must lock.

@@ -109,6 +109,10 @@ RACES = {
         a: UPDATE p SET v = 50 WHERE id = 5; b: DELETE FROM p WHERE v < 10; a: COMMIT; b: COMMIT""",
     "a waiting DELETE does not hold its row": f"""{PLAIN} {CASCADING} | a: INSERT INTO c VALUES (1, 5)
         b: DELETE FROM p WHERE v = 2; a: UPDATE p SET v = 9 WHERE id = 5; a: COMMIT; b: COMMIT""",
+    "a DELETE that waits for an update does not take a weaker lock first": f"""{PLAIN} |
+        a: SELECT * FROM p WHERE id = 1 FOR KEY SHARE; b: UPDATE p SET v = 9 WHERE id = 1
+        d: DELETE FROM p WHERE id <= 1 RETURNING *; a: UPDATE p SET v = v + 1 WHERE id = 1
+        b: COMMIT; a: COMMIT; d: COMMIT""",
     "a waiting UPDATE of a referenced column does not hold its row": f"""{UNIQUE}
         CREATE TABLE c (id INT PRIMARY KEY, r INT REFERENCES p (u) ON UPDATE CASCADE) | a: INSERT INTO c VALUES (1, 2)
         b: UPDATE p SET u = 8 WHERE id = 5; a: UPDATE p SET v = 9 WHERE id = 5; a: COMMIT; b: COMMIT""",

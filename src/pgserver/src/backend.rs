@@ -28,6 +28,12 @@ pub trait SessionBackend: Send + Sync {
 
     /// Releases the session's advisory locks.
     fn unlock_all(&self) -> BoxFuture<'static, Result<()>>;
+
+    /// Lets the advisory locks of the open transaction outlast it. Returns whether that has added any to the kept ones.
+    fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>>;
+
+    /// Releases the locks of `keep_transaction_locks`.
+    fn release_kept_locks(&self) -> BoxFuture<'static, Result<()>>;
 }
 
 pub struct Request {

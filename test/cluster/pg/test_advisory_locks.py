@@ -31,6 +31,10 @@ SCRIPTS = {
         b pg_try_advisory_xact_lock(1), pg_try_advisory_xact_lock(3); a ROLLBACK; b pg_try_advisory_lock(1);
         b pg_try_advisory_lock(2); a BEGIN; a pg_advisory_xact_lock(2); a pg_advisory_unlock_all(); a HELD; a COMMIT;
         b pg_try_advisory_lock(2)""",
+    "schema change": """a BEGIN; a pg_advisory_xact_lock(1); a DROP TABLE IF EXISTS absent;
+        b pg_try_advisory_xact_lock(1); a pg_advisory_xact_lock(2); a DROP TABLE IF EXISTS absent;
+        a pg_advisory_unlock_all(); a HELD; a COMMIT; a HELD; b pg_try_advisory_xact_lock(1);
+        a BEGIN; a pg_advisory_xact_lock(1); a DROP TABLE IF EXISTS absent; a HELD; a ROLLBACK; a HELD""",
     "expressions": """a CASE WHEN false THEN pg_try_advisory_lock(1) ELSE pg_try_advisory_lock(2) END;
         a false AND pg_try_advisory_lock(3), coalesce(true, pg_try_advisory_lock(4)), NOT pg_try_advisory_lock(5);
         a count(pg_try_advisory_lock(n)) FROM generate_series(10, 12) s (n);
@@ -145,6 +149,14 @@ def test_over_iproto_a_transaction_can_hold_a_lock(pg_cluster, sessions):
     db.sql("COMMIT", transaction=handle)
     assert value(sessions[0], "SELECT pg_try_advisory_xact_lock(1)")
     expect_error("UNSUPPORTED", db.sql, "SELECT pg_advisory_lock(1)")
+
+
+def test_a_lock_that_has_outlasted_a_schema_change_ends_with_its_session(sessions):
+    a, b, _ = sessions
+    a.execute("BEGIN; SELECT pg_advisory_xact_lock(1); DROP TABLE IF EXISTS absent")
+    assert value(b, "SELECT pg_try_advisory_xact_lock(1)") is False
+    a.close()
+    wait_until(lambda: value(b, "SELECT pg_try_advisory_xact_lock(1)"), "the lock to be free")
 
 
 def test_a_held_lock_delays_neither_schema_changes_nor_bucket_moves(pg_cluster, sessions):

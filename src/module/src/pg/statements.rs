@@ -139,6 +139,20 @@ impl SessionBackend for InstanceSession {
         };
         on_fiber(unlock).boxed()
     }
+
+    fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>> {
+        let client = Arc::clone(&self.registration.client);
+        on_fiber(move || Ok(advisory::keep_transaction_locks(&client))).boxed()
+    }
+
+    fn release_kept_locks(&self) -> BoxFuture<'static, Result<()>> {
+        let client = Arc::clone(&self.registration.client);
+        let release = move || {
+            advisory::release_kept(&client);
+            Ok(())
+        };
+        on_fiber(release).boxed()
+    }
 }
 
 impl Drop for InstanceSession {

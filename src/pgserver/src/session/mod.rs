@@ -47,6 +47,8 @@ struct Session<'t> {
     client: Arc<ClientSession>,
     backend: Box<dyn SessionBackend>,
     transaction: Transaction,
+    /// Whether it holds advisory locks of a transaction that a schema change has committed.
+    has_kept_locks: bool,
     statements: PreparedStatements,
     portals: Portals,
     phase: Phase,
@@ -72,6 +74,7 @@ pub async fn run(transport: &mut Transport, client: Arc<ClientSession>, backend:
         client: Arc::clone(&client),
         backend,
         transaction: Transaction::default(),
+        has_kept_locks: false,
         statements: PreparedStatements::default(),
         portals: Portals::default(),
         phase: Phase::Idle,

@@ -118,7 +118,15 @@ impl Session<'_> {
         });
         self.transaction = Transaction::default();
         self.client.variables().commit();
+        self.release_kept_locks().await;
         Ok(())
+    }
+
+    /// If an overloaded instance refuses this, the end of the next transaction tries again.
+    async fn release_kept_locks(&mut self) {
+        if self.has_kept_locks {
+            self.has_kept_locks = self.backend.release_kept_locks().await.is_err();
+        }
     }
 
     async fn commit_in_backend(&mut self) -> Result<()> {
@@ -137,6 +145,7 @@ impl Session<'_> {
             self.backend.roll_back().await;
         }
         self.client.variables().rollback();
+        self.release_kept_locks().await;
     }
 
     /// Rolls back an implicit transaction. A block stays, but releases what it has locked since its last savepoint.
@@ -265,7 +274,7 @@ impl Session<'_> {
     }
 
     /// The catalog is not transactional. A block goes on afterwards, as a new transaction with the same savepoints, so
-    /// that its later statements are still atomic.
+    /// that its later statements are still atomic. It keeps its advisory locks, on which migrations rely.
     pub(super) async fn commit_before_schema_change(&mut self, sql: &Sql) -> Result<()> {
         let variables = self.variables();
         if variables.is_read_only {
@@ -281,6 +290,8 @@ impl Session<'_> {
             return Ok(());
         }
         if self.transaction.is_open {
+            let has_locks = self.backend.keep_transaction_locks().await?;
+            self.has_kept_locks |= has_locks;
             // A commit that fails has ended the transaction, so no savepoint can bring it back.
             let savepoints = std::mem::take(&mut self.transaction.savepoints);
             self.commit_in_backend().await?;

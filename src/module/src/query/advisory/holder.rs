@@ -34,6 +34,8 @@ pub struct Uses {
     pub by_session: u64,
     /// The transaction that has taken it, and its first command that did.
     pub by_transaction: Option<(TransactionId, u32)>,
+    /// Whether a transaction has taken it that a schema change has committed, and whose block goes on.
+    pub is_kept: bool,
 }
 
 /// One call of a locking function.

@@ -115,6 +115,19 @@ pub fn unlock_all(client: &ClientSession) {
     holder::existing().inspect(|holder| _ = holder.release(owner, None, |uses| uses.by_session = 0));
 }
 
+/// Lets the locks of a session's transaction outlast it, until `release_kept`. Returns whether that has added any.
+pub fn keep_transaction_locks(client: &ClientSession) -> bool {
+    let owner = session_owner(client.identity.pid);
+    let keep = |uses: &mut Uses| uses.is_kept |= uses.by_transaction.is_some();
+    holder::existing().is_some_and(|holder| holder.release(owner, None, keep))
+}
+
+/// Releases the locks of `keep_transaction_locks`. Yields if there are any.
+pub fn release_kept(client: &ClientSession) {
+    let owner = session_owner(client.identity.pid);
+    holder::existing().inspect(|holder| _ = holder.release(owner, None, |uses| uses.is_kept = false));
+}
+
 /// Ends the sessions that have lost their locks. A process that was suspended may get a statement before a timer.
 #[inline]
 pub fn check_lease() {

@@ -70,6 +70,16 @@ def test_portals_last_until_the_end_of_their_transaction(both):
     both.query("COMMIT", "FETCH p")
 
 
+@pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK", "COMMIT AND CHAIN", "ROLLBACK TO a"])
+def test_a_portal_that_ends_its_own_transaction_or_savepoint_frees_its_name(both, end):
+    both.query("BEGIN; SAVEPOINT a")
+    for text in (end, ALL):
+        both.parse(text)
+        both.bind([], "", "p")
+        both.execute("p")
+    assert both.sync()[-2] == "C SELECT 3"
+
+
 def test_a_cursor_moves_forward(both):
     both.query("BEGIN", "DECLARE c NO SCROLL CURSOR FOR SELECT n::int FROM generate_series(1, 20) AS s (n)")
     assert both.query("FETCH 0 c", "MOVE 0 c", "FETCH c") == ["T n:23", "D 1", "C FETCH 1", "Z T"]

@@ -12,6 +12,7 @@ use model::msgpack::write_array_len;
 use model::{Code, Error, Result, sqlstate};
 use pgwire::messages::extendedquery::{Bind, Close, Describe, Execute, Parse};
 use postgres::command::Command;
+use postgres::control::Control;
 use postgres::errors::after_prefix;
 use postgres::objects::ObjectKind;
 use postgres::split::Statements;
@@ -144,8 +145,19 @@ impl Session<'_> {
             self.client.activity.begin_statement(&portal.statement.text);
             self.run_portal(&name, &mut portal, rows_max).await?;
         }
-        self.portals.insert(name, portal);
+        if !self.has_ended_itself(&portal) {
+            self.portals.insert(name, portal);
+        }
         Ok(())
+    }
+
+    /// Whether a portal that has just run has ended the transaction or the savepoint in which it was created.
+    fn has_ended_itself(&self, portal: &Portal) -> bool {
+        match &portal.statement.command {
+            Command::Control(Control::Commit | Control::Rollback, _) | Command::Chain(_) => true,
+            Command::Control(Control::RollbackTo(_), _) => portal.savepoints >= self.transaction.savepoints.len(),
+            _ => false,
+        }
     }
 
     async fn run_portal(&mut self, name: &str, portal: &mut Portal, rows_max: u64) -> Result<()> {

@@ -2,6 +2,7 @@
 
 import datetime
 
+import psycopg
 import pytest
 
 from harness.side_by_side import Sessions, outcome
@@ -155,6 +156,36 @@ def test_views_and_routines_obey_the_zone_of_their_caller(both):
 )
 def test_what_would_compute_in_utc_is_refused(both, statement):
     assert outcome(both.ours, statement) == UNSUPPORTED
+
+
+def copied_count(connection, condition):
+    with connection.cursor() as cursor:
+        with cursor.copy(f"COPY written (id, at, local) FROM STDIN WHERE {condition}") as copy:
+            copy.write("1\t2024-07-01 01:00\t2024-07-01 01:00\n")
+        return cursor.rowcount
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "at IS NOT NULL AND local >= '2024-07-01'",
+        "(at) >= '2024-07-01 00:00+02'",
+        "at BETWEEN TIMESTAMPTZ '2024-06-30 23:00Z' AND '2024-07-01 00:00Z'::timestamptz",
+        "at AT TIME ZONE 'UTC' < '2024-07-01'",
+    ],
+)
+def test_a_condition_of_copy_that_needs_no_zone_is_accepted(both, condition):
+    assert copied_count(both.ours, condition) == copied_count(both.theirs, condition) == 1
+
+
+@pytest.mark.parametrize(
+    "condition",
+    ["at >= '2024-07-01'", "at::date = '2024-07-01'", "at = local", "local = TIMESTAMPTZ '2024-06-30 23:00Z'"],
+)
+def test_a_condition_of_copy_that_would_compute_in_utc_is_refused(both, condition):
+    assert copied_count(both.theirs, condition) == 1
+    with pytest.raises(psycopg.errors.FeatureNotSupported):
+        copied_count(both.ours, condition)
 
 
 def test_definitions_that_name_their_zone_are_accepted(both):

@@ -18,6 +18,7 @@ mod arbiter;
 mod attempts;
 pub mod bulk;
 mod casts;
+pub(super) mod condition_zone;
 mod conflict;
 mod copy;
 mod defaults;

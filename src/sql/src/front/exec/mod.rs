@@ -24,8 +24,10 @@ mod validation;
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
+use crate::front::dml::condition_zone::check_condition_zone;
 use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
 use crate::front::expand::{nextval, views};
+use crate::front::names::NameResolver;
 use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
@@ -332,6 +334,7 @@ impl Execution<'_> {
             }
             Statement::Compound(compound) => Box::pin(self.run_compound(statement, compound, check)).await,
             Statement::Copy(copy) => {
+                check_condition_zone(copy, NameResolver { schema: &*self.cluster.schema(), text: self.text })?;
                 let began_writing = &self.context.began_writing;
                 match self.dml_execution(statement).copy(copy, began_writing).await {
                     // The data cannot be read again, so only the client can retry the statement.

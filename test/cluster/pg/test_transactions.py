@@ -149,6 +149,16 @@ def test_a_schema_change_commits_first_and_the_block_goes_on(both, other):
     assert keys(other) == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.parametrize(("first", "sqlstate", "kept"), [(insert(4), "40003", [4]), (ALL, "40001", [])])
+def test_a_conflict_asks_for_no_retry_once_a_schema_change_has_committed_writes(conn, other, first, sqlstate, kept):
+    conn.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {first}; DROP TABLE IF EXISTS absent; {ALL}")
+    other.execute(LOCK)
+    with pytest.raises(psycopg.Error) as raised:
+        conn.execute("UPDATE t SET v = 'late' WHERE id = 1")
+    conn.execute("ROLLBACK")
+    assert (raised.value.sqlstate, keys(other)) == (sqlstate, [1, 2, 3, *kept])
+
+
 def test_a_setting_refuses_a_schema_change_in_a_transaction(both, other):
     client, create = both.ours, "CREATE TABLE refused (id INT PRIMARY KEY)"
     client.query("SET picodata.autocommit_before_ddl = off")

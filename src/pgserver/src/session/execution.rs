@@ -56,7 +56,10 @@ impl Session<'_> {
     pub(super) async fn run_command(&mut self, command: &Command, invocation: Invocation) -> Result<Outcome> {
         self.check_not_failed(command)?;
         match command {
-            Command::Sql(sql) if !sql.is_schema_change => self.run_sql(sql, invocation).await,
+            Command::Sql(sql) if !sql.is_schema_change => {
+                self.transaction.may_have_written |= may_write(sql);
+                self.run_sql(sql, invocation).await
+            }
             // Boxed, so that the rare commands do not enlarge the task of every connection.
             _ => Box::pin(self.run_utility(command, invocation)).await,
         }
@@ -69,7 +72,10 @@ impl Session<'_> {
                 self.commit_before_schema_change(sql).await?;
                 self.call_backend(sql, Scope::Alone, invocation).await
             }
-            Command::Copy(sql) => self.run_copy(sql).await,
+            Command::Copy(sql) => {
+                self.transaction.may_have_written = true;
+                self.run_copy(sql).await
+            }
             Command::Control(control, sql) => self.run_control(control, sql).await.map(|tag| Outcome::Done(tag, 0)),
             Command::Chain(end) => self.run_chain(end).await.map(|tag| Outcome::Done(tag, 0)),
             Command::Variables(command) => self.run_variables_command(command).await,

@@ -26,6 +26,10 @@ pub struct Transaction {
     pub savepoints: Vec<String>,
     /// Whether its only statement has changed rows and committed by itself, and has returned rows to send.
     pub has_committed: bool,
+    /// Whether one of its statements may have changed rows.
+    pub may_have_written: bool,
+    /// Whether a schema change has committed such a statement.
+    is_partly_committed: bool,
 }
 
 /// The state of the explicit transaction block.
@@ -58,6 +62,12 @@ impl Transaction {
 
     /// An ordinary error tells the client that nothing was changed, so that it may repeat the statement.
     pub fn explain_if_committed(&self, error: Error) -> Error {
+        if self.is_partly_committed
+            && matches!(error.sqlstate(), sqlstate::SERIALIZATION_FAILURE | sqlstate::DEADLOCK_DETECTED)
+        {
+            let message = format!("the transaction has failed after a part of it was committed: {}", error.message);
+            return Error::new(Code::Unknown, message).with_hint("repeat only what followed its last schema change");
+        }
         if !self.has_committed {
             return error;
         }
@@ -295,6 +305,7 @@ impl Session<'_> {
             // A commit that fails has ended the transaction, so no savepoint can bring it back.
             let savepoints = std::mem::take(&mut self.transaction.savepoints);
             self.commit_in_backend().await?;
+            self.transaction.is_partly_committed = self.transaction.may_have_written;
             for name in savepoints {
                 self.run_generated(&format!("SAVEPOINT \"{}\"", name.replace('"', "\"\""))).await?;
                 self.transaction.savepoints.push(name);

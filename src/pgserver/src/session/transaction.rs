@@ -26,6 +26,10 @@ pub struct Transaction {
     pub savepoints: Vec<String>,
     /// Whether its only statement has changed rows and committed by itself, and has returned rows to send.
     pub has_committed: bool,
+    /// Whether one of its statements may have changed rows.
+    pub may_have_written: bool,
+    /// Whether a schema change has committed such a statement.
+    is_partly_committed: bool,
 }
 
 /// The state of the explicit transaction block.
@@ -58,6 +62,12 @@ impl Transaction {
 
     /// An ordinary error tells the client that nothing was changed, so that it may repeat the statement.
     pub fn explain_if_committed(&self, error: Error) -> Error {
+        if self.is_partly_committed
+            && matches!(error.sqlstate(), sqlstate::SERIALIZATION_FAILURE | sqlstate::DEADLOCK_DETECTED)
+        {
+            let message = format!("the transaction has failed after a part of it was committed: {}", error.message);
+            return Error::new(Code::Unknown, message).with_hint("repeat only what followed its last schema change");
+        }
         if !self.has_committed {
             return error;
         }
@@ -118,7 +128,15 @@ impl Session<'_> {
         });
         self.transaction = Transaction::default();
         self.client.variables().commit();
+        self.release_kept_locks().await;
         Ok(())
+    }
+
+    /// If an overloaded instance refuses this, the end of the next transaction tries again.
+    async fn release_kept_locks(&mut self) {
+        if self.has_kept_locks {
+            self.has_kept_locks = self.backend.release_kept_locks().await.is_err();
+        }
     }
 
     async fn commit_in_backend(&mut self) -> Result<()> {
@@ -137,6 +155,7 @@ impl Session<'_> {
             self.backend.roll_back().await;
         }
         self.client.variables().rollback();
+        self.release_kept_locks().await;
     }
 
     /// Rolls back an implicit transaction. A block stays, but releases what it has locked since its last savepoint.
@@ -265,7 +284,7 @@ impl Session<'_> {
     }
 
     /// The catalog is not transactional. A block goes on afterwards, as a new transaction with the same savepoints, so
-    /// that its later statements are still atomic.
+    /// that its later statements are still atomic. It keeps its advisory locks, on which migrations rely.
     pub(super) async fn commit_before_schema_change(&mut self, sql: &Sql) -> Result<()> {
         let variables = self.variables();
         if variables.is_read_only {
@@ -281,9 +300,12 @@ impl Session<'_> {
             return Ok(());
         }
         if self.transaction.is_open {
+            let has_locks = self.backend.keep_transaction_locks().await?;
+            self.has_kept_locks |= has_locks;
             // A commit that fails has ended the transaction, so no savepoint can bring it back.
             let savepoints = std::mem::take(&mut self.transaction.savepoints);
             self.commit_in_backend().await?;
+            self.transaction.is_partly_committed = self.transaction.may_have_written;
             for name in savepoints {
                 self.run_generated(&format!("SAVEPOINT \"{}\"", name.replace('"', "\"\""))).await?;
                 self.transaction.savepoints.push(name);

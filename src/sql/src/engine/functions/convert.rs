@@ -94,7 +94,7 @@ pub fn unwrap_as_written(expr: &Expr) -> Option<&Expr> {
 
 /// Rewrites a planned CAST as a call of our function; None if DataFusion's own is correct.
 pub fn rewrite_cast(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
-    if *cast.field.data_type() == DataType::LargeUtf8 {
+    if *arrays::leaf_of(cast.field.data_type()).1 == DataType::LargeUtf8 {
         return None; // Users cannot write this cast: see `json_build`.
     }
     let (_, from) = cast.expr.to_field(schema).ok()?;

@@ -3,9 +3,9 @@
 //! The aggregates collect lists of `json_value` and `json_member`, which `json_joined` and `json_object_of` then join.
 
 use crate::engine::functions::convert::to_text;
-use crate::engine::functions::{Function, each_row, nullable, wrong_types, wrong_value};
+use crate::engine::functions::{Function, arrays, each_row, nullable, wrong_types, wrong_value};
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{column_type_from_metadata, with_type_mark};
+use crate::engine::types::{column_type_from_metadata, parse_type, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -34,20 +34,29 @@ pub fn converts_arguments_to_json(function: &str) -> bool {
 
 /// Casts an argument of a JSON-building function so that its type distinguishes JSON from plain strings.
 pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
-    let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
-    match value.to_field(schema) {
-        Ok((_, field)) if !is_cast_to_json && column_type_from_metadata(&field).is_some_and(ColumnType::is_json) => {
-            cast_to(value, JSON)
-        }
-        Ok((_, field))
-            if column_type_from_metadata(&field).and_then(ColumnType::element).is_some_and(ColumnType::is_json) =>
-        {
-            cast_to(value, DataType::new_list(JSON, true))
-        }
+    let Ok((_, field)) = value.to_field(schema) else { return value };
+    let (depth, element) = arrays::leaf_of(field.data_type());
+    match &value {
+        Expr::Cast(_) if *element == JSON => value,
+        _ if holds_json(&value, schema) => cast_to(value, arrays::array_of(JSON, depth)),
         // The result of `string_agg` has the same Arrow type as JSON, so cast it to a plain string.
-        Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
+        _ if *element == JSON => cast_to(value, arrays::array_of(DataType::Utf8View, depth)),
         _ => value,
     }
+}
+
+/// Whether a value is JSON or an array of it. An array that is built or cast here has no mark.
+fn holds_json(value: &Expr, schema: &DFSchema) -> bool {
+    let mark = match value {
+        Expr::ScalarFunction(call) if call.name() == "make_array" => {
+            return call.args.iter().any(|element| holds_json(element, schema));
+        }
+        Expr::ScalarFunction(call) if call.name() == arrays::NAME => {
+            call.args.get(1).and_then(|name| parse_type(name.as_literal()?.try_as_str()??))
+        }
+        _ => value.to_field(schema).ok().and_then(|(_, field)| column_type_from_metadata(&field)),
+    };
+    mark.is_some_and(|ty| ty.scalar().is_json())
 }
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {

@@ -150,3 +150,13 @@ def test_session_observes_the_same_as_on_postgresql(pg_cluster, server, session)
     with pg.connect(pg_cluster[0], channel_binding="require") as ours:
         assert ours.pgconn.ssl_in_use
         assert list(session(ours)) == expected
+
+
+def test_pg_typeof_of_a_parameter_is_its_declared_type(both):
+    # smallint, integer, bigint, oid, numeric, double precision, boolean, bytea and text.
+    for oid in (21, 23, 20, 26, 1700, 701, 16, 17, 25):
+        for value in ("1", None):
+            both.parse("SELECT pg_typeof($1)::oid", types=[oid])
+            both.bind([value])
+            both.execute()
+            assert f"D {oid}" in both.sync()

@@ -239,6 +239,12 @@ impl Inference<'_> {
         if matches!(name, "coalesce" | "greatest" | "least") {
             self.parameters.keep_fractions(arguments, &typed);
         }
+        if let ("pg_typeof", [argument]) = (name, arguments) {
+            // As a literal, a number would get its type from its value, and a string or NULL would have none.
+            for ty in [Type::INT2, INT4, INT8, Type::OID, NUMERIC, FLOAT8, BOOL, BYTEA, TEXT] {
+                self.parameters.convert(argument, &[ty], ty);
+            }
+        }
         Ok(match name {
             "coalesce" | "greatest" | "least" if is_known(same.ty) => same,
             "min" | "max" | "nullif" if same.ty == Type::VARCHAR => Typed::of(TEXT),

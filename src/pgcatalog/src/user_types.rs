@@ -10,7 +10,7 @@ use postgres::types::Type;
 
 impl Catalog {
     /// The name of an enum or a domain, or of the elements of an array of them.
-    pub(crate) fn user_type_name(&self, ty: Type) -> Option<&str> {
+    pub fn user_type_name(&self, ty: Type) -> Option<&str> {
         self.objects().user_types.get(&ty.element().unwrap_or(ty).0).map(String::as_str)
     }
 

@@ -91,6 +91,19 @@ def test_psycopg_and_copy(db, binary):
         assert db.sql("SELECT * FROM jobs ORDER BY id") == rows
 
 
+def test_a_parameter_that_is_declared_as_an_enum_has_its_order_and_labels(db):
+    with pg.connect(db) as conn:
+        types = conn.execute("SELECT 'state'::regtype::oid").fetchone() * 2
+
+        def run(text, *labels):
+            return conn.pgconn.exec_params(text.encode(), labels, types)
+
+        assert run("SELECT $1 < $2", b"new", b"done").get_value(0, 0) == b"t"
+        assert run("SELECT greatest($1, $2)", b"new", b"done").get_value(0, 0) == b"done"
+        assert run("UPDATE jobs SET s = $1 WHERE s = $2 RETURNING s", b"new", b"done").get_value(0, 0) == b"new"
+        assert run("SELECT $1::text, $2", b"lost", b"new").error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"22P02"
+
+
 def test_asyncpg_looks_the_types_up(db):
     async def run():
         conn = await asyncpg.connect(pg.uri(db))

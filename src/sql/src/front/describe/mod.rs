@@ -57,7 +57,7 @@ pub(super) fn describe(
     given: &[Type],
 ) -> Result<Described> {
     let parts = Parts::of(&parsed.statement, engine, schema, text)?;
-    let mut inference = Inference::new(engine, schema, Parameters::new(parsed, given));
+    let mut inference = Inference::new(engine, schema, Parameters::new(parsed, given, &**schema));
     let mut inferred = parts.infer(&mut inference)?;
     if parsed.params_count > 0 {
         // An expression may precede the one that decides the type of its parameter.

@@ -5,17 +5,20 @@
 //! CAST. Where it would not, as in `day = $1`, the text stays the same, and so does the way in which it runs.
 
 use super::rules::{OPAQUE, Typed, UNTYPED, is_integer, is_known, is_number};
+use crate::cluster::Schema;
 use crate::front::params::substitute;
 use crate::front::parse::Parsed;
 use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::parts::quoted_text;
 use generics::walk::{self, RewritingVisitor};
+use model::user_type::UserType;
 use model::{Error, Result, Value};
 use postgres::types::Type;
 use sqlparser::ast::{self, CastKind, Expr, Ident, Query, Select, SelectItem, ValueWithSpan};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Location;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 pub struct Parameters {
@@ -26,6 +29,8 @@ pub struct Parameters {
     unused: Vec<Type>,
     /// The placeholders that need a CAST, by their place in the text.
     casts: BTreeMap<Location, Type>,
+    /// The quoted names of the enums that the client has declared. Without a CAST, their labels are ordered as text.
+    enums: HashMap<Type, String>,
 }
 
 /// Returns the index and the place of a placeholder; None for any other expression.
@@ -63,8 +68,18 @@ fn is_implied(ty: Type, context: Type) -> bool {
     }
 }
 
+/// Returns the quoted names of the enums among these types.
+fn enum_names(types: &[Type], schema: &dyn Schema) -> HashMap<Type, String> {
+    let catalog = if types.iter().any(|ty| ty.is_enum()) { schema.catalog() } else { None };
+    let named = |ty: &Type| {
+        let name = catalog.as_ref()?.user_type_name(*ty)?;
+        (ty.is_enum() && matches!(schema.user_type(name), Some(UserType::Enum(_)))).then(|| (*ty, quoted_text(name)))
+    };
+    types.iter().filter_map(named).collect()
+}
+
 impl Parameters {
-    pub fn new(parsed: &Parsed, given: &[Type]) -> Self {
+    pub fn new(parsed: &Parsed, given: &[Type], schema: &dyn Schema) -> Self {
         let mut types: Vec<Type> = given.iter().map(|ty| if is_known(*ty) { *ty } else { UNTYPED }).collect();
         let count = parsed.params_count;
         let unused = types.split_off(count.min(given.len()));
@@ -72,14 +87,19 @@ impl Parameters {
         if parsed.uses_current_user {
             types.push(Type::NAME);
         }
-        Self { types, count, unused, casts: BTreeMap::new() }
+        Self { types, count, unused, casts: BTreeMap::new(), enums: enum_names(given, schema) }
+    }
+
+    /// Returns a type as a CAST names it.
+    fn sql_name(&self, ty: Type) -> String {
+        self.enums.get(&ty).cloned().unwrap_or_else(|| ty.to_string())
     }
 
     /// Returns the type of a placeholder, which gets a CAST unless `meet` follows. None for any other expression.
     pub fn visit(&mut self, expr: &Expr) -> Option<Type> {
         let (index, location) = placeholder(expr)?;
         let ty = self.types.get(index).copied().unwrap_or(OPAQUE);
-        if is_lost(ty) {
+        if is_lost(ty) || self.enums.contains_key(&ty) {
             self.casts.insert(location, ty);
         }
         Some(ty)
@@ -163,7 +183,7 @@ impl Parameters {
                 typed += &match *ty {
                     // A CAST would round the value.
                     Type::NUMERIC => format!("{before} COALESCE({name}, CAST(NULL AS numeric(1,0)))"),
-                    _ => format!("{before} CAST({name} AS {ty})"),
+                    _ => format!("{before} CAST({name} AS {})", self.sql_name(*ty)),
                 };
                 copied = end;
             }
@@ -206,7 +226,7 @@ impl RewritingVisitor for TypedNulls<'_> {
         let Some(&ty) = self.0.types.get(index) else { return Ok(()) };
         let is_plain = matches!(ty, Type::BOOL | Type::FLOAT8 | Type::NUMERIC | Type::BYTEA | Type::NUMERIC_ARRAY);
         if is_plain || is_lost(ty) || self.0.casts.contains_key(&location) {
-            let parser = Parser::new(&PicodataDialect).try_with_sql(&ty.to_string());
+            let parser = Parser::new(&PicodataDialect).try_with_sql(&self.0.sql_name(ty));
             let data_type = parser.and_then(|mut parser| parser.parse_data_type());
             let data_type = data_type.map_err(|error| Error::internal(format!("the type {ty}: {error}")))?;
             let operand = Box::new(expr.clone());

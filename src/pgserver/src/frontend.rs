@@ -38,6 +38,10 @@ pub fn peek_type(input: &[u8]) -> Option<u8> {
 
 /// Takes the body of a packet that begins a connection. Such packets have no type.
 pub fn take_startup_packet(input: &mut BytesMut) -> Result<Option<BytesMut>, ReadError> {
+    // node-postgres sends Terminate first if it is closed while it connects, and does not expect an error.
+    if input.starts_with(b"X\0\0\0") {
+        return Err(ReadError::Closed);
+    }
     Ok(take_body(input, 0, SMALL_MESSAGE_BYTES_MAX)?)
 }
 

@@ -43,6 +43,12 @@ OPENINGS = {
 }
 
 
+def test_terminate_as_the_first_packet_closes_without_an_error(pg_instance):
+    with pg.RawClient(pg_instance) as client:
+        client.send("X")
+        assert client.until_closed() == []
+
+
 @pytest.mark.parametrize("name", OPENINGS)
 def test_a_bad_first_packet_is_refused(pg_instance, name):
     data, sqlstate = OPENINGS[name]

@@ -101,6 +101,14 @@ def key_share_with_skip_locked_or_nowait_never_waits(it):
     return is_impatient and it.expected == WAITS and it.meeting(it.open)
 
 
+def skip_locked_skips_a_locked_row_that_has_changed(it):
+    if "SKIP LOCKED" not in it.statement.text or it.expected != "CONFLICT" or not isinstance(it.found, list):
+        return False
+    changed = {key for step in it.meeting(it.newer) for key in step.statement.keys}
+    locked = {key for step in it.meeting(it.open, ALL) for key in step.statement.keys}
+    return (changed & locked & it.statement.keys) - {int(row[0]) for row in it.found}
+
+
 def a_deadlock_through_a_shared_lock_is_found_earlier(it):
     """PostgreSQL waits for one sharer at a time. It must have the cycle once the idle one has rolled back."""
     idle = it.run.left.keys() - it.run.running.keys()
@@ -120,7 +128,11 @@ def do_nothing_locks_its_rows_under_contention(it):
         and len(it.meeting(it.open + it.newer, ALL)) > 1
     ):
         return True
-    return it.is_blocked_on_picodata() and any(step.has_waited for step in it.meeting(it.open, ["skip"]))
+    skips = it.meeting(it.open, ["skip"])
+    if (it.statement.table, it.kind) == ("parent@", "delete"):
+        # Its referential action meets the locked children.
+        skips += [step for step in it.open if step.statement.kind == "skip" and step.statement.table in CHILDREN]
+    return it.is_blocked_on_picodata() and any(step.has_waited for step in skips)
 
 
 def a_key_that_is_inserted_again_is_the_same_row(it):
@@ -246,6 +258,7 @@ KINDS = (
     an_insert_waits_for_the_key_of_a_deleted_row,
     an_insert_keeps_waiting_after_a_change_is_undone,
     key_share_with_skip_locked_or_nowait_never_waits,
+    skip_locked_skips_a_locked_row_that_has_changed,
     do_nothing_locks_its_rows_under_contention,
     a_key_that_is_inserted_again_is_the_same_row,
     limit_takes_rows_that_match_after_the_wait,

@@ -88,24 +88,32 @@ fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
     each_row(args, |row, texts| {
         let (text, wanted) = (padded.value(row), count(&args[1], row));
         let fill = fills.map_or(" ", |fills: &StringViewArray| fills.value(row));
-        let mut cut = text.char_indices().skip(wanted);
-        if let Some((end, _)) = cut.next() {
-            texts.reserve(end)?;
-            texts.builder.append_value(&text[..end]);
+        let missing = wanted.saturating_sub(text.chars().count());
+        if missing == 0 || fill.is_empty() {
+            let kept = prefix(text, wanted);
+            texts.reserve(kept.len())?;
+            texts.builder.append_value(kept);
             return Ok(());
         }
-        let missing = if fill.is_empty() { 0 } else { wanted - text.chars().count() };
-        // Count each fill character at the size of the widest one.
-        let widest = fill.chars().map(char::len_utf8).max().unwrap_or(0);
-        texts.reserve(text.len().saturating_add(missing.saturating_mul(widest)))?;
-        let filling = fill.chars().cycle().take(missing);
-        let result: String = match side {
-            Side::Left => filling.chain(text.chars()).collect(),
-            Side::Right => text.chars().chain(filling).collect(),
+        // Whole copies of the fill are far faster to make than one character at a time.
+        let fill_chars = fill.chars().count();
+        let (copies, rest) = (missing / fill_chars, prefix(fill, missing % fill_chars));
+        texts.reserve(fill.len().saturating_mul(copies).saturating_add(rest.len() + text.len()))?;
+        let filling = fill.repeat(copies);
+        let parts = match side {
+            Side::Left => [filling.as_str(), rest, text],
+            Side::Right => [text, filling.as_str(), rest],
         };
-        texts.builder.append_value(result);
+        texts.builder.append_value(parts.concat());
         Ok(())
     })
+}
+
+/// Returns the first `chars_max` characters of a string.
+fn prefix(text: &str, chars_max: usize) -> &str {
+    let Some(last) = chars_max.checked_sub(1) else { return "" };
+    let mut rest = text.chars();
+    rest.nth(last).map_or(text, |_| &text[..text.len() - rest.as_str().len()])
 }
 
 #[cfg(test)]
@@ -131,6 +139,16 @@ mod tests {
         assert_eq!(padded("ab", 5, "", Side::Right).unwrap(), "ab");
         assert_eq!(padded("ab", 0, "x", Side::Right).unwrap(), "");
         assert_eq!(padded("ab", i64::MIN, "x", Side::Right).unwrap(), "");
+    }
+
+    #[test]
+    fn the_last_copy_of_the_fill_is_cut_at_a_character() {
+        for wanted in 2..12 {
+            let filling: String = "é€x".chars().cycle().take(wanted - 2).collect();
+            let wanted = i64::try_from(wanted).unwrap();
+            assert_eq!(padded("añ", wanted, "é€x", Side::Left).unwrap(), format!("{filling}añ"));
+            assert_eq!(padded("añ", wanted, "é€x", Side::Right).unwrap(), format!("añ{filling}"));
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@ use crate::array;
 use crate::error::Result;
 use crate::inet::Inet;
 use crate::program::Program;
-use crate::temporal::MICROS_PER_DAY;
 use crate::text;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -64,7 +63,6 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
         }
         Value::Boolean(truth) if to.is_integer() => Value::Integer(truth.into()),
         Value::Integer(number) if to == T::Boolean => Value::Boolean(number != 0),
-        Value::Timestamp(at) | Value::TimestampTz(at) if to == T::Time => Value::Time(at.rem_euclid(MICROS_PER_DAY)),
         Value::Double(number) if text::is_text(to) || matches!(to, T::Decimal { .. }) => {
             Value::Text(float_text(number, from == Some(T::Real)))
         }

@@ -4,6 +4,7 @@
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
 use crate::sqlstate;
+use crate::temporal::MICROS_PER_DAY;
 use crate::types::ColumnType;
 use crate::value::Value;
 
@@ -35,14 +36,18 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
     }
 }
 
-/// Applies SQL's assignment cast to a column of type `ty`: a string is parsed as a number or a boolean, and a string
-/// column accepts other values as strings. Writes that do not go through SQL refuse both.
+/// Applies SQL's assignment cast to a column of type `ty`: a string is parsed as a number or a boolean, a string
+/// column accepts other values as strings, and a TIME column takes the time of a timestamp. Writes that do not go
+/// through SQL refuse all three.
 ///
 /// Errors: those of `read` and of `Value::coerce`.
 pub fn assignment_cast(value: Value, ty: ColumnType) -> Result<Value> {
     match value {
         Value::Text(text) if is_parsed_only_in_sql(ty) => read(&text, ty),
         value if is_text(ty) && has_canonical_string(&value) => Value::Text(value.to_string()).coerce(ty),
+        Value::Timestamp(at) | Value::TimestampTz(at) if ty == ColumnType::Time => {
+            Ok(Value::Time(at.rem_euclid(MICROS_PER_DAY)))
+        }
         Value::Array(items) if ty.element().is_some() => crate::array::convert(items, ty, &assignment_cast),
         value => value.coerce(ty),
     }

@@ -66,7 +66,7 @@ pub fn for_assignment(value: Value, ty: ColumnType, zone: TimeZone) -> Result<Va
         (Value::Date(days), T::TimestampTz) => {
             Value::TimestampTz(to_instant(days.saturating_mul(MICROS_PER_DAY), zone)?)
         }
-        (Value::TimestampTz(instant), T::Date | T::Timestamp) => Value::Timestamp(to_local(instant, zone)?),
+        (Value::TimestampTz(instant), T::Date | T::Time | T::Timestamp) => Value::Timestamp(to_local(instant, zone)?),
         (Value::TimestampTz(instant), ty) if text::is_text(ty) => Value::Text(format_instant(instant, zone, false)?),
         (value, _) => value,
     })

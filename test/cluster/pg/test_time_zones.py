@@ -109,6 +109,24 @@ def test_statements_obey_the_zone(both, executor, zone):
     )
 
 
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_a_time_column_takes_the_local_time_of_an_instant(both, executor):
+    table, instant = f"clocks_{executor}", NOON.replace(tzinfo=datetime.UTC)
+    both.run(f"CREATE TABLE {table} (id INT PRIMARY KEY, clock TIME)")
+    both.ours.execute(f"SET picodata.executor = {executor}")
+    both.compare(
+        [
+            f"INSERT INTO {table} SELECT id, at FROM events",
+            f"INSERT INTO {table} VALUES (10, TIMESTAMPTZ '2024-07-01 23:00Z')",
+            (f"INSERT INTO {table} VALUES (11, %s)", [instant]),
+            (f"UPDATE {table} SET clock = %s WHERE id = 0", [instant]),
+            f"UPDATE {table} SET clock = TIMESTAMPTZ '2024-01-01 00:00Z' WHERE id = 1",
+            f"UPDATE {table} SET clock = '05:00' WHERE id = 2",
+            f"SELECT * FROM {table} ORDER BY id",
+        ]
+    )
+
+
 def test_short_statements_stay_on_the_light_executor(both):
     both.ours.execute("SET picodata.executor = light")
     query = "SELECT at::date, at + INTERVAL '1 day' FROM events WHERE at >= '2024-10-27 02:00' ORDER BY at"

@@ -1,7 +1,8 @@
 //! The part of an assignment that depends on the type of its source, which a `Value` does not show.
 //!
-//! A CHAR is a padded string, a REAL is a double, and on the light executor a UUID is a string. Both executors apply
-//! these casts to the rows of their queries; `coerce_to_column` does the rest.
+//! A CHAR is a padded string, a REAL is a double, and on the light executor a UUID is a string, as a timestamp is
+//! in DataFusion's results. Both executors apply these casts to the rows of their queries; `coerce_to_column` does the
+//! rest.
 
 use model::conversion::convert;
 use model::{ColumnType, Result, Table, Value, text};
@@ -56,6 +57,7 @@ fn intermediate_type(from: ColumnType, to: ColumnType) -> Option<ColumnType> {
         (T::Char { .. }, T::Char { .. }) | (T::Uuid, T::Uuid) => None,
         (T::Char { .. }, _) if from.element().is_none() => Some(T::Text),
         (T::Real, T::Decimal { .. }) => Some(to),
+        (T::Timestamp | T::TimestampTz, T::Time) => Some(from),
         (T::Uuid, to) if !text::is_text(to) => Some(from),
         _ => None,
     }

@@ -180,6 +180,8 @@ fn source_casts(set: &RowSet, targets: &[Option<ColumnType>]) -> SourceCasts {
     let sources = set.columns.iter().map(|column| match column.ty {
         ResultType::Char { length } => Some(ColumnType::Char { length }),
         ResultType::Real => Some(ColumnType::Real),
+        ResultType::Timestamp => Some(ColumnType::Timestamp),
+        ResultType::TimestampTz => Some(ColumnType::TimestampTz),
         _ => None,
     });
     SourceCasts::new(&sources.collect::<Vec<_>>(), targets)

@@ -10,6 +10,7 @@
 //! | decimals, `/`               | at least 16 digits after the point, rounded half away from zero |
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::arrays::leaf_of;
 use crate::engine::functions::{floats, out_of_range, wrong_types};
 use crate::engine::types::{is_integer_parameter, normalize_zero};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
@@ -370,7 +371,7 @@ pub fn unify_case_branches(expr: Expr, schema: &DFSchema) -> DfResult<Transforme
     let types = results.map(|then| then.get_type(schema)).collect::<DfResult<Vec<_>>>();
     let last = case.else_expr.as_ref().map(|otherwise| otherwise.get_type(schema)).transpose();
     let (Ok(types), Ok(last)) = (types, last) else { return Ok(Transformed::no(Expr::Case(case))) };
-    let common = floats::common_type(types.iter().chain(&last));
+    let common = floats::common_type_with_arrays(types.iter().chain(&last));
     let common = common.or_else(|| get_coerce_type_for_case_expression(&types, last.as_ref()));
     let Some(common) = common else {
         return Ok(Transformed::no(Expr::Case(case)));
@@ -379,7 +380,7 @@ pub fn unify_case_branches(expr: Expr, schema: &DFSchema) -> DfResult<Transforme
         return Ok(Transformed::no(Expr::Case(case)));
     }
     let settle = |(branch, ty): (&mut Box<Expr>, &DataType)| {
-        **branch = match common.is_floating() {
+        **branch = match leaf_of(&common).1.is_floating() {
             true => floats::as_float(branch.as_ref().clone(), ty, &common),
             false => cast(branch.as_ref().clone(), common.clone()),
         };

@@ -8,6 +8,7 @@
 //! | comparisons, BETWEEN, joins, IN (subquery)               | DOUBLE PRECISION                     |
 //! | CASE, COALESCE, GREATEST, LEAST, ARRAY, VALUES, set operations, IN a list of several constants | the widest float among them |
 
+use crate::engine::functions::arrays::{array_of, leaf_of, rewrite_cast};
 use crate::engine::functions::casts::double_of;
 use crate::engine::functions::convert::convert_to;
 use datafusion::arrow::datatypes::DataType;
@@ -29,13 +30,22 @@ pub fn common_type<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<
     widest.cloned()
 }
 
+/// Like `common_type`, but also for arrays of floats beside arrays of decimals with as many dimensions.
+pub fn common_type_with_arrays<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataType> {
+    let leaves: Vec<(usize, &DataType)> = types.into_iter().filter(|ty| !ty.is_null()).map(leaf_of).collect();
+    let depth = leaves.first()?.0;
+    let float = common_type(leaves.iter().map(|(_, leaf)| *leaf))?;
+    let is_needed = depth == 0 || leaves.iter().any(|(_, leaf)| leaf.is_decimal());
+    (is_needed && leaves.iter().all(|(other, _)| *other == depth)).then(|| array_of(float, depth))
+}
+
 /// Whether one type is a float and the other is an exact number.
 pub fn is_float_and_exact(a: &DataType, b: &DataType) -> bool {
     a.is_floating() != b.is_floating() && a.is_numeric() && b.is_numeric()
 }
 
-/// Converts a number of type `from` to the float type `to`. A constant is converted at once, so that an index can be
-/// used.
+/// Converts a number of type `from` to the float type `to`, or an array of them to an array of floats. A constant is
+/// converted at once, so that an index can be used.
 pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
     let constant = if let Expr::Literal(value, _) = &number { double_of(value) } else { None };
     match (constant, to) {
@@ -45,7 +55,8 @@ pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
         _ if from.is_null() || matches!(&number, Expr::Literal(value, _) if value.is_null()) => {
             cast(number, to.clone())
         }
-        _ if !from.is_decimal() => cast(number, to.clone()),
+        _ if !leaf_of(from).1.is_decimal() => cast(number, to.clone()),
+        (_, DataType::List(_)) => rewrite_cast(&number, from, to).unwrap_or_else(|| cast(number, to.clone())),
         (_, DataType::Float32) => convert_to(number, ColumnType::Real),
         _ => convert_to(number, ColumnType::Double),
     }

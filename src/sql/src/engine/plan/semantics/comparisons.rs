@@ -390,7 +390,7 @@ pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
 /// Converts all numeric arguments to a float type if one of them is a float.
 pub fn coerce_to_common_float(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let types: Vec<DataType> = args.iter().map(|arg| arg.get_type(schema).unwrap_or(DataType::Null)).collect();
-    match floats::common_type(&types) {
+    match floats::common_type_with_arrays(&types) {
         Some(float) => args.into_iter().zip(&types).map(|(arg, ty)| floats::as_float(arg, ty, &float)).collect(),
         None => args,
     }

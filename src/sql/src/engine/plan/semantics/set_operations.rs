@@ -6,6 +6,7 @@
 //! renamed.
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::arrays::leaf_of;
 use crate::engine::functions::ranks::row_number;
 use crate::engine::functions::sort_keys::comparable;
 use crate::engine::functions::{convert, floats, trim_padding};
@@ -73,7 +74,7 @@ impl CommonType {
             (true, Some(_), _) => Some(convert::convert_to(column.clone(), ColumnType::Text)),
             (_, _, Some(ty)) if ty != field.data_type() => Some(match column_type_of(ty) {
                 Some(other) if is_text(field.data_type()) && !is_text(ty) => convert::convert_to(column.clone(), other),
-                _ if ty.is_floating() => floats::as_float(column.clone(), field.data_type(), ty),
+                _ if leaf_of(ty).1.is_floating() => floats::as_float(column.clone(), field.data_type(), ty),
                 _ => cast(column.clone(), ty.clone()),
             }),
             _ => None,
@@ -108,7 +109,7 @@ fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<CommonType> {
         let message = format!("column {} of a set operation is a {first} on one side and a {other} on another", at + 1);
         return Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
-    let ty = floats::common_type(fields.iter().map(|field| field.data_type())).or_else(|| {
+    let ty = floats::common_type_with_arrays(fields.iter().map(|field| field.data_type())).or_else(|| {
         let of_fields = fields.iter().map(|field| Some(field.data_type().clone()));
         of_fields.reduce(|a, b| type_union_coercion(&a?, &b?)).flatten()
     });

@@ -207,11 +207,7 @@ fn check_boolean(predicate: &Expr, schema: &DFSchema) -> DfResult<()> {
 
 fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     match expr {
-        Expr::Cast(cast) => Ok(Transformed::yes(match convert::rewrite_cast(&cast, schema) {
-            Some(converted) => converted,
-            // Drop the metadata that records the type as it was written.
-            None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
-        })),
+        Expr::Cast(written) => Ok(Transformed::yes(rewrite_cast(written, schema))),
         Expr::Case(mut case) => {
             coerce_array_literals(&mut case, schema);
             let (case, mark) = rewrite_case(case, schema)?;
@@ -302,6 +298,19 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
         }
         other => Ok(Transformed::no(other)),
     }
+}
+
+fn rewrite_cast(written: Cast, schema: &DFSchema) -> Expr {
+    let is_null = || written.expr.get_type(schema).is_ok_and(|ty| ty.is_null());
+    let converted = match column_type_from_metadata(&written.field) {
+        // DataFusion's CAST would give a plain string.
+        Some(ty @ (ColumnType::Uuid | ColumnType::Json)) if written.field.data_type().is_string() && is_null() => {
+            Some(convert::convert_to(cast(written.expr.as_ref().clone(), DataType::Utf8View), ty))
+        }
+        _ => convert::rewrite_cast(&written, schema),
+    };
+    // Drop the metadata that records the type as it was written.
+    converted.unwrap_or_else(|| Expr::Cast(Cast::new(written.expr, written.field.data_type().clone())))
 }
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.

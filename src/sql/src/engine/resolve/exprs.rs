@@ -182,7 +182,12 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_query(&mut self, inner: &mut Query) -> Result<()> {
         let mut inner = std::mem::replace(inner, query(SetExpr::Values(empty_values())));
         let naming = self.scalar.take();
-        self.resolver.subquery(&mut inner, naming.as_deref().map_or(OutputNaming::Original, OutputNaming::Fixed))?;
+        let outputs = self
+            .resolver
+            .subquery(&mut inner, naming.as_deref().map_or(OutputNaming::Original, OutputNaming::Fixed))?;
+        if naming.is_some() && outputs.is_empty() {
+            return Err(Error::new(Code::InvalidStatement, "a scalar subquery must return one column, not 0"));
+        }
         self.resolved.push(inner);
         Ok(())
     }

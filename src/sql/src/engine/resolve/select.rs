@@ -93,12 +93,11 @@ impl Resolver<'_> {
                     columns.push(Column { name: fold_case(&alias).text, expr });
                 }
                 SelectItem::Wildcard(_) => {
-                    let all = self.levels.last().into_iter().flat_map(|level| &level.scopes);
-                    let all: Vec<&Column> = all.flat_map(|scope| &scope.columns).collect();
-                    if all.is_empty() {
+                    let scopes = self.levels.last().map_or(&[][..], |level| &level.scopes[..]);
+                    if scopes.iter().all(|scope| scope.columns.is_empty() && scope.relations.is_empty()) {
                         return Err(Error::new(Code::InvalidStatement, "SELECT * requires a FROM clause"));
                     }
-                    columns.extend(all.into_iter().cloned());
+                    columns.extend(scopes.iter().flat_map(|scope| &scope.columns).cloned());
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     let table = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);

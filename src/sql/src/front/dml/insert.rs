@@ -84,7 +84,7 @@ impl DmlExecution<'_> {
             }
             InsertRows::Query { query, layout: None } => {
                 // Without a column list, the values of trailing columns may be omitted.
-                let least = if insert.columns.is_some() { columns.len() } else { 1 };
+                let least = if insert.columns.is_some() { columns.len() } else { 0 };
                 let rows = self.rows_of_widths(query, least, &targets).await?;
                 let given = |(at, value): (usize, Value)| (!insert.default_positions.contains(&at)).then_some(value);
                 rows.into_iter().map(|row| row.into_iter().enumerate().map(given).collect()).collect()

@@ -27,7 +27,7 @@ impl Session<'_> {
         }
         self.portals.check_room(name)?;
         let outcome = self.run_sql(query, Invocation { parameters, is_last: false, is_resumable: true }).await?;
-        let statement = Arc::new(Prepared::of_command(Arc::clone(&query.text), Command::Sql(query.clone())));
+        let statement = Arc::new(Prepared::of_command(Arc::clone(text), Command::Sql(query.clone())));
         let formats = if *is_binary { vec![Format::Binary] } else { Vec::new() };
         let mut portal = Portal::new(statement, formats, Progress::Started(outcome), self.transaction.savepoints.len());
         let kind = ObjectKind::Cursor { is_holdable: *is_holdable, is_binary: *is_binary };

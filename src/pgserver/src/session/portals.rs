@@ -54,6 +54,7 @@ impl Portal {
 
     fn bytes(&self) -> usize {
         self.statement.bytes()
+            + self.formats.len()
             + match &self.progress {
                 Progress::Bound(values) => values.len(),
                 Progress::Started(Outcome::Rows(_, rows)) => rows.bytes(),

@@ -25,6 +25,7 @@ const RECENT_MAX: usize = 16;
 const RECENT_BYTES_MAX: usize = 4 << 10;
 
 pub struct Prepared {
+    /// The client's whole text, including a PREPARE or DECLARE.
     pub text: Arc<str>,
     pub command: Command,
     /// The types that the client has chosen.
@@ -73,6 +74,7 @@ impl Prepared {
     pub fn bytes(&self) -> usize {
         let fields = self.fields.as_deref().unwrap_or_default();
         self.text.len()
+            + self.command.list_bytes()
             + self.typed_text.as_deref().map_or(0, str::len)
             + size_of_val(&*self.parameters)
             + size_of_val(fields)
@@ -207,9 +209,10 @@ impl Session<'_> {
 
     /// Keeps a statement under a name. `source` is the text of its PREPARE, if it has one.
     pub(super) fn add_statement(&mut self, name: String, statement: Prepared, source: Option<&Arc<str>>) -> Result<()> {
+        let statement = Prepared { text: Arc::clone(source.unwrap_or(&statement.text)), ..statement };
         let parameters = Arc::clone(&statement.parameters);
         let kind = ObjectKind::Statement { parameters, is_from_sql: source.is_some() };
-        let listed = self.client.objects.add(&name, Arc::clone(source.unwrap_or(&statement.text)), kind);
+        let listed = self.client.objects.add(&name, Arc::clone(&statement.text), kind);
         self.statements.insert(name, Arc::new(statement), listed)
     }
 

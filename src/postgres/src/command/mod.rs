@@ -139,6 +139,16 @@ impl Command {
         }
     }
 
+    /// The size of its parsed lists, which can be many times that of their text.
+    pub fn list_bytes(&self) -> usize {
+        match self {
+            Self::Execute { arguments, .. } => size_of_val(arguments.as_slice()),
+            Self::Control(Control::SetConstraints { names: Some(names), .. }, _) => size_of_val(names.as_slice()),
+            Self::Variables(variables::Command::Set { assignments, .. }) => size_of_val(assignments.as_slice()),
+            _ => 0,
+        }
+    }
+
     /// The statement that the command's parameters belong to.
     pub fn parameterized(&self) -> Option<&Sql> {
         match self {

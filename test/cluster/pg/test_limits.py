@@ -1,0 +1,42 @@
+"""The limits on the memory and the time that the connection of one session can take."""
+
+import pytest
+
+from harness import pg
+
+LIMIT, MIB = "54000", 1 << 20
+
+
+@pytest.fixture
+def client(pg_instance):
+    with pg.RawClient.logged_in(pg_instance) as logged_in:
+        yield logged_in
+
+
+def errors(messages):
+    return [message.fields["C"] for message in messages if message.type == "E"]
+
+
+def accepted(client, texts):
+    """Sends queries until one meets a limit. Returns the number of those before it, or None."""
+    for count, text in enumerate(texts):
+        if found := errors(client.query(text)):
+            assert found == [LIMIT]
+            return count
+    return None
+
+
+@pytest.mark.parametrize(
+    ("statement", "count"),
+    [("PREPARE s{} /*{}*/ AS SELECT 1", 1), ("DECLARE s{} /*{}*/ CURSOR WITH HOLD FOR SELECT 1", 5)],
+    ids=["PREPARE", "DECLARE"],
+)
+def test_the_whole_text_of_a_statement_or_a_cursor_counts(client, statement, count):
+    assert accepted(client, (statement.format(number, " " * (52 * MIB)) for number in range(count + 1))) == count
+
+
+def test_the_parsed_arguments_of_a_prepared_execute_count(client):
+    for number in range(50):
+        client.parse("EXECUTE p (" + "1," * 60_000 + "1)", f"s{number}")
+    client.sync()
+    assert errors(client.until_ready()) == [LIMIT]

@@ -40,3 +40,9 @@ def test_the_parsed_arguments_of_a_prepared_execute_count(client):
         client.parse("EXECUTE p (" + "1," * 60_000 + "1)", f"s{number}")
     client.sync()
     assert errors(client.until_ready()) == [LIMIT]
+
+
+def test_a_savepoint_counts_the_values_that_set_local_hides(client):
+    client.query("BEGIN")
+    hidden = f"SET a.b = '{'x' * 1_000_000}'; SET LOCAL a.b = ''; SAVEPOINT s"
+    assert accepted(client, [hidden] * 20) == 16

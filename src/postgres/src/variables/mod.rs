@@ -124,6 +124,19 @@ impl State {
     }
 }
 
+impl States {
+    /// The size of the values in effect, and of those that SET LOCAL hides.
+    fn bytes(&self) -> usize {
+        let mut bytes = self.current.bytes_without("");
+        for (name, text) in &self.session.texts {
+            if !self.current.texts.get(name).is_some_and(|shown| Arc::ptr_eq(shown, text)) {
+                bytes += name.len() + text.len();
+            }
+        }
+        bytes
+    }
+}
+
 impl Variables {
     pub fn new(user: &str) -> Self {
         let mut initial = Arc::<State>::default();
@@ -392,7 +405,7 @@ impl Variables {
     fn bytes_with_savepoint(&self, name: &str) -> usize {
         let last = self.transaction.savepoints.last();
         let is_shared = last.is_some_and(|last| Arc::ptr_eq(&last.states.current, &self.states.current));
-        let values_bytes = if is_shared { 0 } else { self.states.current.bytes_without("") };
+        let values_bytes = if is_shared { 0 } else { self.states.bytes() };
         last.map_or(0, |last| last.total_bytes) + name.len() + values_bytes
     }
 

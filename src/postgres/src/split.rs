@@ -72,9 +72,16 @@ pub fn statement_len(text: &[u8]) -> Option<usize> {
 
 /// The length of the white space and the comments that `text` begins with.
 pub fn blank_len(text: &[u8]) -> usize {
-    let is_blank =
-        |token: &&[u8]| matches!(token, [b' ' | b'\t'..=b'\r']) || PieceKind::of(token) == PieceKind::Comment;
-    tokens(text).take_while(is_blank).map(<[u8]>::len).sum()
+    tokens(text).take_while(|token| is_blank(token)).map(<[u8]>::len).sum()
+}
+
+/// Whether a text has more than `count` tokens, without white space and comments.
+pub(crate) fn has_more_tokens_than(text: &[u8], count: usize) -> bool {
+    text.len() > count && tokens(text).filter(|token| !is_blank(token)).nth(count).is_some()
+}
+
+fn is_blank(token: &[u8]) -> bool {
+    matches!(token, [b' ' | b'\t'..=b'\r']) || PieceKind::of(token) == PieceKind::Comment
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -46,3 +46,22 @@ def test_a_savepoint_counts_the_values_that_set_local_hides(client):
     client.query("BEGIN")
     hidden = f"SET a.b = '{'x' * 1_000_000}'; SET LOCAL a.b = ''; SAVEPOINT s"
     assert accepted(client, [hidden] * 20) == 16
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "EXECUTE p ({}a)",
+        "SET work_mem = {}a",
+        "SET DateStyle = '{}a'",
+        "SET CONSTRAINTS {}a DEFERRED",
+        "COPY t FROM STDIN ({}a)",
+    ],
+)
+def test_a_very_long_list_is_refused_before_it_is_parsed(client, text):
+    assert errors(client.query(text.format("a," * MIB))) == [LIMIT]
+
+
+def test_a_long_string_is_one_token(client):
+    client.query("PREPARE p (text) AS SELECT length($1)")
+    assert client.query(f"EXECUTE p ('{'a,' * MIB}')")[1].values == [b"%d" % (2 * MIB)]

@@ -8,12 +8,16 @@ pub use cursors::{Declaration, Direction, Fetch};
 
 use crate::control::{self, Control};
 use crate::refusals;
+use crate::split::has_more_tokens_than;
 use crate::tag::Tag;
 use crate::types::Type;
 use crate::variables;
 use crate::words::Words;
 use model::{Code, Error, Result, sqlstate};
 use std::sync::Arc;
+
+/// A parsed list takes far more memory than its text. The SQL engine's limit on a text admits no more tokens either.
+const TOKENS_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -88,10 +92,13 @@ impl Sql {
 impl Command {
     /// Parses a text that has one statement, without a semicolon at its end.
     ///
-    /// Errors: `Syntax` and `Unsupported`, but never for a statement that the SQL engine parses.
+    /// Errors: `Syntax` and `Unsupported`, but never for a statement that the SQL engine parses; `LimitExceeded`.
     pub fn parse(text: &str) -> Result<Self> {
         if let Some(tag) = Tag::of_data_statement(text) {
             return Ok(Self::Sql(Sql::new(text, tag)));
+        }
+        if has_more_tokens_than(text.as_bytes(), TOKENS_MAX) {
+            return Err(Error::new(Code::LimitExceeded, format!("a statement has at most {TOKENS_MAX} tokens")));
         }
         if let Some(command) = variables::parse(text) {
             return command.map(Self::Variables);

@@ -248,6 +248,10 @@ impl Variables {
         if let Some(value) = value.filter(|value| value.contains('\0')) {
             return Err(errors::invalid(name, &value.replace('\0', ""), "a value cannot contain a zero byte"));
         }
+        // Checking a list takes far more memory than its text.
+        if value.is_some_and(|value| value.len() > STATE_BYTES_MAX) {
+            return Err(errors::too_many());
+        }
         let (name, text): (Cow<'static, str>, _) = match definitions::find(name) {
             Some(definition) => (definition.name.into(), self.check(definition, value)?),
             None if syntax::is_custom_name(name) => (name.to_ascii_lowercase().into(), value.map(Cow::from)),

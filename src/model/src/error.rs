@@ -259,11 +259,11 @@ pub fn closest_name<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str
 /// Levenshtein's distance over characters, ignoring case; names longer than 128 characters count as far away.
 fn edit_distance(a: &str, b: &str) -> usize {
     const CHARS_MAX: usize = 128;
-    let a: Vec<char> = a.to_lowercase().chars().collect();
-    let b: Vec<char> = b.to_lowercase().chars().collect();
-    if a.len() > CHARS_MAX || b.len() > CHARS_MAX {
+    if a.chars().nth(CHARS_MAX).is_some() || b.chars().nth(CHARS_MAX).is_some() {
         return usize::MAX;
     }
+    let a: Vec<char> = a.to_lowercase().chars().collect();
+    let b: Vec<char> = b.to_lowercase().chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, ca) in a.iter().enumerate() {
         let mut diagonal = row[0];

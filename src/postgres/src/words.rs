@@ -167,7 +167,11 @@ impl<'t> Words<'t> {
             [b'e' | b'E', b'\'', ..] => escaped_string(self.rest)?,
             [b'$', ..] => {
                 let tag = &self.rest[..self.rest[1..].find('$')? + 2];
-                let (value, _) = self.rest[tag.len()..].split_once(tag).filter(|_| tag.bytes().all(is_word_byte))?;
+                // The search for the closing tag may read all of the text, so `$1, $2` must not begin one.
+                if !tag.bytes().all(is_word_byte) || tag[1..].starts_with(|first: char| first.is_ascii_digit()) {
+                    return None;
+                }
+                let (value, _) = self.rest[tag.len()..].split_once(tag)?;
                 (value.to_owned(), value.len() + 2 * tag.len())
             }
             _ => return self.quoted("'"),

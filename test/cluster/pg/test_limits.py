@@ -65,3 +65,18 @@ def test_a_very_long_list_is_refused_before_it_is_parsed(client, text):
 def test_a_long_string_is_one_token(client):
     client.query("PREPARE p (text) AS SELECT length($1)")
     assert client.query(f"EXECUTE p ('{'a,' * MIB}')")[1].values == [b"%d" % (2 * MIB)]
+
+
+SLOW_TO_PARSE = {
+    "a type of many words": "PREPARE p (" + "abcdefghijklmno " * 200_000 + ") AS SELECT 1",
+    "many parameters as arguments": "EXECUTE p (" + ",".join(f"${number}" for number in range(300_000)) + ")",
+    "a long unknown name": "SHOW " + "é" * (16 * MIB),
+}
+
+
+@pytest.mark.parametrize("name", SLOW_TO_PARSE)
+def test_a_long_command_does_not_hold_the_thread_of_the_connections(pg_instance, client, name):
+    before_s = pg_instance.cpu_s()
+    assert len(errors(client.query(SLOW_TO_PARSE[name]))) == 1
+    # Each would take far longer if it were read again for each of its parts. Processor time leaves out stalls.
+    assert pg_instance.cpu_s() - before_s < 10

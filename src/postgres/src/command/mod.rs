@@ -223,7 +223,8 @@ fn type_name(words: &mut Words<'_>) -> Result<Type> {
             }
             name += "[]";
         } else if !words.peek().is_empty() {
-            name = format!("{name} {}", words.name()?);
+            name.push(' ');
+            name += &words.name()?;
         } else {
             let unknown = || format!("type \"{name:.64}\" does not exist");
             return Type::by_name(&name)

@@ -80,3 +80,31 @@ def test_a_long_command_does_not_hold_the_thread_of_the_connections(pg_instance,
     assert len(errors(client.query(SLOW_TO_PARSE[name]))) == 1
     # Each would take far longer if it were read again for each of its parts. Processor time leaves out stalls.
     assert pg_instance.cpu_s() - before_s < 10
+
+
+# In `jsonb`, it has 4,001 digits.
+GROWING, JSONB, JSONB_ARRAY = "1e4000", 3802, 3807
+
+
+@pytest.mark.parametrize(
+    ("types", "values"),
+    [
+        ([JSONB], ["[" + "1e300," * 250_000 + "1]"]),
+        ([JSONB_ARRAY], ["{" + f"{GROWING}," * 40_000 + "1}"]),
+        ([JSONB] * 40_000, [GROWING] * 40_000),
+    ],
+    ids=["one value", "an array", "many parameters"],
+)
+def test_exponents_in_jsonb_parameters_take_bounded_memory(client, types, values):
+    client.parse("SHOW ssl", types=types)
+    client.bind(values)
+    client.sync()
+    assert errors(client.until_ready()) == [LIMIT]
+
+
+def test_exponents_in_copied_jsonb_values_take_bounded_memory(client):
+    assert errors(client.query("CREATE TABLE documents (body JSONB)")) == []
+    client.send("Q", pg.string("COPY documents FROM STDIN WHERE body IS NULL"))
+    client.send("d", f"{GROWING}\n".encode() * 40_000)
+    client.send("c")
+    assert errors(client.until_ready()) == [LIMIT]

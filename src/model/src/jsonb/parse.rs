@@ -11,11 +11,13 @@ const FRACTION_DIGITS_MAX: i64 = 16_383;
 /// bytes could take 128 KiB.
 const ZEROS_MAX: usize = 4_096;
 const ZEROS_PER_BYTE: usize = 64;
+/// The limit on the added zeros, however long the text is.
+const ZEROS_TOTAL_MAX: usize = 64 << 20;
 
 impl<'a> Jsonb<'a> {
     /// Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for too many large exponents.
     pub fn parse(text: &'a str) -> Result<Self> {
-        let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX);
+        let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX).min(ZEROS_TOTAL_MAX);
         let mut parser = Parser { rest: text, zeros_left };
         let value = parser.value(0)?;
         parser.skip_space();
@@ -193,7 +195,8 @@ impl<'a> Parser<'a> {
     /// Writes digits with the decimal point after the first `point` of them, which may lie beyond either end.
     fn without_exponent(&mut self, sign: &str, digits: &str, point: i64) -> Result<String> {
         let (before, after) = ((-point).max(0) as usize, (point - digits.len() as i64).max(0) as usize);
-        let too_long = Error::Limit("the exponents of a jsonb value add more than 4096 digits and 64 for each byte");
+        let too_long =
+            Error::Limit("the exponents of a jsonb value add more than 4096 digits and 64 for each byte, or 64 MiB");
         self.zeros_left = self.zeros_left.checked_sub(before + after).ok_or(too_long)?;
         let padded = ["0".repeat(before).as_str(), digits, "0".repeat(after).as_str()].concat();
         let (whole, fraction) = padded.split_at(point.max(0) as usize);

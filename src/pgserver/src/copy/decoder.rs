@@ -8,7 +8,7 @@ use super::options::{CopyFormat, CopyOptions, Header};
 use model::{ColumnType, Error, Result, Value};
 use postgres::copy::{CopyRows, line_context};
 use postgres::types::Format;
-use postgres::values::{Style, read_column, utf8};
+use postgres::values::{Budget, Style, read_column, utf8};
 
 /// The most bytes of the data that the context of an error shows.
 const EXCERPT_BYTES_MAX: usize = 100;
@@ -76,9 +76,10 @@ impl Decoder {
     }
 
     fn decode_tuples(&mut self, rows: &mut CopyRows) -> Result<()> {
+        let budget = Budget::default();
         while let Some((line, tuple)) = self.tuples.next_tuple(&mut self.input, self.rows.columns.len())? {
             for (column, field) in self.rows.columns.iter().zip(tuple) {
-                rows.values.push(self.rows.value(column, field, Format::Binary, line)?);
+                rows.values.push(budget.admit(self.rows.value(column, field, Format::Binary, line)?)?);
             }
             rows.lines.push(line);
         }
@@ -86,6 +87,7 @@ impl Decoder {
     }
 
     fn decode_lines(&mut self, rows: &mut CopyRows) -> Result<()> {
+        let budget = Budget::default();
         loop {
             let text = match self.lines.next_line(&mut self.input)? {
                 Some(text) => text,
@@ -113,7 +115,8 @@ impl Decoder {
                 continue;
             }
             for (column, field) in format.columns.iter().zip(fields.iter()) {
-                rows.values.push(format.value(column, format.forced(column, field), Format::Text, line)?);
+                let value = format.value(column, format.forced(column, field), Format::Text, line)?;
+                rows.values.push(budget.admit(value)?);
             }
             if let Some(column) = format.columns.get(fields.count()) {
                 return Err(in_line(format_error(format!("the line has no data for column \"{}\"", column.name))));

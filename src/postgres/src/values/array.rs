@@ -5,7 +5,7 @@
 
 use super::input::read_value;
 use super::output::{is_array_next, write_sized, write_value};
-use super::{Style, invalid_binary, take};
+use super::{Budget, Style, invalid_binary, take};
 use crate::types::{Format, Type};
 use model::array::{
     DIMENSIONS_MAX, ELEMENTS_MAX, not_rectangular, parse, quote_if_needed, too_many_dimensions, too_many_elements,
@@ -129,28 +129,38 @@ pub(super) fn read_binary(mut bytes: &[u8], ty: Type, element: Type, style: &Sty
     let array = match shape.lengths().iter().fold(1usize, |product, length| product.saturating_mul(*length)) {
         elements if elements == 0 || count == 0 => Value::Array(Vec::new()),
         elements if elements > ELEMENTS_MAX => return Err(too_many_elements()),
-        _ => read_elements(&mut bytes, (ty, element), shape.lengths(), style)?,
+        _ => {
+            let budget = Budget::default();
+            let read = |item: &[u8]| budget.admit(read_value(item, element, Format::Binary, style)?);
+            read_elements(&mut bytes, ty, shape.lengths(), &read)?
+        }
     };
     if bytes.is_empty() { Ok(array) } else { Err(invalid_binary(ty)) }
 }
 
-fn read_elements(bytes: &mut &[u8], (ty, element): (Type, Type), lengths: &[usize], style: &Style) -> Result<Value> {
+fn read_elements(
+    bytes: &mut &[u8],
+    ty: Type,
+    lengths: &[usize],
+    read: &dyn Fn(&[u8]) -> Result<Value>,
+) -> Result<Value> {
     if let Some((length, inner)) = lengths.split_first() {
-        let items = (0..*length).map(|_| read_elements(bytes, (ty, element), inner, style));
+        let items = (0..*length).map(|_| read_elements(bytes, ty, inner, read));
         return items.collect::<Result<_>>().map(Value::Array);
     }
     match i32::from_be_bytes(take(bytes, ty)?) {
         -1 => Ok(Value::Null),
         size => {
             let value = usize::try_from(size).ok().and_then(|size| bytes.split_off(..size));
-            read_value(value.ok_or_else(|| invalid_binary(ty))?, element, Format::Binary, style)
+            read(value.ok_or_else(|| invalid_binary(ty))?)
         }
     }
 }
 
 /// Reads an array or a vector of type `ty`.
 pub(super) fn read_text(text: &str, ty: Type, element: Type, style: &Style) -> Result<Value> {
-    let read = |item: &str| read_value(item.as_bytes(), element, Format::Text, style);
+    let budget = Budget::default();
+    let read = |item: &str| budget.admit(read_value(item.as_bytes(), element, Format::Text, style)?);
     if ty.is_vector() {
         let items = text
             .split_ascii_whitespace()

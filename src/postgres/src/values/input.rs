@@ -1,5 +1,6 @@
 //! Converts the bytes that a client sends to values, and to the MessagePack of parameters.
 
+use super::budget::check_size;
 use super::{
     JSONB_VERSION, Style, array, exactly, float, inet, invalid_binary, invalid_text, numeric, out_of_range, temporal,
 };
@@ -23,7 +24,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str> {
 
 /// Appends a parameter of a Bind message as one MessagePack value. None is NULL.
 ///
-/// Errors: those of `read_value`.
+/// Errors: those of `read_value`; `LimitExceeded` if `out` has become too long.
 pub fn write_parameter(bytes: Option<&[u8]>, ty: Type, format: Format, style: &Style, out: &mut Vec<u8>) -> Result<()> {
     match bytes {
         None => msgpack::write_nil(out),
@@ -33,7 +34,7 @@ pub fn write_parameter(bytes: Option<&[u8]>, ty: Type, format: Format, style: &S
             value => value.write_external(out),
         },
     }
-    Ok(())
+    check_size(out.len())
 }
 
 /// Appends an instant in the session's zone, so that a TIMESTAMP or DATE column, which ignores the offset, gets the

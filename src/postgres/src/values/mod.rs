@@ -5,6 +5,7 @@
 //! family of types.
 
 mod array;
+mod budget;
 mod float;
 mod inet;
 mod input;
@@ -14,6 +15,7 @@ mod temporal;
 #[cfg(test)]
 mod tests;
 
+pub use budget::Budget;
 pub use input::{read_column, read_value, utf8, write_parameter};
 pub use output::{write_field, write_row, write_value};
 

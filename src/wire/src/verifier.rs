@@ -63,7 +63,8 @@ fn hmac(key: &[u8], text: &str) -> Result<[u8; 32]> {
 /// Errors: `Internal`, which no password causes.
 pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<PasswordVerifier> {
     // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
-    let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
+    let prepared = std::str::from_utf8(password).ok().filter(|text| !text.contains(is_refused_as_typed));
+    let prepared = prepared.and_then(|text| stringprep::saslprep(text).ok());
     let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
     let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared, salt, ROUNDS);
     let stored = Sha256::digest(hmac(&salted, "Client Key")?);
@@ -73,6 +74,12 @@ pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Passwor
         chap_sha1: Some(chap_sha1(password)),
         scram_sha_256: Some(format!("{SCRAM}${ROUNDS}:{salt}${stored}:{server}")),
     })
+}
+
+/// libpq looks for forbidden characters before it normalizes a password, and `stringprep` after that has replaced these.
+fn is_refused_as_typed(character: char) -> bool {
+    use stringprep::tables::{change_display_properties_or_deprecated, unassigned_code_point};
+    unassigned_code_point(character) || change_display_properties_or_deprecated(character)
 }
 
 /// Returns Tarantool's password hash: `base64(sha1(sha1(password)))`.

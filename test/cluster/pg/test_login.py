@@ -319,3 +319,11 @@ def test_a_login_has_ten_seconds(stalled):
         assert duration_s >= LOGIN_TIMEOUT_S, name
         assert [message.fields["C"] for message in messages] == ([] if name == "in the handshake" else ["57014"]), name
         assert all(f"within {LOGIN_TIMEOUT_S}s" in message.fields["M"] for message in messages), name
+
+
+@pytest.mark.parametrize("password", ["a \u2150 of it", "\U0001f130 in a square", "a gra\u0340ve accent"], ids=ascii)
+def test_a_password_that_libpq_does_not_normalize_is_used_unchanged(db, password):
+    db.sql("DROP USER IF EXISTS modern")
+    create_user(db, "modern", password)
+    with pg.connect(db, user="modern", password=password) as connection:
+        assert value(connection, "SELECT current_user") == "modern"

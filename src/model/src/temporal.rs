@@ -140,17 +140,19 @@ fn micros_of(clock: &str) -> Option<i64> {
     if !(2..=3).contains(&parts.len()) || !are_digits(fraction) {
         return None;
     }
-    for (field, part) in fields.iter_mut().zip(&parts) {
+    // As in PostgreSQL, two numbers with a fraction are minutes and seconds.
+    let first = usize::from(parts.len() == 2 && !fraction.is_empty());
+    for (field, part) in fields[first..].iter_mut().zip(&parts) {
         *field = part.parse().ok().filter(|_| part.len() <= 2 && are_digits(part))?;
     }
     let [hours, minutes, seconds] = fields;
     if hours > 23 || minutes > 59 || seconds > 59 {
         return None;
     }
-    let (micros, rest) = fraction.split_at(fraction.len().min(6));
-    let micros: i64 = format!("{micros:0<6}").parse().ok()?;
-    let rounded_up = i64::from(rest.as_bytes().first().is_some_and(|digit| *digit >= b'5'));
-    Some((hours * 3600 + minutes * 60 + seconds) * MICROS_PER_SECOND + micros + rounded_up)
+    // PostgreSQL rounds the fraction as a double, which decides the direction of a half.
+    let fraction: f64 = format!("0.{fraction}0").parse().ok()?;
+    let micros = (fraction * MICROS_PER_SECOND as f64).round_ties_even() as i64;
+    Some((hours * 3600 + minutes * 60 + seconds) * MICROS_PER_SECOND + micros)
 }
 
 /// Reads `2013-01-31 05:00:00[.25][Z|+02|+02:00]` (a `T` may stand for the space, the time may be left out) as

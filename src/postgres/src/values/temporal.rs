@@ -161,8 +161,10 @@ fn parse(text: &str, ty: Type, style: &Style) -> Result<i64> {
     let (local, suffix) = split_suffix(trimmed).ok_or_else(|| invalid_text(text, ty))?;
     let parsed = match ty {
         Type::DATE => temporal::parse_date(local),
-        Type::TIME => temporal::parse_time(local)
-            .or_else(|error| local.split_once(' ').map_or(Err(error), |(_, time)| temporal::parse_time(time))),
+        Type::TIME => temporal::parse_time(local).or_else(|error| {
+            let (date, time) = local.split_once(' ').ok_or(error)?;
+            temporal::parse_date(date).and_then(|_| temporal::parse_time(time))
+        }),
         _ => scan(local.as_bytes(), Type::TIMESTAMP).map_or_else(|| temporal::parse_local_timestamp(local), Ok),
     };
     let local = parsed.map_err(|error| match error.code {

@@ -108,3 +108,9 @@ def test_exponents_in_copied_jsonb_values_take_bounded_memory(client):
     client.send("d", f"{GROWING}\n".encode() * 40_000)
     client.send("c")
     assert errors(client.until_ready()) == [LIMIT]
+
+
+def test_a_very_long_select_list_is_refused_before_it_is_planned(pg_instance, client):
+    before_s = pg_instance.cpu_s()
+    assert errors(client.query("SELECT " + "1, " * 70_000 + "1")) == [LIMIT]
+    assert pg_instance.cpu_s() - before_s < 30

@@ -1,11 +1,12 @@
-//! Limits the depth of expressions.
+//! Limits the depth of expressions, and the length of select lists, before a query is planned.
 //!
 //! DataFusion's planning time is cubic in the depth of an expression (0.1 s at 128 levels, 8 s at 500, a minute at
-//! 1,000), and planning cannot be cancelled.
+//! 1,000), and quadratic in the number of columns. Planning cannot be cancelled.
 
+use super::value_size::check_width;
 use generics::walk;
 use model::{Code, Error, Result};
-use sqlparser::ast::Expr;
+use sqlparser::ast::{Expr, Select};
 
 /// The maximum nesting of operators and functions. The SQL front end balances chains of AND and OR, so they are
 /// shallow.
@@ -16,6 +17,10 @@ struct Depth {
 }
 
 impl walk::ReadingVisitor for Depth {
+    fn enter_select(&mut self, select: &Select) -> Result<()> {
+        check_width(select.projection.len())
+    }
+
     fn enter_expr(&mut self, _: &Expr) -> Result<()> {
         self.now += 1;
         if self.now <= EXPR_DEPTH_MAX {

@@ -205,15 +205,21 @@ fn rows_per_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
 /// Rejects a query with too many columns.
 pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
     plan.apply_deep(&mut |node| match node {
-        LogicalPlan::Projection(projection) if projection.expr.len() > COLUMNS_MAX => {
-            let message = format!("a query has more than {COLUMNS_MAX} columns");
-            Err(to_datafusion_error(
-                Error::new(Code::LimitExceeded, message).with_hint("select fewer columns, or combine them into arrays"),
-            ))
+        LogicalPlan::Projection(projection) => {
+            check_width(projection.expr.len()).map(|()| TreeNodeRecursion::Continue).map_err(to_datafusion_error)
         }
         _ => Ok(TreeNodeRecursion::Continue),
     })
     .map(drop)
+}
+
+/// Errors: `LimitExceeded` for too many columns.
+pub(super) fn check_width(columns: usize) -> model::Result<()> {
+    if columns <= COLUMNS_MAX {
+        return Ok(());
+    }
+    let message = format!("a query has more than {COLUMNS_MAX} columns");
+    Err(Error::new(Code::LimitExceeded, message).with_hint("select fewer columns, or combine them into arrays"))
 }
 
 /// The size of some values: the bytes of all strings, the longest string outside lists, and the number of list

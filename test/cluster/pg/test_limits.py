@@ -114,3 +114,20 @@ def test_a_very_long_select_list_is_refused_before_it_is_planned(pg_instance, cl
     before_s = pg_instance.cpu_s()
     assert errors(client.query("SELECT " + "1, " * 70_000 + "1")) == [LIMIT]
     assert pg_instance.cpu_s() - before_s < 30
+
+
+def test_aborted_copies_leave_no_memory_behind(pg_instance, client):
+    assert errors(client.query("CREATE TABLE loaded (id INT PRIMARY KEY, v TEXT)")) == []
+    data = b"".join(b"%d\t%s\n" % (number, b"a" * 100_000) for number in range(200))
+
+    def abort():
+        client.send("Q", pg.string("COPY loaded FROM STDIN"))
+        client.send("d", data)
+        client.send("f", pg.string("enough"))
+        assert errors(client.until_ready()) == ["57014"]
+        return pg_instance.resident_bytes()
+
+    sizes = [abort() for _ in range(20)]
+    # The last 15 have sent 300 MB.
+    assert min(sizes[-3:]) - max(sizes[:5]) < 64 * MIB
+    assert client.query("SELECT count(*) FROM loaded")[1].values == [b"0"]

@@ -124,6 +124,19 @@ impl State {
     }
 }
 
+impl States {
+    /// The size of the values in effect, and of those that SET LOCAL hides.
+    fn bytes(&self) -> usize {
+        let mut bytes = self.current.bytes_without("");
+        for (name, text) in &self.session.texts {
+            if !self.current.texts.get(name).is_some_and(|shown| Arc::ptr_eq(shown, text)) {
+                bytes += name.len() + text.len();
+            }
+        }
+        bytes
+    }
+}
+
 impl Variables {
     pub fn new(user: &str) -> Self {
         let mut initial = Arc::<State>::default();
@@ -234,6 +247,10 @@ impl Variables {
     pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         if let Some(value) = value.filter(|value| value.contains('\0')) {
             return Err(errors::invalid(name, &value.replace('\0', ""), "a value cannot contain a zero byte"));
+        }
+        // Checking a list takes far more memory than its text.
+        if value.is_some_and(|value| value.len() > STATE_BYTES_MAX) {
+            return Err(errors::too_many());
         }
         let (name, text): (Cow<'static, str>, _) = match definitions::find(name) {
             Some(definition) => (definition.name.into(), self.check(definition, value)?),
@@ -392,7 +409,7 @@ impl Variables {
     fn bytes_with_savepoint(&self, name: &str) -> usize {
         let last = self.transaction.savepoints.last();
         let is_shared = last.is_some_and(|last| Arc::ptr_eq(&last.states.current, &self.states.current));
-        let values_bytes = if is_shared { 0 } else { self.states.current.bytes_without("") };
+        let values_bytes = if is_shared { 0 } else { self.states.bytes() };
         last.map_or(0, |last| last.total_bytes) + name.len() + values_bytes
     }
 

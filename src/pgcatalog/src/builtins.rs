@@ -121,14 +121,26 @@ pub static PROCEDURES: LazyLock<Vec<Procedure>> = LazyLock::new(|| {
         function.signatures.iter().map(|parameters| (function.name.to_owned(), *parameters, function.returns))
     });
     let prefixes: BTreeSet<&str> = TYPES.iter().map(|info| info.routine_prefix).chain(["domain_", "enum_"]).collect();
-    let of_types =
-        prefixes.into_iter().flat_map(|prefix| ["in", "out", "recv", "send"].map(|end| [prefix, end].concat()));
+    let of_types = prefixes.into_iter().flat_map(|prefix| {
+        let ends = [("in", input_parameters(prefix)), ("out", &[]), ("recv", &[]), ("send", &[])];
+        ends.map(|(end, parameters)| ([prefix, end].concat(), parameters, Type::VOID))
+    });
     let handlers = ["array_subscript_handler", "heap_tableam_handler"].into_iter();
     let handlers = handlers.chain(IndexMethod::ALL.map(|method| access_method(method).1)).map(str::to_owned);
-    let referenced = of_types.chain(handlers).map(|name| (name, &[][..], Type::VOID));
+    let referenced = of_types.chain(handlers.map(|name| (name, &[][..], Type::VOID)));
     let numbered = referenced.chain(callable).zip(PROCEDURE_OID_FIRST..);
     numbered.map(|((name, parameters, returns), oid)| Procedure { oid, name, parameters, returns }).collect()
 });
+
+/// The parameters of the routine that reads a type from text. Clients name it as `array_in(cstring,oid,integer)`.
+fn input_parameters(prefix: &str) -> &'static [Type] {
+    match prefix {
+        "array_" | "bpchar" | "domain_" | "interval_" | "numeric_" | "record_" | "time_" | "timestamp_"
+        | "timestamptz_" | "varchar" => &[Type::CSTRING, Type::OID, Type::INT4],
+        "enum_" => &[Type::CSTRING, Type::OID],
+        _ => &[Type::CSTRING],
+    }
+}
 
 pub fn procedure(oid: u32) -> Option<&'static Procedure> {
     PROCEDURES.get(oid.checked_sub(PROCEDURE_OID_FIRST)? as usize)

@@ -142,6 +142,7 @@ types! {
     without_arrays {
         PG_NODE_TREE = 194, "pg_node_tree", -1, 'Z', "pg_node_tree_";
         UNKNOWN = 705, "unknown", -2, 'X', "unknown";
+        CSTRING = 2275, "cstring", -2, 'P', "cstring_";
         ANYARRAY = 2277, "anyarray", -1, 'P', "anyarray_";
         VOID = 2278, "void", 4, 'P', "void_";
         TRIGGER = 2279, "trigger", 4, 'P', "trigger_";

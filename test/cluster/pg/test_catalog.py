@@ -89,6 +89,8 @@ SELECT name, abbrev, utc_offset, is_dst FROM pg_timezone_names
     WHERE name IN ('UTC', 'Asia/Kolkata', 'Europe/Berlin', 'Australia/Sydney', 'America/St_Johns') ORDER BY 1
 SELECT * FROM pg_timezone_abbrevs WHERE abbrev IN ('CET', 'CEST', 'PST', 'ACDT') ORDER BY 1
 SELECT * FROM information_schema.role_table_grants WHERE grantee = 'reader'
+SELECT typname FROM pg_type WHERE typinput = 'array_in(cstring,oid,integer)'::regprocedure AND oid IN (23, 1007)
+SELECT typinput::oid::regprocedure::text FROM pg_type WHERE oid IN (16, 23, 25, 1007, 1043, 1184, 1700) ORDER BY oid
 SELECT 'nothing'::regclass
 SELECT 'nothing'::regtype
 SELECT 'x'::oid

@@ -91,6 +91,9 @@ SELECT * FROM pg_timezone_abbrevs WHERE abbrev IN ('CET', 'CEST', 'PST', 'ACDT')
 SELECT * FROM information_schema.role_table_grants WHERE grantee = 'reader'
 SELECT typname FROM pg_type WHERE typinput = 'array_in(cstring,oid,integer)'::regprocedure AND oid IN (23, 1007)
 SELECT typinput::oid::regprocedure::text FROM pg_type WHERE oid IN (16, 23, 25, 1007, 1043, 1184, 1700) ORDER BY oid
+SELECT relname, objsubid, description FROM pg_statio_all_tables JOIN pg_description ON objoid = relid
+    WHERE relname = 'customers' ORDER BY 2
+SELECT relid::regclass, schemaname, relname FROM pg_statio_user_tables ORDER BY relname
 SELECT 'nothing'::regclass
 SELECT 'nothing'::regtype
 SELECT 'x'::oid

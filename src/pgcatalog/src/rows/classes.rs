@@ -168,3 +168,10 @@ pub fn table_statistics(catalog: &Catalog, rows: &mut Rows) {
         );
     }
 }
+
+/// Reads are not counted. Clients use these rows to find the OID of a table.
+pub fn block_statistics(catalog: &Catalog, rows: &mut Rows) {
+    for (class, _) in catalog.tables() {
+        row!(rows, relid: class.oid, schemaname: class.schema(), relname: &class.name);
+    }
+}

@@ -76,6 +76,7 @@ pub fn source(relation: &Relation) -> (Fill, Audience) {
         "pg_rewrite" => classes::rules,
         "pg_sequence" => classes::sequences,
         "pg_stat_user_tables" => classes::table_statistics,
+        "pg_statio_all_tables" | "pg_statio_user_tables" => classes::block_statistics,
         "pg_tables" => classes::table_summaries,
         "pg_tablespace" => fixed::tablespaces,
         "pg_timezone_abbrevs" => time_zones::abbreviations,

@@ -94,6 +94,7 @@ SELECT typinput::oid::regprocedure::text FROM pg_type WHERE oid IN (16, 23, 25, 
 SELECT relname, objsubid, description FROM pg_statio_all_tables JOIN pg_description ON objoid = relid
     WHERE relname = 'customers' ORDER BY 2
 SELECT relid::regclass, schemaname, relname FROM pg_statio_user_tables ORDER BY relname
+SELECT pg_my_temp_schema(), pg_is_other_temp_schema(oid) FROM pg_namespace WHERE oid IN (11, pg_my_temp_schema())
 SELECT 'nothing'::regclass
 SELECT 'nothing'::regtype
 SELECT 'x'::oid

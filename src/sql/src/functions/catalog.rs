@@ -26,6 +26,8 @@ pg_column_is_updatable | table, number, with triggers | BOOLEAN | whether UPDATE
 pg_relation_size, pg_table_size, pg_indexes_size, pg_total_relation_size, pg_database_size | object | BIGINT | the bytes in the whole cluster, estimated from row counts and column types
 pg_size_pretty | bytes | TEXT | a size with its unit
 pg_tablespace_location | tablespace | TEXT | an empty string
+pg_my_temp_schema | | oid | 0, because there are no temporary tables
+pg_is_other_temp_schema | oid | BOOLEAN | false
 getdatabaseencoding | | name | `UTF8`
 pg_encoding_to_char, pg_char_to_encoding | number; name | name; INTEGER | converts between an encoding's number and its name
 pg_get_triggerdef, pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_get_function_sqlbody, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters

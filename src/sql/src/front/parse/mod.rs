@@ -30,6 +30,7 @@ use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
 use crate::front::parse::scan::{TextLimits, TokenizedSql, scan};
+use crate::front::parse::tokens::array_types;
 use crate::front::parse::tokens::catalog_names;
 use crate::front::parse::tokens::conflict_targets::take_conflict_targets;
 use crate::front::parse::tokens::current_user;
@@ -191,6 +192,7 @@ pub(super) fn parse_tokens(
     remove_only(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);
     catalog_names::unquote_types(&mut tokens);
+    array_types::write_brackets(&mut tokens);
     empty_select::add_column(&mut tokens);
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);

@@ -70,6 +70,18 @@ fn refuse(written: bool, what: &str) -> Result<()> {
     if written { Err(Error::new(Code::Unsupported, format!("{what} is not supported"))) } else { Ok(()) }
 }
 
+/// Writes the count of `LIMIT '5'` as a number. Drivers that put parameters into the text quote them all.
+///
+/// Errors: `WrongType` for a string that is not an integer.
+fn unquote_count(count: &mut Expr) -> Result<()> {
+    if matches!(count, Expr::Value(_))
+        && let Some(Ok(Value::Text(digits))) = literal::constant(count)
+    {
+        *count = literal::expression(&text::read(&digits, ColumnType::BigInt)?);
+    }
+    Ok(())
+}
+
 impl walk::RewritingVisitor for Clauses<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let Query {
@@ -77,7 +89,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
             body: _,
             order_by,
             limit_clause,
-            fetch: _,
+            fetch,
             locks,
             for_clause,
             settings,
@@ -99,9 +111,11 @@ impl walk::RewritingVisitor for Clauses<'_> {
                 }
             }
         }
-        if let Some(LimitClause::LimitOffset { limit_by, .. }) = limit_clause {
+        if let Some(LimitClause::LimitOffset { limit, offset, limit_by }) = limit_clause {
             refuse(!limit_by.is_empty(), "LIMIT BY")?;
+            limit.iter_mut().chain(offset.as_mut().map(|offset| &mut offset.value)).try_for_each(unquote_count)?;
         }
+        fetch.iter_mut().flat_map(|fetch| &mut fetch.quantity).try_for_each(unquote_count)?;
         if let Some(With { with_token: _, recursive: _, cte_tables }) = with {
             cte_tables.iter().try_for_each(|cte| {
                 refuse(cte.from.is_some(), "FROM after a WITH query")?;

@@ -1,8 +1,12 @@
 //! The columns of a result: the names that users see, and the unique names that the planner uses.
 
 use crate::engine::resolve::scope::{Column, QueryLevel, unused_name_from};
+use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
-use sqlparser::ast::{Expr, SelectItem, Values};
+use crate::syntax::set_functions::returns_set;
+use generics::walk;
+use model::Result;
+use sqlparser::ast::{Expr, ObjectNamePart, SelectItem, Values};
 use std::collections::{HashMap, HashSet};
 
 /// A column of a result.
@@ -38,7 +42,13 @@ impl OutputNaming<'_> {
     pub fn apply(self, columns: &[Column], from: &QueryLevel, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
         let mut outputs: Vec<Output> = Vec::with_capacity(columns.len());
         let (mut planned, mut numbers) = (HashSet::new(), HashMap::new());
-        for column in columns {
+        // The planner computes the neighbours of a set-returning function in one step with the input columns that the
+        // select list reads, so their names must differ.
+        let contents: Vec<Contents> = columns.iter().map(|column| Contents::of(&column.expr)).collect();
+        let has_set = contents.iter().any(|it| it.has_set_function);
+        let read: HashSet<&str> =
+            contents.iter().filter(|_| has_set).flat_map(|it| &it.columns).map(String::as_str).collect();
+        for (column, own) in columns.iter().zip(&contents) {
             let is_plain =
                 matches!(self, OutputNaming::Original) && from.inner_name(&column.expr) == Some(&column.name);
             let wanted = match self {
@@ -48,12 +58,43 @@ impl OutputNaming<'_> {
             };
             // The suffix counter is kept per name, since there may be thousands of equal names.
             let number = numbers.entry(wanted.clone()).or_insert(1);
-            let is_known = |name: &str| planned.contains(name) || (!is_plain && is_taken(name));
+            let is_read = |name: &str| !own.has_set_function && read.contains(name);
+            let is_known = |name: &str| planned.contains(name) || (!is_plain && (is_taken(name) || is_read(name)));
             let name = unused_name_from(&wanted, number, is_known);
             planned.insert(name.clone());
             outputs.push(Output { name: column.name.clone(), planned: name });
         }
         outputs
+    }
+}
+
+/// The names of the columns that an expression reads, and whether it calls a set-returning function.
+#[derive(Default)]
+struct Contents {
+    columns: Vec<String>,
+    has_set_function: bool,
+}
+
+impl Contents {
+    fn of(expr: &Expr) -> Self {
+        let mut contents = Self::default();
+        // The visitor never fails.
+        _ = walk::read(expr, &mut contents);
+        contents
+    }
+}
+
+impl walk::ReadingVisitor for Contents {
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        match expr {
+            Expr::CompoundIdentifier(parts) => self.columns.extend(parts.last().map(|column| column.value.clone())),
+            Expr::Function(call) => {
+                let name = call.name.0.last().and_then(ObjectNamePart::as_ident);
+                self.has_set_function |= name.is_some_and(|name| returns_set(&fold_case(name).text));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 }
 

@@ -95,6 +95,9 @@ SELECT relname, objsubid, description FROM pg_statio_all_tables JOIN pg_descript
     WHERE relname = 'customers' ORDER BY 2
 SELECT relid::regclass, schemaname, relname FROM pg_statio_user_tables ORDER BY relname
 SELECT pg_my_temp_schema(), pg_is_other_temp_schema(oid) FROM pg_namespace WHERE oid IN (11, pg_my_temp_schema())
+SELECT set_config(name, 'hex', false) FROM pg_show_all_settings() WHERE name = 'bytea_output'
+SELECT count(*), (SELECT count(*) FROM pg_stat_gssapi WHERE encrypted) AS encrypted FROM pg_replication_slots
+SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS is_paused
 SELECT 'nothing'::regclass
 SELECT 'nothing'::regtype
 SELECT 'x'::oid

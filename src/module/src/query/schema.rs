@@ -175,7 +175,7 @@ impl Schema for CatalogSchema {
             Some("pg_stat_activity") => return Box::pin(super::activity::views::activity_rows(by)),
             Some("pg_stat_ssl") => return Box::pin(super::activity::views::encryption_rows(by)),
             Some("pg_locks") => return Box::pin(super::activity::views::lock_rows(Arc::clone(&self.state))),
-            Some("pg_settings") => {
+            Some("pg_settings" | "pg_show_all_settings") => {
                 let rows = self.client.as_ref().map(|client| pgcatalog::setting_rows(&client.variables()));
                 return Box::pin(async { Ok(rows.unwrap_or_default()) });
             }

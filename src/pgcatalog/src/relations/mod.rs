@@ -43,7 +43,13 @@ impl Relation {
     pub fn describes_sessions(&self) -> bool {
         matches!(
             self.name,
-            "pg_cursors" | "pg_locks" | "pg_prepared_statements" | "pg_settings" | "pg_stat_activity" | "pg_stat_ssl"
+            "pg_cursors"
+                | "pg_locks"
+                | "pg_prepared_statements"
+                | "pg_settings"
+                | "pg_show_all_settings"
+                | "pg_stat_activity"
+                | "pg_stat_ssl"
         )
     }
 }

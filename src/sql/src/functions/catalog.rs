@@ -15,6 +15,7 @@ pg_get_function_arguments, pg_get_function_identity_arguments, pg_get_function_r
 pg_get_serial_sequence | table, column | TEXT | the name of the sequence of a SERIAL or identity column
 pg_get_userbyid | role | name | the name of a role
 pg_get_keywords | | rows | PostgreSQL's keywords; only in FROM
+pg_show_all_settings | | rows | those of `pg_settings`; only in FROM
 pg_options_to_table | array | rows | each element `name=value` as `option_name` and `option_value`; only in FROM
 acldefault | kind, owner | aclitem[] | the privileges that an object has while its access control list is NULL
 has_table_privilege, has_any_column_privilege, has_sequence_privilege, has_function_privilege, has_schema_privilege, has_database_privilege | [role,] object, privileges | BOOLEAN | whether the role, by default the caller, has one of the privileges
@@ -28,6 +29,7 @@ pg_size_pretty | bytes | TEXT | a size with its unit
 pg_tablespace_location | tablespace | TEXT | an empty string
 pg_my_temp_schema | | oid | 0, because there are no temporary tables
 pg_is_other_temp_schema | oid | BOOLEAN | false
+pg_is_wal_replay_paused | | BOOLEAN | false
 getdatabaseencoding | | name | `UTF8`
 pg_encoding_to_char, pg_char_to_encoding | number; name | name; INTEGER | converts between an encoding's number and its name
 pg_get_triggerdef, pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_get_function_sqlbody, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters

@@ -89,6 +89,15 @@ SELECT name, abbrev, utc_offset, is_dst FROM pg_timezone_names
     WHERE name IN ('UTC', 'Asia/Kolkata', 'Europe/Berlin', 'Australia/Sydney', 'America/St_Johns') ORDER BY 1
 SELECT * FROM pg_timezone_abbrevs WHERE abbrev IN ('CET', 'CEST', 'PST', 'ACDT') ORDER BY 1
 SELECT * FROM information_schema.role_table_grants WHERE grantee = 'reader'
+SELECT typname FROM pg_type WHERE typinput = 'array_in(cstring,oid,integer)'::regprocedure AND oid IN (23, 1007)
+SELECT typinput::oid::regprocedure::text FROM pg_type WHERE oid IN (16, 23, 25, 1007, 1043, 1184, 1700) ORDER BY oid
+SELECT relname, objsubid, description FROM pg_statio_all_tables JOIN pg_description ON objoid = relid
+    WHERE relname = 'customers' ORDER BY 2
+SELECT relid::regclass, schemaname, relname FROM pg_statio_user_tables ORDER BY relname
+SELECT pg_my_temp_schema(), pg_is_other_temp_schema(oid) FROM pg_namespace WHERE oid IN (11, pg_my_temp_schema())
+SELECT set_config(name, 'hex', false) FROM pg_show_all_settings() WHERE name = 'bytea_output'
+SELECT count(*), (SELECT count(*) FROM pg_stat_gssapi WHERE encrypted) AS encrypted FROM pg_replication_slots
+SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS is_paused
 SELECT 'nothing'::regclass
 SELECT 'nothing'::regtype
 SELECT 'x'::oid

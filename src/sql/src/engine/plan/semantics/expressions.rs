@@ -489,6 +489,7 @@ fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<ColumnT
     let of_operand = operand.as_deref().and_then(|operand| operand.get_type(schema).ok());
     let is_mixed = |when: &Expr| match (&of_operand, when.get_type(schema)) {
         (Some(DataType::Interval(_)), Ok(DataType::Interval(_))) => true,
+        (Some(DataType::Boolean), Ok(DataType::Utf8 | DataType::Utf8View)) => true,
         (Some(operand), Ok(when)) => floats::is_float_and_exact(operand, &when),
         _ => false,
     };

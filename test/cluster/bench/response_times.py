@@ -11,6 +11,7 @@ from harness import PASSWORD, pg
 from harness.disk import SmallDisk
 from harness.errors import error_of, expect_error
 from harness.factory import ClusterFactory
+from pg.long_commands import LONG_COMMANDS
 
 
 def ordinary_cases(factory):
@@ -21,6 +22,10 @@ def ordinary_cases(factory):
             client.log_in("admin", PASSWORD)
 
     yield "a login through the PostgreSQL port", log_in
+
+    with pg.RawClient.logged_in(db) as client:
+        for name, text in LONG_COMMANDS.items():
+            yield f"refusing a command with {name}", lambda text=text: client.query(text)
 
     db.sql("CREATE PROCEDURE sleeps() LANGUAGE lua AS $$ require('fiber').sleep(5) $$")
     yield "a sleeping procedure with a timeout of 200 ms", lambda: error_of(db.sql, "CALL sleeps()", timeout=0.2)

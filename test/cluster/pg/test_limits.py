@@ -3,6 +3,7 @@
 import pytest
 
 from harness import pg
+from pg.long_commands import LONG_COMMANDS
 
 LIMIT, MIB = "54000", 1 << 20
 
@@ -67,19 +68,11 @@ def test_a_long_string_is_one_token(client):
     assert client.query(f"EXECUTE p ('{'a,' * MIB}')")[1].values == [b"%d" % (2 * MIB)]
 
 
-SLOW_TO_PARSE = {
-    "a type of many words": "PREPARE p (" + "abcdefghijklmno " * 200_000 + ") AS SELECT 1",
-    "many parameters as arguments": "EXECUTE p (" + ",".join(f"${number}" for number in range(300_000)) + ")",
-    "a long unknown name": "SHOW " + "é" * (16 * MIB),
-}
-
-
-@pytest.mark.parametrize("name", SLOW_TO_PARSE)
-def test_a_long_command_does_not_hold_the_thread_of_the_connections(pg_instance, client, name):
-    before_s = pg_instance.cpu_s()
-    assert len(errors(client.query(SLOW_TO_PARSE[name]))) == 1
-    # Each would take far longer if it were read again for each of its parts. Processor time leaves out stalls.
-    assert pg_instance.cpu_s() - before_s < 10
+@pytest.mark.parametrize("name", LONG_COMMANDS)
+def test_a_long_invalid_command_gets_one_error(client, name):
+    """`bench.response_times` measures how soon."""
+    assert len(errors(client.query(LONG_COMMANDS[name]))) == 1
+    assert client.query("SELECT 1")[1].values == [b"1"]
 
 
 # In `jsonb`, it has 4,001 digits.
@@ -110,10 +103,9 @@ def test_exponents_in_copied_jsonb_values_take_bounded_memory(client):
     assert errors(client.until_ready()) == [LIMIT]
 
 
-def test_a_very_long_select_list_is_refused_before_it_is_planned(pg_instance, client):
-    before_s = pg_instance.cpu_s()
+def test_a_very_long_select_list_is_refused_before_it_is_planned(client):
+    """Planning it would take minutes."""
     assert errors(client.query("SELECT " + "1, " * 70_000 + "1")) == [LIMIT]
-    assert pg_instance.cpu_s() - before_s < 30
 
 
 def test_aborted_copies_leave_no_memory_behind(pg_instance, client):

@@ -301,7 +301,7 @@ mod tests {
         }
 
         #[test]
-        fn digits_are_those_of_the_text(unscaled in -BOUND..=BOUND, shift in 0..128) {
+        fn digits_are_those_of_the_text(unscaled in -BOUND..=BOUND, shift in 0..128u32) {
             let number = unscaled >> shift;
             let text: Vec<u8> = number.unsigned_abs().to_string().bytes().map(|digit| digit - b'0').collect();
             prop_assert_eq!(digits(number), text.len());

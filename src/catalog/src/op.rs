@@ -40,6 +40,8 @@ pub const FORMAT_WITH_OPERATIONS: Format = Format(10);
 pub const FORMAT_WITH_POSTGRES: Format = Format(11);
 /// Cluster format version 12. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_12: Format = Format(12);
+/// The first format with triggers, interpreted functions and schemas other than `public`.
+pub const FORMAT_WITH_TRIGGERS: Format = Format(13);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -279,6 +281,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,
             Op::SchemaPrepare { change, .. } if change.needs_format_9() => FORMAT_WITH_TRANSACTIONS,
             Op::SchemaPrepare { change, .. } if change.needs_format_8() => FORMAT_WITH_SQL_EXPRESSIONS,

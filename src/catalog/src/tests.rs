@@ -62,6 +62,7 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }
 }
 
@@ -238,7 +239,12 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
 }
 
 fn routine(name: String) -> Routine {
-    let parameter = Parameter { name: "n".into(), ty: ColumnType::BigInt, default: Some(Value::Integer(1)) };
+    let parameter = Parameter {
+        name: "n".into(),
+        ty: ColumnType::BigInt,
+        default: Some(Value::Integer(1)),
+        mode: Default::default(),
+    };
     Routine {
         id: 0,
         name,
@@ -253,6 +259,10 @@ fn routine(name: String) -> Routine {
         is_strict: false,
         needs: Vec::new(),
         version: 0,
+        overloads: None,
+        volatility: None,
+        settings: Vec::new(),
+        is_interpreted: false,
     }
 }
 

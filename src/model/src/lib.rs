@@ -46,6 +46,7 @@ pub mod table;
 pub mod temporal;
 pub mod text;
 pub mod transaction;
+pub mod trigger;
 pub mod types;
 pub mod user_type;
 pub mod validation;

@@ -1,4 +1,4 @@
-//! Finds the schema changes that builds before format 11 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11 and 13 cannot read or enforce.
 
 use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
@@ -11,6 +11,15 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 11.
     pub fn needs_format_11(&self) -> bool {
         self.parts().iter().any(|part| is_new_change(part) || part.has_expression(has_new_type::<CompiledExpression>))
+    }
+
+    /// Whether this change, or a part of this batch, needs format 13.
+    pub fn needs_format_13(&self) -> bool {
+        self.parts().iter().any(|part| match part {
+            SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
+            SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
+            _ => false,
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use crate::location::TableLocation;
 use crate::program::{CompiledExpression, EvalContext, Step};
 use crate::sequence::Sequence;
 use crate::sqlstate;
+use crate::trigger::Trigger;
 use crate::types::{ColumnType, TypeSpelling};
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -274,6 +275,9 @@ pub struct Table {
     pub location: TableLocation,
     #[serde(default, skip_serializing_if = "Constraints::is_empty")]
     pub constraints: Constraints,
+    /// Ordered by name, which is the order in which they fire. Since format 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Trigger>,
 }
 
 /// The hidden primary key column of a table that was created without one.

@@ -211,6 +211,7 @@ pub fn table(name: &str, is_global: bool) -> Table {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }
 }
 

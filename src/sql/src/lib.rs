@@ -34,6 +34,7 @@
 //! | `parse` | from text to a statement or a routine's body |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
+//! | `result_shape` | the columns that a function returns |
 //! | `names`, `params` | look up tables and columns; substitute parameters |
 //! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |
 //!

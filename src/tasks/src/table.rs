@@ -84,6 +84,7 @@ pub fn definition(tier: TierName) -> Table {
         rewrites: ColumnRewrites::default(),
         location: Default::default(),
         constraints: Default::default(),
+        triggers: Vec::new(),
     }
 }
 

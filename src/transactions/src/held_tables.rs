@@ -54,6 +54,8 @@ fn change_of_rows(held: &Table, now: &Table) -> Option<&'static str> {
         checks: _,
         durability: _,
         constraints: _,
+        // Triggers apply to the statements that begin after their creation.
+        triggers: _,
     } = now;
     let is_kept = |(at, old): (usize, &Column)| {
         old.hidden || columns.get(at).is_some_and(|new| !new.hidden && new.name == old.name && new.ty == old.ty)

@@ -89,6 +89,7 @@ const LAYERS: [Layers; 4] = [
             "body",
             "statement",
             "program",
+            "result_shape",
             "names",
             "params",
             "queries",

@@ -60,6 +60,7 @@ pub fn colors() -> Layout {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }))
 }
 
@@ -81,6 +82,7 @@ pub fn table(columns: Vec<Column>) -> Table {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }
 }
 

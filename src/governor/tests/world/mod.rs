@@ -566,6 +566,7 @@ pub fn create_table(name: &str) -> Op {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     };
     Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, timeout_ms: 0, by: model::access::ADMIN }
 }

@@ -217,6 +217,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
         location: Default::default(),
         constraints: Default::default(),
         durability,
+        triggers: Vec::new(),
     };
     table.primary_key = positions(&table, &options.primary_key)?;
     table.distribution = match options.distribution.as_deref() {

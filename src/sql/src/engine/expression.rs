@@ -79,6 +79,7 @@ impl InputSchema {
                 rewrites: Default::default(),
                 location: Default::default(),
                 constraints: Default::default(),
+                triggers: Vec::new(),
             }),
             zone,
         )

@@ -22,6 +22,7 @@ pub mod point;
 pub mod prepared;
 mod program;
 pub mod queries;
+mod result_shape;
 mod rights;
 pub mod routine;
 pub mod row_identity;

@@ -189,6 +189,7 @@ impl TableBuilder {
             location: Default::default(),
             constraints: Default::default(),
             durability: Durability::Replicated,
+            triggers: Vec::new(),
         };
         Self { table }
     }

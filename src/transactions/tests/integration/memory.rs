@@ -51,6 +51,7 @@ pub fn items() -> Layout {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }))
 }
 

@@ -52,5 +52,6 @@ pub fn things() -> Table {
         location: Default::default(),
         constraints: Default::default(),
         durability: Durability::Replicated,
+        triggers: Vec::new(),
     }
 }

@@ -107,6 +107,7 @@ fn task_table() -> Table {
         rewrites: Default::default(),
         location: Default::default(),
         constraints: Default::default(),
+        triggers: Vec::new(),
     }
 }
 

@@ -572,5 +572,9 @@ pub(in crate::front) fn parse_do_block(text: &str) -> Result<Routine> {
         is_strict: false,
         needs: Vec::new(),
         version: 0,
+        overloads: None,
+        volatility: None,
+        settings: Vec::new(),
+        is_interpreted: false,
     })
 }

@@ -384,6 +384,7 @@ impl CreateTableBuilder<'_, '_> {
             location: Default::default(),
             constraints: Default::default(),
             durability: clauses.durability.unwrap_or_default(),
+            triggers: Vec::new(),
         };
         for (position, draft) in self.columns.into_iter().enumerate() {
             let in_key = table.primary_key.contains(&position);

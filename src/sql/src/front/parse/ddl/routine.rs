@@ -121,6 +121,10 @@ pub(in crate::front) fn create_routine(
         is_strict,
         needs,
         version: 0,
+        overloads: None,
+        volatility: None,
+        settings: Vec::new(),
+        is_interpreted: false,
     };
     routine.validate()?;
     finish_statement(source, SchemaAction::CreateRoutine { routine, replace })
@@ -196,7 +200,7 @@ fn parameters(source: &mut StatementParser) -> Result<Vec<Parameter>> {
             };
             default = Some(value);
         }
-        Ok(Parameter { name, ty, default })
+        Ok(Parameter { name, ty, default, mode: Default::default() })
     })
 }
 

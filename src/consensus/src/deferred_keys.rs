@@ -7,7 +7,7 @@ use model::{Code, Error, Result, TableId};
 /// The key prefix of deferred writes in the local key-value store (`notes`).
 pub const PREFIX: &str = "held ";
 
-/// The log index of an entry, and the number of the note within that entry.
+/// The index of a Raft log entry, and the position of a deferred write among the writes of that entry.
 pub type DeferredRecordPosition = (u64, u32);
 
 /// Returns the storage key of a deferred write, or without `position`, of the marker that the table is unreadable. Keys

@@ -415,7 +415,9 @@ impl RowWriter<'_> {
         Ok((stored, columns))
     }
 
-    /// Returns the tier that `tiering` assigns to a primary key or a sharding key. Errors: as `hashes_of_key`.
+    /// Returns the tier that `tiering` assigns to a primary key or a sharding key.
+    ///
+    /// Errors: as `sharding_and_full_key_hashes`.
     pub fn tier_of_key<'t>(&self, tiering: &'t Tiering, key: &[u8]) -> Result<&'t TierBuckets> {
         let (stored, columns) = self.stored_key(key)?;
         let value = |part: usize| {
@@ -427,7 +429,7 @@ impl RowWriter<'_> {
     /// Given a primary key or a sharding key, returns the hash of its sharding columns and the hash of all its values.
     ///
     /// Errors: as `key`; `ValueOutOfRange` when no row can have it.
-    pub fn hashes_of_key(&self, key: &[u8]) -> Result<(u64, u64)> {
+    pub fn sharding_and_full_key_hashes(&self, key: &[u8]) -> Result<(u64, u64)> {
         let (stored, columns) = self.stored_key(key)?;
         let hash = |of: &[usize]| -> Result<u64> {
             let mut hasher = sharding::KeyHasher::default();

@@ -27,7 +27,7 @@ const MS: u64 = 1_000_000;
 /// The delay before a failed step is retried.
 const RETRY_DELAY: u64 = 250 * MS;
 
-/// What the leader knows about an instance that has not responded.
+/// The leader's record of an instance that has not responded.
 #[derive(Clone, Copy, Debug)]
 pub struct NoResponse {
     /// Nothing listens at its address.

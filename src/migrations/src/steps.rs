@@ -50,7 +50,7 @@ pub(crate) enum ObjectName {
     Role(String),
 }
 
-/// What a statement does to one object.
+/// The effect of a statement on one object.
 pub(crate) enum Action {
     Creates(ObjectName),
     Drops {

@@ -78,14 +78,14 @@ impl<'a> Options<'a> {
     }
 
     /// Reads a string of 1 to 255 bytes.
-    pub fn name(&self, name: &str) -> Result<Option<&'a str>> {
+    pub fn short_string(&self, name: &str) -> Result<Option<&'a str>> {
         let fits = |text: &&str| (1..=255).contains(&text.len());
         self.get(name, || "a string of 1 to 255 bytes".into(), |mut value| value.str().ok().filter(fits))
     }
 
     /// Like `name`, for a required option.
     pub fn required_name(&self, name: &str) -> Result<&'a str> {
-        self.name(name)?.ok_or_else(|| Error::new(Code::Argument, format!("option \"{name}\" is missing")))
+        self.short_string(name)?.ok_or_else(|| Error::new(Code::Argument, format!("option \"{name}\" is missing")))
     }
 
     pub fn flag(&self, name: &str) -> Result<Option<bool>> {

@@ -100,7 +100,7 @@ impl Request {
     pub fn id(&self) -> TaskId {
         match self {
             Request::Submit(task) => task.id(),
-            Request::Deliver { outgoing, .. } => outgoing.outgoing_row_id().unwrap_or(outgoing.id()),
+            Request::Deliver { outgoing, .. } => outgoing.follow_up_sender_row_id().unwrap_or(outgoing.id()),
             Request::Get(id) | Request::Cancel(id) | Request::Retry(id) | Request::Exists(id) => *id,
             Request::ScheduleStatus(id) | Request::RunSchedule(id) | Request::SkipPausedPeriods(id) => *id,
             Request::Claim { .. } => TaskId::MIN,

@@ -112,7 +112,8 @@ pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Tas
 ///
 /// Errors: `QueueFull`.
 pub fn insert_follow_up_task(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
-    let id = outgoing.outgoing_row_id().ok_or_else(|| Error::internal("a follow-up task has no destination id"))?;
+    let id =
+        outgoing.follow_up_sender_row_id().ok_or_else(|| Error::internal("a follow-up task has no destination id"))?;
     let task = Task { state: TaskState::Waiting, ..outgoing.clone() }.with_id(id).with_linked_task(Some(outgoing.id()));
     match submit(store, &task) {
         Err(error) if error.code == Code::IdempotencyMismatch => {
@@ -333,7 +334,7 @@ pub fn apply_timers(store: &mut impl TaskStore, task: Task) -> Result<Option<Tas
             change(store, &task, |task| (task.state, task.at_us) = (TaskState::Expired, now_us)).map(Some)
         }
         TaskState::Running if task.at_us <= now_us => interrupt(store, &task, Interruption::LeaseExpired).map(Some),
-        state if state.is_finished() && task.outgoing_row_id().is_none() && has_come(task.kept_until_us()) => {
+        state if state.is_finished() && task.follow_up_sender_row_id().is_none() && has_come(task.kept_until_us()) => {
             store.write(Some(&task), None).map(|()| None)
         }
         _ => Ok(Some(task)),

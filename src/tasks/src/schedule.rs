@@ -71,7 +71,7 @@ impl Schedule {
         let own = ["cron", "zone", "every", "missed", "overlap"];
         let options = Options::read(Some(map), &[&own, Submission::SHARED_OPTIONS, TaskPolicy::OPTIONS])?;
         let every = options.duration_ms("every", 0.01..=366.0 * SECONDS_PER_DAY)?;
-        let timing = match (options.name("cron")?, options.name("zone")?, every) {
+        let timing = match (options.short_string("cron")?, options.short_string("zone")?, every) {
             (Some(line), zone, None) => {
                 let zone = zone.unwrap_or("UTC");
                 Cron::parse(line, zone).map(|_| Timing::Cron { line: line.into(), zone: zone.into() })?
@@ -218,7 +218,7 @@ impl ScheduleRunner {
     fn cursor_of(&self, row: Option<&Task>) -> Cursor {
         Cursor {
             period_us: row.map_or(self.schedule.since_us, |row| row.at_us),
-            task: row.and_then(Task::outgoing_row_id),
+            task: row.and_then(Task::follow_up_sender_row_id),
             progress: row.and_then(|row| row.details.as_ref()?.progress.clone()).unwrap_or_default(),
         }
     }

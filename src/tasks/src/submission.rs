@@ -33,7 +33,7 @@ impl TaskPolicy {
     /// Reads the policy from the options of a submission or a handler. Errors: `Argument`.
     pub fn read(options: &Options<'_>) -> Result<TaskPolicy> {
         Ok(TaskPolicy {
-            queue: options.name("queue")?.map(str::to_owned),
+            queue: options.short_string("queue")?.map(str::to_owned),
             at_most_once: options.choice("semantics", &[("exactly_once", false), ("at_most_once", true)])?,
             attempts: options.integer("attempts", 1..=1_000_000)?,
             timeout_ms: options.duration_ms("timeout", 0.001..=7.0 * SECONDS_PER_DAY)?,
@@ -96,7 +96,7 @@ impl Submission {
             args: ByteBuf::from(args),
             policy: TaskPolicy::read(options)?,
             expires_ms: options.duration_ms("expires", 0.001..=TEN_YEARS_S)?,
-            idempotency_key: options.name("idempotency_key")?.map(str::to_owned),
+            idempotency_key: options.short_string("idempotency_key")?.map(str::to_owned),
             remember_ms: options.duration_ms("remember", 1.0..=30.0 * SECONDS_PER_DAY)?,
             run_at_us: options.get("run_at", takes_time, time_us)?,
             delay_ms: options.duration_ms("delay", 0.0..=TEN_YEARS_S)?,
@@ -144,7 +144,7 @@ impl Submission {
 }
 
 fn read_table_and_key(options: &Options<'_>) -> Result<Option<(String, ByteBuf)>> {
-    match (options.name("table")?, options.raw("key")) {
+    match (options.short_string("table")?, options.raw("key")) {
         (None, None) => Ok(None),
         (Some(_), Some(key)) if key.len() > KEY_BYTES_MAX => {
             Err(Error::new(Code::LimitExceeded, format!("the key of a task has at most {} KiB", KEY_BYTES_MAX >> 10)))

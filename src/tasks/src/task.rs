@@ -167,7 +167,7 @@ impl Task {
         Task { home: id.home, number: id.number, ..self }
     }
 
-    pub fn outgoing_row_id(&self) -> Option<TaskId> {
+    pub fn follow_up_sender_row_id(&self) -> Option<TaskId> {
         Some(TaskId { home: self.link_home?, number: self.link_number? })
     }
 

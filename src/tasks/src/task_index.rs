@@ -166,7 +166,7 @@ pub struct TaskIndex {
     /// accumulates no credit.
     pass: u64,
     bytes: BucketTally,
-    outgoing_bytes: BucketTally,
+    undelivered_follow_up_bytes: BucketTally,
     outbox: Outbox,
     arrived_us: i64,
     /// The last task arrival time taken from the wall clock. It is used instead of `arrived_us` while that is far ahead
@@ -231,7 +231,7 @@ impl TaskIndex {
         self.read.retain(|bucket, _| owns(*bucket));
         self.unread.retain(|bucket| owns(*bucket));
         self.bytes.retain(owns);
-        self.outgoing_bytes.retain(owns);
+        self.undelivered_follow_up_bytes.retain(owns);
         self.outbox.retain(stays);
         self.cursors.retain(stays);
         self.confirmed.retain(stays);
@@ -311,7 +311,7 @@ impl TaskIndex {
         let bucket = id.bucket(self.bucket_count);
         self.bytes.add(bucket, sign * task.bytes() as isize);
         if task.state == TaskState::Outgoing {
-            self.outgoing_bytes.add(bucket, sign * task.bytes() as isize);
+            self.undelivered_follow_up_bytes.add(bucket, sign * task.bytes() as isize);
             if self.is_ordered(task.queue()) {
                 self.outbox.track(task, edit);
             }
@@ -344,7 +344,9 @@ impl TaskIndex {
             TaskState::Running => self.timers.track(Some(task.at_us), id, edit),
             TaskState::Outgoing => self.deliveries.track(Some(0), id, edit),
             TaskState::Cursor => set_member(&mut self.cursors, id, edit),
-            _ if task.outgoing_row_id().is_some() => self.deliveries.track(Some(task.at_us + SECOND_US), id, edit),
+            _ if task.follow_up_sender_row_id().is_some() => {
+                self.deliveries.track(Some(task.at_us + SECOND_US), id, edit)
+            }
             _ if task.kept_until_us().is_some() => self.timers.track(task.kept_until_us(), id, edit),
             _ => self.history.track(Some(task.at_us), id, edit),
         }
@@ -530,7 +532,7 @@ impl TaskIndex {
     }
 
     /// The part of `bytes` used by undelivered follow-ups.
-    pub fn outgoing_bytes(&self) -> usize {
-        self.outgoing_bytes.total
+    pub fn undelivered_follow_up_bytes(&self) -> usize {
+        self.undelivered_follow_up_bytes.total
     }
 }

@@ -26,7 +26,7 @@ pub trait Holders {
     fn has_snapshot(&self, id: TransactionId) -> bool;
 }
 
-/// What a request acquires on the master, and so makes a drain wait for.
+/// The resource that a request acquires on the master, for which a drain then waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
     Snapshots,

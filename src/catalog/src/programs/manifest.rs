@@ -42,7 +42,7 @@ impl Handler {
         let options = Options::read(Some(map), &[&["run", "compute", "apply"], TaskPolicy::OPTIONS])?;
         let has =
             |name| options.get(name, || "a function".into(), |mut value| value.bool().ok()).map(|is| is.is_some());
-        let native = options.name("compute").unwrap_or(None).map(str::to_owned);
+        let native = options.short_string("compute").unwrap_or(None).map(str::to_owned);
         let has_apply = has("apply")?;
         let kind = match (has("run")?, native.is_some() || has("compute")?) {
             (true, false) if !has_apply => HandlerKind::Transaction,

@@ -54,7 +54,7 @@ impl RolePlacement {
         let map = |name| options.raw(name).map_or(Ok(Labels::new()), string_map);
         Ok(RolePlacement {
             copies: options.get("copies", || PlacementMode::EXPECTED.into(), PlacementMode::read)?.unwrap_or_default(),
-            tier: options.name("tier")?.map(TierName::from),
+            tier: options.short_string("tier")?.map(TierName::from),
             failure_domain: map("failure_domain")?,
             labels: map("labels")?,
         })

@@ -283,7 +283,8 @@ impl State {
         ))
     }
 
-    /// Like `ready_tier`, with a hint for a missing tier: a table is in `default` even if the cluster has no such tier.
+    /// Like `ready_tier`, with a hint if the tier is missing. A table without IN TIER asks for the tier `default`,
+    /// which a cluster need not have.
     pub(crate) fn tier_of_new_table(&self, name: &TierName) -> Result<&Tier> {
         self.ready_tier(name).map_err(|error| match self.topology.tiers.values().find(|tier| tier.is_initial()) {
             Some(initial) if error.hint.is_none() && !self.topology.tiers.contains_key(name) => {

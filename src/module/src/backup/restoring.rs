@@ -152,7 +152,7 @@ fn check_space_is_free(table: &Table, state: &State) -> Result<()> {
 }
 
 fn read_request(options: &Options<'_>) -> Result<RestoreRequest> {
-    let table = match (options.name("table")?, options.name("as")?) {
+    let table = match (options.short_string("table")?, options.short_string("as")?) {
         (None, Some(_)) => return Err(Error::new(Code::Argument, "option \"as\" needs option \"table\"")),
         (name, new_name) => name.map(|name| (name.to_owned(), new_name.unwrap_or(name).to_owned())),
     };

@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 8_192;
 
 fn exporter_of(options: &Options<'_>, layout: &Layout, columns: &[usize]) -> Result<Exporter> {
     let (format, delimiter) =
-        (options.choice("format", FORMATS)?.unwrap_or(FileFormat::Csv), options.name("delimiter")?);
+        (options.choice("format", FORMATS)?.unwrap_or(FileFormat::Csv), options.short_string("delimiter")?);
     let escapes_formulas = options.flag("escape_formulas")? == Some(true);
     if format != FileFormat::Csv && (delimiter.is_some() || escapes_formulas) {
         return Err(Error::new(Code::Argument, "a delimiter and the escaping of formulas are for CSV only"));
@@ -54,7 +54,7 @@ pub fn serve_export_rows(call: &mut Call<'_>) -> Result<()> {
         Error::new(Code::Argument, "picodata.export_rows needs a transaction with a snapshot")
             .with_hint("pass the handle of BEGIN ISOLATION LEVEL REPEATABLE READ as the option `transaction`")
     };
-    let handle = options.name("transaction")?.map(str::parse).transpose()?;
+    let handle = options.short_string("transaction")?.map(str::parse).transpose()?;
     let (scope, mut cursor) =
         (interactive::find(session, handle)?.ok_or_else(no_snapshot)?, cursor.unwrap_or_default());
     let tuples = scope.run(session, deadline, |statement| match statement.transaction.has_snapshot() {

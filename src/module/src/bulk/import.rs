@@ -96,7 +96,7 @@ pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let rows = args.required("the rows")?;
     let options = Options::read(args.optional()?, &[OPTIONS])?;
     args.end()?;
-    let id_in = |option| options.name(option)?.map(|key| batch_id(key, session.user(), &route)).transpose();
+    let id_in = |option| options.short_string(option)?.map(|key| batch_id(key, session.user(), &route)).transpose();
     let (id, after) = (id_in("idempotency_key")?.unwrap_or_else(|| BatchId(random::number() as u64)), id_in("after")?);
     if after == Some(id) {
         return Err(Error::new(Code::Argument, "a batch cannot be after itself"));

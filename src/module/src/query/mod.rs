@@ -180,7 +180,7 @@ struct StatementText<'t> {
     normalized: &'t Result<NormalizedText<'t>>,
 }
 
-/// What stays the same while a statement is passed from one executor to the next.
+/// The values that stay the same while a statement is passed from one executor to the next.
 #[derive(Clone, Copy)]
 pub struct Execution<'e> {
     sql: &'static SqlRuntime,

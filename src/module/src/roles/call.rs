@@ -177,7 +177,7 @@ pub fn serve_role_call(call: &mut Call<'_>) -> Result<()> {
     let deadline = Deadline::after_ms(timeout_ms);
     let caller = authorize_call(call.session(), node, name, args, deadline)?;
     let request = |site| request(name, args, site, caller, deadline);
-    let result = match options.name("on")?.unwrap_or("any") {
+    let result = match options.short_string("on")?.unwrap_or("any") {
         "any" => send(node, || any_holder(node, name), &request(CallTarget::Holder)?, deadline)?,
         "all" => call_on_all(node, name, request(CallTarget::Holder)?.into(), deadline)?,
         instance => send(node, || Ok(instance.into()), &request(CallTarget::Named)?, deadline)?,

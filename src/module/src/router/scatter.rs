@@ -27,7 +27,7 @@ use transactions::protocol::Work;
 /// Maximum number of replicasets called concurrently for one request.
 const TARGETS_MAX: usize = 64;
 
-/// What a selection returns.
+/// The kind of result that a selection returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SelectOutput {
     Rows,

@@ -54,7 +54,7 @@ impl Router {
             );
             return Err(error.with_hint("name a sharded table, or none"));
         }
-        let (hash, whole) = route.writer().hashes_of_key(key)?;
+        let (hash, whole) = route.writer().sharding_and_full_key_hashes(key)?;
         let table = route.layout.table.stable_id();
         Ok(Some(HashedShardingKey { table, hash, scope: whole ^ u64::from(table) }))
     }

@@ -44,7 +44,7 @@ pub fn old_and_new_bucket(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, Bu
     let successor = || {
         let layout = tables.iter().find(|layout| layout.table.stable_id() == table)?;
         // A key from before ADD PRIMARY KEY may now stand for other columns. Such a task stays where it is.
-        let (hash, _) = RowWriter::new(layout, 0).hashes_of_key(key).ok()?;
+        let (hash, _) = RowWriter::new(layout, 0).sharding_and_full_key_hashes(key).ok()?;
         (hash == task.home as u64).then_some(layout)
     };
     let of = tables.get(table).or_else(successor)?;

@@ -258,7 +258,9 @@ impl TaskStore for Subtransaction<'_, '_> {
         }
         // When memory is short, drop the arguments of a finished follow-up. Its row must be kept for a while, but they
         // are not needed.
-        if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.outgoing_row_id().is_some()) {
+        if let Some(done) =
+            new.as_mut().filter(|new| new.state == TaskState::Done && new.follow_up_sender_row_id().is_some())
+        {
             done.args.take_if(|_| ledger.master.index.borrow().bytes() > ledger.bytes_max / 2);
         }
         let verb = if new.is_some() { OpKind::Replace } else { OpKind::Delete };
@@ -287,7 +289,8 @@ impl TaskStore for Subtransaction<'_, '_> {
         }
         // Exclude outbox rows from the memory limit for an incoming follow-up task. It may come from this same outbox,
         // which could then never drain.
-        let excess = task.outgoing_row_id().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
+        let excess =
+            task.follow_up_sender_row_id().map_or(0, |_| ledger.master.index.borrow().undelivered_follow_up_bytes());
         ledger.check_memory(task.bytes(), excess)?;
         ledger.master.index.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
     }

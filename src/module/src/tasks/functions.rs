@@ -58,7 +58,7 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
     let map = args.required("the task")?;
     let (options, deadline) = options(args, &["transaction"], TIMEOUT_DEFAULT_MS)
         .map_err(|error| crate::interactive::fail_call(call.session(), &bytes, error))?;
-    let handle = options.name("transaction")?.map(str::parse).transpose()?;
+    let handle = options.short_string("transaction")?.map(str::parse).transpose()?;
     if let Some(transaction) = crate::interactive::find(call.session(), handle)? {
         if atomic::is_in_task() {
             return Err(atomic::forbidden_in_task("another transaction was used"));
@@ -230,8 +230,8 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let options = Options::read(args.optional()?, &[&["queue", "max", "wait", "lease", "worker"]])?;
     args.end()?;
-    let name = options.name("worker")?.map_or_else(|| format!("a worker at {}", node.me.name), str::to_owned);
-    let queue = options.name("queue")?.unwrap_or(DEFAULT_QUEUE);
+    let name = options.short_string("worker")?.map_or_else(|| format!("a worker at {}", node.me.name), str::to_owned);
+    let queue = options.short_string("queue")?.unwrap_or(DEFAULT_QUEUE);
     let claim = Claim {
         want: ClaimFilter::Outside { queue: queue.to_owned() },
         worker: Worker { name, incarnation: None },

@@ -79,7 +79,7 @@ fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -
     let has_clocks = crate::node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_OPERATIONS);
     for task in line {
         let clock = has_clocks.then(logical_clock::now);
-        let request = match (task.state, task.outgoing_row_id()) {
+        let request = match (task.state, task.follow_up_sender_row_id()) {
             (_, None) => continue,
             (TaskState::Outgoing, _) => {
                 Request::Deliver { outgoing: task.clone().into(), from: from.clone(), term, clock }

@@ -79,7 +79,9 @@ fn was_stopped_with_master(part: &Subtransaction<'_, '_>, task: &Task) -> bool {
 pub fn delete_finished(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
     match part.get(id)? {
         Some(task)
-            if task.state.is_finished() && task.kept_until_us().is_none() && task.outgoing_row_id().is_none() =>
+            if task.state.is_finished()
+                && task.kept_until_us().is_none()
+                && task.follow_up_sender_row_id().is_none() =>
         {
             part.write(Some(&task), None)
         }

@@ -158,7 +158,7 @@ fn serve_call(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let known = ["bucket", "replicaset", "prefer_replica", "balance", "request_timeout_ms"];
     let (routed, target) = RoutedCall::read(call, &bytes, &known)?;
-    let (id, named) = (target.integer("bucket", 1..=i64::MAX)?, target.name("replicaset")?);
+    let (id, named) = (target.integer("bucket", 1..=i64::MAX)?, target.short_string("replicaset")?);
     let reads = ReadPreference {
         needs_master: routed.is_write,
         prefers_replica: target.flag("prefer_replica")? == Some(true),

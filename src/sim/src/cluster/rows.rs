@@ -15,7 +15,7 @@ const ROWS_MAX: usize = 20;
 /// A follower repeats its request for the master's rows after this long without a response.
 const PULL_US: u64 = 300_000;
 
-/// What a master does with a follower's request when it has no new rows for it.
+/// The handling of a follower's request by a master when it has no new rows for it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum OnNoNewRows {
     KeepWaiting,

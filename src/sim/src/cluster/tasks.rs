@@ -143,7 +143,7 @@ impl Transaction {
                     self.key_tasks.effects.push((task.id(), false));
                     rules::submit_follow_ups(self, task.id(), std::slice::from_ref(&follow_up))?;
                     let outgoing =
-                        self.key_tasks.rows.values().find(|row| row.outgoing_row_id() == Some(follow_up.id()));
+                        self.key_tasks.rows.values().find(|row| row.follow_up_sender_row_id() == Some(follow_up.id()));
                     self.next.extend(outgoing.cloned().map(TaskAction::Deliver));
                 }
                 rules::complete(self, &task, rules::as_attempt_without_claim(&task), vec![0xc0])?;
@@ -268,7 +268,9 @@ impl World {
                 return Ok(());
             }
             TaskAction::Finish(task) => self.invariants.once.check_task_start(task).map(|()| task.id())?,
-            TaskAction::Deliver(outgoing) => outgoing.outgoing_row_id().ok_or("a follow-up has no destination")?,
+            TaskAction::Deliver(outgoing) => {
+                outgoing.follow_up_sender_row_id().ok_or("a follow-up has no destination")?
+            }
             TaskAction::Unlink(id) => *id,
         };
         // Allow duplicate requests only while faults are injected: the outbox resends only after a lost response.

@@ -152,7 +152,7 @@ async fn await_rows_applied<H: CoordinatorHost>(
     _ = host.ask_all(requests.collect(), earlier_deadline(deadline, host.after_ms(H::TIMEOUTS.finish_ms))).await;
 }
 
-/// What a member checks when it is asked to confirm.
+/// The check that a member makes when it is asked to confirm.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ConfirmScope {
     Locks,

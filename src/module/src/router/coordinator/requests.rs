@@ -32,7 +32,7 @@ pub struct WorkOptions {
     pub snapshot: Option<SnapshotRef>,
 }
 
-/// What a partial rollback does with the locks that the undone commands have taken.
+/// The effect of a partial rollback on the locks that the undone commands have taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocksOnRollback {
     /// Keeps them, so that a statement that is computed again finds the same rows.

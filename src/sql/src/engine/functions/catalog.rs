@@ -90,8 +90,8 @@ impl QueryCatalog {
     }
 }
 
-/// What a catalog function in a plan does. The types of its arguments are None until `plan::semantics::catalog_types`
-/// has inferred them, and for ordinary types.
+/// The operation of a catalog function in a plan. The types of its arguments are None for ordinary types, and until
+/// `plan::semantics::catalog_types` has inferred them.
 #[derive(Clone, Copy, Debug)]
 pub enum Operation {
     Call(&'static Function),
@@ -100,7 +100,7 @@ pub enum Operation {
         to: Type,
     },
     TypeOf(Option<Type>),
-    /// Returns its argument in a field that is marked with the type.
+    /// Passes its argument through, and records this PostgreSQL type in the metadata of the result column.
     Mark(Type),
 }
 

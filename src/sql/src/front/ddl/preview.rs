@@ -109,7 +109,7 @@ fn null_if_too_long(value: Expr, ty: ColumnType) -> Option<Expr> {
     Some(only_if(Expr::BinaryOp { left, op: BinaryOperator::LtEq, right }, value))
 }
 
-/// Whether a query with the text of a program would compute something else than this step of it.
+/// Whether this step of a compiled expression gives another result than the expression's SQL text does in a query.
 fn differs_in_query(step: &Step) -> bool {
     use ColumnType::{Decimal, Double, Real};
     match step {

@@ -19,7 +19,7 @@ use sqlparser::ast::{
 
 /// Returns the steps of an expression, followed by a cast to `cast` if that is given, and the class of the result.
 ///
-/// Errors: as `super::condition`.
+/// Errors: as `super::compile_condition`.
 pub(super) fn compile(expr: &Expr, cast: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, TypeClass)> {
     let mut compiler = Compiler { scope, steps: Vec::new() };
     let class = match cast {

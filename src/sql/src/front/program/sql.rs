@@ -22,7 +22,7 @@ use sqlparser::ast::{
 
 /// Returns the steps of an expression and its type, unless that is an untyped NULL.
 ///
-/// Errors: as `super::condition`.
+/// Errors: as `super::compile_condition`.
 pub(super) fn compile(
     expr: &Expr,
     target: Option<ColumnType>,

@@ -2,6 +2,7 @@
 
 use crate::op::Op;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::trigger::{TriggerChange, TriggerSelection};
 use model::{Alteration, SchemaChange};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -127,6 +128,7 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::DropNotNull { column } => format!("alter {column} drop not null"),
         Alteration::AddCheck { check } => format!("add check {}", check.name),
         Alteration::DropCheck { name } => format!("drop check {name}"),
+        Alteration::Trigger(change) => describe_trigger_change(change),
         Alteration::SetDurability { durability } => format!("set durability {durability:?}").to_lowercase(),
         Alteration::SetType { column, ty, .. } | Alteration::Convert { column, ty, .. } => {
             format!("alter {column} type {ty}")
@@ -144,6 +146,23 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::RenameConstraint { from, to } => format!("rename constraint {from} to {to}"),
         Alteration::SetDomain { column, .. } => format!("set domain of {column}"),
         Alteration::AddUniqueUsingIndex { index } => format!("add unique using index {index}"),
+    }
+}
+
+fn describe_trigger_change(change: &TriggerChange) -> String {
+    match change {
+        TriggerChange::Create { trigger, .. } => {
+            format!("create trigger {} calling {}", trigger.name, trigger.function)
+        }
+        TriggerChange::Drop { name } => format!("drop trigger {name}"),
+        TriggerChange::Rename { from, to } => format!("rename trigger {from} to {to}"),
+        TriggerChange::SetEnabled { triggers, is_enabled } => {
+            let verb = if *is_enabled { "enable" } else { "disable" };
+            match triggers {
+                TriggerSelection::Named(name) => format!("{verb} trigger {name}"),
+                TriggerSelection::User | TriggerSelection::All => format!("{verb} all triggers"),
+            }
+        }
     }
 }
 

@@ -132,6 +132,10 @@ impl State {
             let mut running = sequences.map(|sequence| self.sequences.running.contains_key(&sequence.id));
             ensure(running.all(|is_running| is_running), &|| format!("table \"{name}\" uses an unknown sequence"))?;
         }
+        for (_, trigger) in self.schema.triggers() {
+            let has_functions = trigger.functions().all(|name| self.schema.routines.contains_key(name));
+            ensure(has_functions, &|| format!("trigger \"{}\" calls an unknown function", trigger.name))?;
+        }
         self.access.check()?;
         for (name, view) in &self.schema.views {
             let exists = |used: &String| self.schema.tables.contains_key(used) || self.schema.views.contains_key(used);

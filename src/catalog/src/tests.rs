@@ -238,7 +238,7 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
     }
 }
 
-fn routine(name: String) -> Routine {
+pub(crate) fn routine(name: String) -> Routine {
     let parameter = Parameter {
         name: "n".into(),
         ty: ColumnType::BigInt,

@@ -4,6 +4,7 @@ use crate::statements::LocatedStatement;
 use model::access::AccessChange;
 use model::sequence_change::SequenceChange;
 use model::table::TASK_VIEW_NAME;
+use model::trigger::TriggerChange;
 use model::{Code, Error, Result};
 use postgres::excerpt::move_location;
 use postgres::joined::JoinedStatements;
@@ -37,12 +38,13 @@ pub struct MigrationStep {
     pub(crate) actions: Vec<Action>,
 }
 
-/// An object as a statement names it. Columns and constraints are qualified by their table.
+/// An object as a statement names it. Columns, constraints and triggers are qualified by their table.
 #[derive(Clone, PartialEq)]
 pub(crate) enum ObjectName {
     Table(String),
     Column(String, String),
     Constraint(String, String),
+    Trigger(String, String),
     Index(String),
     View(String),
     Sequence(String),
@@ -76,6 +78,7 @@ impl fmt::Display for ObjectName {
             ObjectName::Table(name) => write!(f, "table \"{name}\""),
             ObjectName::Column(table, name) => write!(f, "column \"{name}\" of \"{table}\""),
             ObjectName::Constraint(table, name) => write!(f, "constraint \"{name}\" of \"{table}\""),
+            ObjectName::Trigger(table, name) => write!(f, "trigger \"{name}\" of \"{table}\""),
             ObjectName::Index(name) => write!(f, "index \"{name}\""),
             ObjectName::View(name) => write!(f, "view \"{name}\""),
             ObjectName::Sequence(name) => write!(f, "sequence \"{name}\""),
@@ -195,6 +198,12 @@ fn alteration_action(table: String, alteration: &TableAlterationDraft) -> Option
         AddColumn { column, .. } => Some(Action::Creates(ObjectName::Column(table, column.name.clone()))),
         DropColumn { column, .. } => Some(drops(ObjectName::Column(table, column.text.clone()))),
         DropConstraint { name, .. } => Some(drops(ObjectName::Constraint(table, name.text.clone()))),
+        Trigger(TriggerChange::Create { trigger, .. }) => {
+            Some(Action::Creates(ObjectName::Trigger(table, trigger.name.clone())))
+        }
+        Trigger(TriggerChange::Drop { name }) => Some(drops(ObjectName::Trigger(table, name.clone()))),
+        Trigger(TriggerChange::Rename { to, .. }) => Some(Action::RenamesTo(to.clone())),
+        Trigger(TriggerChange::SetEnabled { .. }) => None,
         SetType { column, .. } => Some(Action::Erases(ObjectName::Column(table, column.text.clone()))),
         RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
         RenameConstraint { .. } | AddKeyUsingIndex { .. } | Identity { .. } => None,

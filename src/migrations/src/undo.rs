@@ -16,6 +16,7 @@ enum Object {
     Column(TableId, usize),
     Index(TableId, u32),
     Check(TableId, String),
+    Trigger(TableId, String),
     View(String),
     Sequence(SequenceId),
     Routine(RoutineId),
@@ -60,7 +61,8 @@ impl CreatedObjects {
         }
         if has_succeeded && matches!(step.effect, StatementKind::Schema | StatementKind::Rights) {
             let older = objects(before);
-            self.objects.extend(objects(after).into_iter().filter(|object| !older.contains(object)));
+            let is_new = |object: &Object| !older.contains(object) && !is_renamed_trigger(object, step);
+            self.objects.extend(objects(after).into_iter().filter(is_new));
         }
     }
 
@@ -81,8 +83,10 @@ impl CreatedObjects {
                 }
                 Action::Creates(_) | Action::Writes(_) | Action::Reads => continue,
             };
-            let views = if cascade { dependent_views(state, name) } else { Vec::new() };
-            if let Some(older) = [name].into_iter().chain(&views).find(|name| !self.may_remove(state, name, &renamed)) {
+            let mut others = if cascade { dependent_views(state, name) } else { Vec::new() };
+            others.extend(dependent_triggers(state, name));
+            if let Some(older) = [name].into_iter().chain(&others).find(|name| !self.may_remove(state, name, &renamed))
+            {
                 return Some(format!("would {verb} {older}, which may be older than this deploy"));
             }
             if self.has_removed_data && holds_data(name) && find(state, name).is_some() {
@@ -126,7 +130,7 @@ fn holds_data(name: &ObjectName) -> bool {
 fn mentions(name: &ObjectName, word: &str) -> bool {
     use ObjectName::*;
     match name {
-        Column(table, name) | Constraint(table, name) => table == word || name == word,
+        Column(table, name) | Constraint(table, name) | Trigger(table, name) => table == word || name == word,
         Table(name) | Index(name) | View(name) | Sequence(name) | Routine(name) | Role(name) => name == word,
     }
 }
@@ -146,6 +150,22 @@ fn dependent_views(state: &State, name: &ObjectName) -> Vec<ObjectName> {
     found.split_off(1)
 }
 
+/// The triggers that keep a column or a function from being dropped, or that CASCADE drops with it.
+fn dependent_triggers(state: &State, name: &ObjectName) -> Vec<ObjectName> {
+    let dependents = state.schema.triggers().filter(|(table, trigger)| match name {
+        ObjectName::Column(of, column) => table.name == *of && trigger.uses_column(column),
+        ObjectName::Routine(..) => trigger.functions().any(|function| mentions(name, function)),
+        _ => false,
+    });
+    dependents.map(|(table, trigger)| ObjectName::Trigger(table.name.clone(), trigger.name.clone())).collect()
+}
+
+/// A trigger has no id, so after a rename it would look like a new one.
+fn is_renamed_trigger(object: &Object, step: &MigrationStep) -> bool {
+    let Object::Trigger(_, name) = object else { return false };
+    step.actions.iter().any(|action| matches!(action, Action::RenamesTo(to) if to == name))
+}
+
 fn find(state: &State, name: &ObjectName) -> Option<Object> {
     let schema = &state.schema;
     let index = |table: &Table, name: &str| {
@@ -161,6 +181,10 @@ fn find(state: &State, name: &ObjectName) -> Option<Object> {
             let table = schema.tables.get(table)?;
             let is_check = table.checks.iter().any(|check| check.name == *name);
             is_check.then(|| Object::Check(table.id, name.clone())).or_else(|| index(table, name))
+        }
+        ObjectName::Trigger(table, name) => {
+            let table = schema.tables.get(table)?;
+            table.require_trigger(name).is_ok().then(|| Object::Trigger(table.id, name.clone()))
         }
         ObjectName::Index(name) => {
             // Several tables may have an index of this name. Take the oldest, which this deploy is least likely to have
@@ -184,6 +208,7 @@ fn objects(state: &State) -> BTreeSet<Object> {
         all.extend((0..table.columns.len()).map(|position| Object::Column(table.id, position)));
         all.extend(table.indexes.iter().map(|index| Object::Index(table.id, index.id)));
         all.extend(table.checks.iter().map(|check| Object::Check(table.id, check.name.clone())));
+        all.extend(table.triggers.iter().map(|trigger| Object::Trigger(table.id, trigger.name.clone())));
     }
     all.extend(schema.views.keys().cloned().map(Object::View));
     all.extend(state.sequences.named.values().copied().map(Object::Sequence));

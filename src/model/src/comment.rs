@@ -18,6 +18,8 @@ pub enum ObjectPart {
     Column(String),
     Index(String),
     Constraint(String),
+    /// Since format 13.
+    Trigger(String),
 }
 
 impl CommentTarget {

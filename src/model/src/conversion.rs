@@ -23,7 +23,7 @@ pub struct ColumnRewrites {
     /// while a schema change is pending.
     pub derived: BTreeMap<usize, CompiledExpression>,
     /// Requests built for an older version of the definition are refused: they use columns that are no longer
-    /// maintained.
+    /// maintained, or would miss a trigger.
     pub version_min: u64,
 }
 

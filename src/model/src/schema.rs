@@ -12,6 +12,7 @@ use crate::sequence::Sequence;
 use crate::sequence_change::SequenceChange;
 use crate::sqlstate;
 use crate::table::{Check, Column, Durability, Generated, Index, Table};
+use crate::trigger::TriggerChange;
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::TypeChange;
 use crate::value::Value;
@@ -112,7 +113,8 @@ pub enum Alteration {
     RenameColumn {
         from: String,
         to: String,
-        /// The old and the new text of each CHECK, generated column and index expression that names the column.
+        /// The old and the new text of each CHECK, generated column, index expression and condition of a trigger that
+        /// names the column.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         check_texts: Vec<(String, String)>,
     },
@@ -212,6 +214,8 @@ pub enum Alteration {
         column: String,
         domain: Option<Box<Domain>>,
     },
+    /// Creates, drops, renames, enables or disables triggers. Since format 13.
+    Trigger(TriggerChange),
 }
 
 /// A named query. Its SQL text is expanded where the view is used.
@@ -349,6 +353,8 @@ impl SchemaChange {
             | SchemaChange::CreateSequence { .. }
             | SchemaChange::Sequence(_)
             | SchemaChange::DropSequence { .. } => true,
+            // Routers keep the arguments of a request only while a change is pending, to repeat it after the commit.
+            SchemaChange::AlterTable { alteration: Alteration::Trigger(change), .. } => !change.enables_triggers(),
             SchemaChange::AlterTable { alteration, .. } => matches!(
                 alteration,
                 Alteration::RenameColumn { .. }
@@ -432,7 +438,7 @@ impl SchemaChange {
 impl Alteration {
     /// Applies the change to a table definition. Renaming the table is left to the catalog.
     ///
-    /// Errors: `NoSuchColumn`.
+    /// Errors: `NoSuchColumn`; those of `TriggerChange::apply`.
     pub fn apply(&self, table: &mut Table) -> Result<()> {
         match self {
             Alteration::AddColumn { column } => table.columns.push(column.clone()),
@@ -458,6 +464,7 @@ impl Alteration {
                         program.text.clone_from(new);
                     }
                 }
+                table.triggers.iter_mut().for_each(|trigger| trigger.rename_column(from, to, check_texts));
             }
             Alteration::AddPrimaryKey { columns, name } => {
                 primary_key::add(table, columns)?;
@@ -485,6 +492,7 @@ impl Alteration {
             Alteration::AddCheck { check } => table.checks.push(check.clone()),
             Alteration::DropCheck { name } => table.checks.retain(|check| check.name != *name),
             Alteration::SetDurability { durability } => table.durability = *durability,
+            Alteration::Trigger(change) => change.apply(table)?,
             Alteration::SetType { column, ty, spelling } => {
                 let at = table.require_column(column)?;
                 let column = &mut table.columns[at];

@@ -1,5 +1,6 @@
 //! Finds the schema changes that builds before the formats 11 and 13 cannot read or enforce.
 
+use crate::comment::{CommentTarget, ObjectPart};
 use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
@@ -18,6 +19,8 @@ impl SchemaChange {
         self.parts().iter().any(|part| match part {
             SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
             SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
+            SchemaChange::AlterTable { alteration: Alteration::Trigger(_), .. }
+            | SchemaChange::Comment { on: CommentTarget::Object(_, ObjectPart::Trigger(_)), .. } => true,
             _ => false,
         })
     }

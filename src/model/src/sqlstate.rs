@@ -71,6 +71,7 @@ pub const DUPLICATE_CURSOR: &str = "42P03";
 pub const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
 pub const DUPLICATE_TABLE: &str = "42P07";
 pub const INVALID_COLUMN_REFERENCE: &str = "42P10";
+pub const INVALID_FUNCTION_DEFINITION: &str = "42P13";
 pub const INVALID_TABLE_DEFINITION: &str = "42P16";
 pub const INVALID_OBJECT_DEFINITION: &str = "42P17";
 pub const INDETERMINATE_DATATYPE: &str = "42P18";

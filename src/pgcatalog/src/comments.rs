@@ -7,7 +7,8 @@ use model::{Extension, ObjectPart};
 use postgres::oids;
 
 /// The catalogs whose objects can have comments.
-pub const COMMENTED_CATALOGS: [&str; 5] = ["pg_class", "pg_constraint", "pg_proc", "pg_namespace", "pg_extension"];
+pub const COMMENTED_CATALOGS: [&str; 6] =
+    ["pg_class", "pg_constraint", "pg_trigger", "pg_proc", "pg_namespace", "pg_extension"];
 
 impl Catalog {
     /// The OIDs of the objects in one of `COMMENTED_CATALOGS`.
@@ -15,6 +16,7 @@ impl Catalog {
         match catalog {
             "pg_class" => self.objects().classes.keys().copied().collect(),
             "pg_constraint" => self.objects().constraints.keys().copied().collect(),
+            "pg_trigger" => self.objects().triggers.keys().copied().collect(),
             "pg_proc" => self.objects().routines.keys().copied().collect(),
             "pg_namespace" => vec![oids::PUBLIC],
             _ => Extension::ALL.map(oids::of_extension).into(),
@@ -33,6 +35,10 @@ impl Catalog {
                     ClassKind::Sequence(sequence, ..) => (Object::Sequence(sequence.id), ObjectPart::Whole),
                     ClassKind::System(_) => return None,
                 }
+            }
+            "pg_trigger" => {
+                let found = self.objects().triggers.get(&oid)?;
+                (Object::Table(found.table.id), ObjectPart::Trigger(found.trigger.name.clone()))
             }
             "pg_constraint" => {
                 let constraint = self.objects().constraints.get(&oid)?;

@@ -1,8 +1,10 @@
 //! The statements that tie a table to other objects: its owner, its grants, foreign keys from and to it, and the views
-//! that read it. The restore of a single table leaves these out, and prints them.
+//! that read it. The restore of a single table leaves these out, and prints them. It does the same with the triggers
+//! whose functions are missing.
 
 use crate::definitions::foreign_key_text;
 use crate::names::identifier;
+use crate::triggers::{Spellings, create_trigger_text, function_name};
 use catalog::State;
 use catalog::access::Object;
 use model::Table;
@@ -10,6 +12,19 @@ use model::access::ADMIN;
 
 pub fn dependent_statements(state: &State, table: &Table) -> Vec<String> {
     [privileges(state, table), foreign_keys(state, table), views(state, table)].concat()
+}
+
+/// The statements that create those triggers of `saved`, a table in `backup`, that its restored copy lacks.
+pub fn missing_triggers(backup: &State, saved: &Table, restored: &Table) -> Vec<String> {
+    let (table, mut statements) = (identifier(&saved.name), Vec::new());
+    for trigger in saved.triggers.iter().filter(|trigger| restored.require_trigger(&trigger.name).is_err()) {
+        let (condition, function) = (trigger.condition.clone(), identifier(function_name(backup, trigger)));
+        statements.push(create_trigger_text(trigger, &Spellings { table: table.clone(), condition, function }));
+        if !trigger.is_enabled {
+            statements.push(format!("ALTER TABLE {table} DISABLE TRIGGER {}", identifier(&trigger.name)));
+        }
+    }
+    statements
 }
 
 fn privileges(state: &State, table: &Table) -> Vec<String> {

@@ -11,7 +11,8 @@
 //! | `functions` | the catalog functions |
 //! | `casts` | conversions between names and OIDs |
 //! | `definitions` | the SQL text of indexes, constraints, defaults and routines |
-//! | `dependents` | the statements that recreate a table's grants, foreign keys and views |
+//! | `triggers` | the SQL text of triggers |
+//! | `dependents` | the statements that recreate a table's grants, foreign keys, views and triggers |
 //! | `comments` | the comments on objects, by their OIDs |
 //! | `privileges` | rights in PostgreSQL's terms |
 //! | `sequences` | the position of a sequence, which a query reads like a table |
@@ -33,6 +34,7 @@ pub mod relations;
 mod rows;
 pub mod sequences;
 mod snapshot;
+mod triggers;
 mod user_types;
 
 pub use definitions::constant_text;

@@ -8,6 +8,7 @@ use catalog::State;
 use catalog::access::Object;
 use model::index::IndexDefinition;
 use model::sequence::column_sequence_name;
+use model::trigger::Trigger;
 use model::types::TypeSpelling;
 use model::{Column, ForeignKey, Generated, Index, Routine, Sequence, Table, TableId, TableState, View};
 use postgres::oids;
@@ -70,12 +71,19 @@ pub struct ColumnDefault {
     pub position: usize,
 }
 
+/// A row of `pg_trigger`.
+pub struct TableTrigger {
+    pub table: Arc<Table>,
+    pub trigger: Trigger,
+}
+
 /// The objects of one version of the schema, by their OIDs.
 #[derive(Default)]
 pub struct Objects {
     pub classes: BTreeMap<u32, Class>,
     pub constraints: BTreeMap<u32, Constraint>,
     pub defaults: BTreeMap<u32, ColumnDefault>,
+    pub triggers: BTreeMap<u32, TableTrigger>,
     pub routines: BTreeMap<u32, Arc<Routine>>,
     /// The names of enums and domains.
     pub user_types: BTreeMap<u32, String>,
@@ -150,6 +158,7 @@ impl Objects {
             objects.add_keys(table);
             objects.add_constraints(table, &tables);
             objects.add_defaults(table);
+            objects.add_triggers(table);
         }
         objects
             .routines
@@ -224,6 +233,15 @@ impl Objects {
         }
     }
 
+    fn add_triggers(&mut self, table: &Arc<Table>) {
+        for trigger in &table.triggers {
+            // The prefix keeps the OID apart from that of a constraint with the same name.
+            let name = format!("trigger {}", trigger.name);
+            let oid = find_unused_oid(&self.triggers, oids::of_hashed_object, oids::of_table(table), &name);
+            self.triggers.insert(oid, TableTrigger { table: table.clone(), trigger: trigger.clone() });
+        }
+    }
+
     /// Adds the defaults of a table's columns, and those of their sequences that have no stored name yet.
     fn add_defaults(&mut self, table: &Arc<Table>) {
         for (index, position) in oids::numbered_columns(table).enumerate() {
@@ -283,7 +301,9 @@ pub fn has_default(column: &Column) -> bool {
 
 /// Whether PostgreSQL would have triggers on the table. psql looks for foreign keys only then.
 pub fn has_triggers(table: &Table) -> bool {
-    !table.constraints.foreign_keys.is_empty() || !table.constraints.referenced_by.is_empty()
+    !table.triggers.is_empty()
+        || !table.constraints.foreign_keys.is_empty()
+        || !table.constraints.referenced_by.is_empty()
 }
 
 pub fn has_indexes(table: &Table) -> bool {

@@ -19,6 +19,8 @@ pub trait SqlFrontEnd: Send + Sync {
     /// Prints a condition or a default of a table as PostgreSQL would. A pretty text has fewer parentheses.
     /// `qualifies_names` puts `public` before the functions of extensions.
     fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String;
+    /// Like `print_expression`, for the condition of a trigger, which reads the table's rows `old` and `new`.
+    fn print_trigger_condition(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String;
     /// Prints a view's query as PostgreSQL would, without a semicolon. `qualifies_names` puts `public` before the names of
     /// tables, views and functions.
     fn print_view(&self, view: &View, is_pretty: bool, qualifies_names: bool) -> String;

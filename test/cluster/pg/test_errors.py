@@ -288,7 +288,7 @@ def test_a_long_key_has_no_detail(both):
         ("SECURITY LABEL", "SECURITY LABEL ON TABLE parent IS 'x'"),
         ("IMPORT FOREIGN SCHEMA", "IMPORT FOREIGN SCHEMA a FROM SERVER b INTO c"),
         ("USER MAPPING", "CREATE USER MAPPING FOR a SERVER b"),
-        ("TRIGGER", "CREATE OR REPLACE TRIGGER a BEFORE INSERT ON parent EXECUTE FUNCTION b()"),
+        ("EVENT TRIGGER", "CREATE EVENT TRIGGER a ON ddl_command_end EXECUTE FUNCTION b()"),
     ],
 )
 def test_a_missing_command_is_refused_by_name(both, name, text):

@@ -17,6 +17,7 @@ use crate::state::State;
 use grants::RevokeOptions;
 use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, READ_ALL, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
 use model::routine::Language;
+use model::trigger::TriggerChange;
 use model::{
     AccessChange, Alteration, AuditScope, Code, CommentTarget, Error, Generated, PasswordVerifier, PrivilegeTarget,
     RequiredRights, Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
@@ -353,6 +354,12 @@ impl State {
             |name: &String| RequiredRights { on: PrivilegeTarget::Sequence(name.clone()), rights: Rights::USAGE };
         self.check_privileges(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
         let table = |name: &String| PrivilegeTarget::Table(name.clone());
+        if let SchemaChange::AlterTable { alteration: Alteration::Trigger(trigger_change), .. } = change
+            && let TriggerChange::Create { trigger, .. } = trigger_change
+        {
+            let on = PrivilegeTarget::Routine(trigger.function.clone());
+            self.check_privileges(&by, &[RequiredRights { on, rights: Rights::EXECUTE }])?;
+        }
         // A foreign key restricts what can be done with the parent, and reveals which keys it has.
         if let SchemaChange::AlterTable { alteration: Alteration::AddForeignKey { parent, .. }, .. } = change {
             self.require_ownership(&by, &table(parent))?;

@@ -8,6 +8,7 @@ use super::{Archive, Programs, Release, Role, RoleError, RolloutStage};
 use crate::op::{FORMAT_7, Op};
 use crate::schema::SchemaChangeId;
 use crate::state::State;
+use model::trigger::TriggerChange;
 use model::validation::Validation;
 use model::{Alteration, Code, Error, InstanceName, Result, SchemaChange, TableId};
 use serde::{Deserialize, Serialize};
@@ -144,6 +145,7 @@ impl ExistingObjects {
             names: indexes
                 .chain(checks)
                 .chain(foreign_keys.map(|key| &key.name))
+                .chain(schema.triggers().map(|(_, trigger)| &trigger.name))
                 .chain(schema.views.keys())
                 .chain(schema.routines.keys())
                 .chain(state.sequences.named.keys())
@@ -169,6 +171,7 @@ impl ExistingObjects {
             | DropView { view: name, .. }
             | DropRoutine { name }
             | SchemaChange::DropSequence { name }
+            | AlterTable { alteration: Alteration::Trigger(TriggerChange::Drop { name }), .. }
             | AlterTable { alteration: Alteration::DropCheck { name } | Alteration::DropForeignKey { name }, .. } => {
                 self.names.contains(name)
             }

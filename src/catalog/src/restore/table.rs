@@ -11,12 +11,12 @@ use crate::{SequenceState, Tier};
 use model::constraints::Constraints;
 use model::error::unknown_name_error;
 use model::types::TypeSpelling;
-use model::{Code, Error, Generated, Result, SchemaChange, Table, TableId, TierName};
+use model::{Code, Error, Generated, ObjectPart, Result, SchemaChange, Table, TableId, TierName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A table of a backup, in the tiers of this cluster and without foreign keys: the rows of their other tables are from
-/// another time.
+/// another time. It has only the triggers whose functions this cluster has.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RestoredTable {
     pub definition: Table,
@@ -24,7 +24,7 @@ pub struct RestoredTable {
     next_values: Vec<Option<i64>>,
     comments: Option<BTreeMap<usize, String>>,
     index_id_last: u32,
-    /// The comments on its indexes and constraints, which only backups of format 11 have.
+    /// The comments on its indexes, constraints and triggers, which only backups of format 11 have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     part_comments: Option<ObjectComments>,
 }
@@ -46,6 +46,14 @@ impl State {
         definition.location.original_id = None;
         let global_unique = std::mem::take(&mut definition.constraints.global_unique);
         definition.constraints = Constraints { global_unique, ..Constraints::default() };
+        definition.triggers.retain(|trigger| trigger.functions().all(|name| self.has_function_of(backup, name)));
+        let mut part_comments = backup.schema.object_comments.get(&Object::Table(saved.id)).cloned();
+        if let Some(comments) = &mut part_comments {
+            comments.retain(|part, _| match part {
+                ObjectPart::Trigger(name) => definition.require_trigger(name).is_ok(),
+                _ => true,
+            });
+        }
         let owned = backup.sequences.owned_by(saved);
         for (at, column) in definition.columns.iter_mut().enumerate() {
             let Some(Generated::NextOf { name, sequence }) = column.generated.clone() else { continue };
@@ -63,10 +71,21 @@ impl State {
         Ok(RestoredTable {
             next_values: definition.columns.iter().filter_map(owned_sequence).map(next).collect(),
             comments: backup.schema.comments.get(&saved.id).cloned(),
-            part_comments: backup.schema.object_comments.get(&Object::Table(saved.id)).cloned(),
+            part_comments: part_comments.filter(|comments| !comments.is_empty()),
             index_id_last: backup.schema.index_id_last.get(&saved.id).copied().unwrap_or(0),
             definition,
         })
+    }
+
+    /// Whether this cluster has a function of the backup, with its signature and its owner. The code of another user
+    /// must not come to run with the privileges of those who write the table.
+    fn has_function_of(&self, backup: &State, name: &str) -> bool {
+        let Some((now, saved)) = self.schema.routines.get(name).zip(backup.schema.routines.get(name)) else {
+            return false;
+        };
+        (now.sql_name(), now.kind, &now.returns) == (saved.sql_name(), saved.kind, &saved.returns)
+            && now.parameters == saved.parameters
+            && self.owner_of_routine(name) == backup.owner_of_routine(name)
     }
 
     /// Adds the table under a new id, which it returns.
@@ -110,7 +129,8 @@ impl State {
             _ => true,
         };
         let is_as_planned = table.location.present.iter().all(|tiering| tiering.tiers().iter().all(has_tier))
-            && table.columns.iter().filter_map(|column| column.generated.as_ref()).all(has_sequence);
+            && table.columns.iter().filter_map(|column| column.generated.as_ref()).all(has_sequence)
+            && table.triggers.iter().all(|trigger| self.schema.check_functions_of_trigger(trigger).is_ok());
         if self.schema.pending.is_some() || !is_as_planned {
             return Err(conflict("the schema or the tiers are being changed".into()));
         }

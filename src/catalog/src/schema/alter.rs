@@ -48,7 +48,7 @@ impl State {
             Alteration::SetDomain { column, .. } | Alteration::SetNotNull { column } => {
                 table.require_column(column)?;
             }
-            Alteration::SetDurability { .. } => {}
+            Alteration::SetDurability { .. } | Alteration::Trigger(_) => {}
             Alteration::SetType { column, ty, .. } => check_new_type(table, column, *ty)?,
             Alteration::Convert { column, .. } => check_convertible(table, column)?,
             Alteration::AddPrimaryKey { name, .. } => {
@@ -324,6 +324,10 @@ impl Schema {
                     // Cannot fail: `validate_alteration` has already tried it.
                     let _ = other.apply(table);
                 }
+            }
+            if matches!(alteration, Alteration::Trigger(change) if change.enables_triggers()) {
+                // Masters then refuse the writes of routers and plans that do not know the trigger.
+                table.rewrites.version_min = version;
             }
             let after = sequences(table);
             stopped = before.into_iter().filter(|id| !after.contains(id)).collect();

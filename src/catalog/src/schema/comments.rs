@@ -31,6 +31,10 @@ fn constraints_of(table: &Table) -> BTreeSet<ObjectPart> {
     table.constraint_names().cloned().chain(table.key_name()).map(ObjectPart::Constraint).collect()
 }
 
+fn triggers_of(table: &Table) -> BTreeSet<ObjectPart> {
+    table.triggers.iter().map(|trigger| ObjectPart::Trigger(trigger.name.clone())).collect()
+}
+
 impl State {
     /// Checks that the target of COMMENT ON exists, and that the comment is not too long.
     pub(crate) fn validate_comment(&self, on: &CommentTarget, comment: Option<&String>) -> Result<()> {
@@ -56,6 +60,7 @@ impl State {
                 let exists = table()?.has_constraint(name);
                 exists.then_some(()).ok_or_else(|| Error::new(Code::NoSuchIndex, missing("constraint", name)))
             }
+            (Object::Table(_), ObjectPart::Trigger(name)) => table()?.require_trigger(name).map(drop),
             _ => {
                 let message = format!("{target} cannot have this kind of comment");
                 Err(Error::precise(Code::InvalidStatement, sqlstate::WRONG_OBJECT_TYPE, message))
@@ -95,8 +100,8 @@ impl Schema {
         }
     }
 
-    /// Updates the comments on a table's indexes and constraints after one change of it. A change that replaces one
-    /// name with another is a rename.
+    /// Updates the comments on a table's indexes, constraints and triggers after one change of it. A change that
+    /// replaces one name with another is a rename.
     pub(crate) fn update_comments_of_parts(&mut self, before: &Table) {
         let object = Object::Table(before.id);
         if !self.object_comments.contains_key(&object) {
@@ -105,7 +110,7 @@ impl Schema {
         let Some(after) = self.table_by_id(before.id).cloned() else { return };
         self.edit_comments(object, |comments| {
             let mut previous = std::mem::take(comments);
-            for parts_of in [indexes_of, constraints_of] {
+            for parts_of in [indexes_of, constraints_of, triggers_of] {
                 let (old, new) = (parts_of(before), parts_of(&after));
                 comments.extend(old.intersection(&new).filter_map(|part| previous.remove_entry(part)));
                 let (gone, added): (Vec<_>, Vec<_>) = (old.difference(&new).collect(), new.difference(&old).collect());

@@ -14,6 +14,7 @@ pub(crate) mod foreign_keys;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+mod triggers;
 pub mod types;
 pub(crate) mod views;
 pub(crate) mod work;
@@ -328,6 +329,7 @@ impl State {
         self.check_owned_sequences_unused(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_type_copies(change)?;
+        self.schema.check_trigger_dependencies(change)?;
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;
         }
@@ -449,6 +451,7 @@ impl State {
             state: TableState::Preparing,
             rewrites: ColumnRewrites::default(),
             location,
+            triggers: Vec::new(),
             ..table.clone()
         };
         table.id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
@@ -523,6 +526,7 @@ impl State {
         schema.version = version;
         let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
         let before = schema.table_by_id(pending.table).cloned();
+        let routine_before = schema.routines.get(pending.change.object_name()).cloned();
         match &pending.change {
             SchemaChange::CreateTable { table } => {
                 schema.edit(&table.name, version, |t| t.state = TableState::Operable);
@@ -586,6 +590,9 @@ impl State {
             | SchemaChange::Batch { .. }
             | SchemaChange::Type(_)
             | SchemaChange::Sequence(_) => {}
+        }
+        if let Some(routine) = routine_before {
+            schema.follow_function_rename(&routine, version);
         }
         if let Some(before) = before {
             schema.update_comments_of_parts(&before);

@@ -67,18 +67,27 @@ impl Schema {
     }
 
     fn check_types_of_table(&self, table: &Table) -> Result<()> {
+        self.outdated_type_of(table).map_or(Ok(()), |name| Err(changed_error(&name)))
+    }
+
+    /// The name of a type that is missing, or that differs from the table's copy of it.
+    fn outdated_type_of(&self, table: &Table) -> Option<String> {
         let is_current =
             |used: &Domain| matches!(self.user_type(&used.name), Some(UserType::Domain(now)) if now.is_same(used));
         match table.columns.iter().filter_map(|column| column.domain.as_deref()).find(|used| !is_current(used)) {
-            Some(outdated) => Err(changed_error(&outdated.name)),
-            None => self.check_enums(table.enums()),
+            Some(outdated) => Some(outdated.name.clone()),
+            None => self.outdated_enum(&table.enums()),
         }
     }
 
     fn check_enums(&self, used: Vec<EnumType>) -> Result<()> {
+        self.outdated_enum(&used).map_or(Ok(()), |name| Err(changed_error(&name)))
+    }
+
+    fn outdated_enum(&self, used: &[EnumType]) -> Option<String> {
         let is_current =
             |used: &EnumType| matches!(self.user_type(&used.name), Some(UserType::Enum(now)) if *now == **used);
-        used.iter().find(|used| !is_current(used)).map_or(Ok(()), |outdated| Err(changed_error(&outdated.name)))
+        used.iter().find(|used| !is_current(used)).map(|outdated| outdated.name.clone())
     }
 
     /// Gives a table of a backup the present definitions of its enums, which may have more labels.
@@ -92,9 +101,10 @@ impl Schema {
                 table.replace_enum(&saved.name, now);
             }
         }
-        self.check_types_of_table(table).map_err(|error| {
-            Error::new(Code::InvalidStatement, error.message).with_hint("define the type as it is in the backup first")
-        })
+        let Some(name) = self.outdated_type_of(table) else { return Ok(()) };
+        let fault = if self.types.contains_key(&name) { "is defined differently" } else { "does not exist" };
+        let message = format!("table \"{}\" needs type \"{name}\", which {fault} in this cluster", table.name);
+        Err(Error::new(Code::InvalidStatement, message).with_hint("define the type as it is in the backup first"))
     }
 
     fn check_new_type(&self, ty: &UserType) -> Result<()> {

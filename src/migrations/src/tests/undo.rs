@@ -6,6 +6,8 @@ use crate::undo::{CreatedObjects, select_partial_down_steps};
 use catalog::{Shared, State};
 use model::schema::View;
 use model::{ColumnType, Table};
+use sql::front::statement::{SchemaAction, TableAlterationDraft};
+use sql::front::{Statement, parse};
 use sql::testing::TableBuilder;
 
 /// A catalog with these tables, numbered in order, and a view `report` that reads the table `new`.
@@ -47,6 +49,26 @@ fn new_and_missing_objects_may_be_removed() {
     let down = "DELETE FROM new; DROP INDEX new_n; ALTER TABLE new DROP COLUMN n; DROP TABLE new; DROP TABLE missing";
     assert_eq!(Deploy::new().reason(down), None);
     assert_eq!(Deploy::new().reason("INSERT INTO old VALUES (1); UPDATE old SET n = n - 1"), None);
+}
+
+#[test]
+fn an_older_trigger_and_its_function_are_kept() {
+    let text = "CREATE TRIGGER audit AFTER INSERT ON old EXECUTE FUNCTION f()";
+    let Statement::Schema(parsed) = parse(text).unwrap().statement else { panic!("{text}") };
+    let SchemaAction::AlterTable { alteration, .. } = &parsed.actions[0] else { panic!("{text}") };
+    let TableAlterationDraft::Trigger(change) = &**alteration else { panic!("{text}") };
+    let mut deploy = Deploy::new();
+    let mut schema = catalog::Schema::clone(&deploy.state.schema);
+    let mut table = Table::clone(&schema.tables["old"]);
+    change.apply(&mut table).unwrap();
+    schema.tables.insert("old".into(), Shared::new(table));
+    let before = std::mem::replace(&mut deploy.state, State { schema: Shared::new(schema), ..State::default() });
+    let downs = ["DROP TRIGGER audit ON old", "DROP FUNCTION f"];
+    for down in downs {
+        assert!(deploy.reason(down).unwrap().starts_with("would drop trigger \"audit\" of \"old\""), "{down}");
+    }
+    deploy.created.record_step(&steps_of(text)[0], &before, &deploy.state, true);
+    assert_eq!(downs.map(|down| deploy.reason(down)), [None, None]);
 }
 
 #[test]

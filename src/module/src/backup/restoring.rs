@@ -94,15 +94,19 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
     }
     schema_change::await_spaces(node, deadline)?;
     let mut remarks = match &request.table {
-        Some((name, _)) => table_remarks(&backup, name)?,
+        Some((name, new_name)) => table_remarks(&backup, name, &node.state(), new_name)?,
         None => state.restore_remarks(&backup, &request),
     };
     remarks.extend(vshard_ids.err().map(|error| error.message));
     encode(&find().map(|record| Begun { record, remarks }))
 }
 
-fn table_remarks(backup: &State, name: &str) -> Result<Vec<String>> {
-    let statements = pgcatalog::dependents::dependent_statements(backup, backup.schema.table(name)?);
+fn table_remarks(backup: &State, name: &str, state: &State, new_name: &str) -> Result<Vec<String>> {
+    let saved = backup.schema.table(name)?;
+    let mut statements = pgcatalog::dependents::dependent_statements(backup, saved);
+    if let Some(restored) = state.schema.tables.get(new_name) {
+        statements.extend(pgcatalog::dependents::missing_triggers(backup, saved, restored));
+    }
     let title = (!statements.is_empty()).then(|| format!("not restored with table \"{name}\":"));
     Ok(title.into_iter().chain(statements.iter().map(|statement| format!("    {statement};"))).collect())
 }

@@ -92,6 +92,7 @@ pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_route(session, args.text("the name of a table")?, Rights::INSERT)?;
+    route.layout.table.check_no_trigger_missed(Rights::INSERT)?;
     let role = access::role(session)?;
     let rows = args.required("the rows")?;
     let options = Options::read(args.optional()?, &[OPTIONS])?;

@@ -23,13 +23,14 @@ use std::rc::Rc;
 /// Returns the route of the table named by the first argument, after checking that the caller has the needed
 /// privileges.
 ///
-/// Errors: `Argument`, `NoSuchTable`, `AccessDenied`.
+/// Errors: `Argument`, `NoSuchTable`, `AccessDenied`; `Unsupported` for a write that would have to fire a trigger.
 fn table_of(session: &Session, args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     let name = args.text("the name of a table")?;
     let snapshot: Rc<RoutingSnapshot> = router::get()?.routes();
     let route = snapshot.table(name)?;
     access::check(session, &route.layout.table, needed)?;
     atomic::check_table_allowed(&route.layout.table, needed)?;
+    route.layout.table.check_no_trigger_missed(needed)?;
     Ok(Rc::clone(route))
 }
 

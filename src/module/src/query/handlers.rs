@@ -38,8 +38,8 @@ pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     let not_by_key = || {
         let message = "the transaction of a task takes only valid statements that address rows by primary key";
         Error::new(Code::Unsupported, message).with_hint(
-            "try it between BEGIN and COMMIT, which takes the same; run other statements in `compute`, and submit \
-             tasks with tx.submit",
+            "try it between BEGIN and COMMIT, which takes the same; run other statements, and those that fire \
+             triggers, in `compute`, and submit tasks with tx.submit",
         )
     };
     let compiled = point_plan(text, snapshot.schema_version).ok_or_else(not_by_key)?;
@@ -111,7 +111,9 @@ impl ProcedureCall {
                 Code::Unsupported,
                 format!("procedure \"{name}\" is not one transaction, so it cannot handle tasks"),
             )
-            .with_hint("use only statements by primary key in it, or call it from the `compute` of a role")
+            .with_hint(
+                "use only statements by primary key that fire no trigger, or call it from the `compute` of a role",
+            )
         })?;
         for (role, needs) in &script.needs {
             state.check_privileges(&state.caller_identity(id_of(role.as_deref())?)?, needs)?;

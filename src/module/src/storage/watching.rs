@@ -15,7 +15,7 @@ use crud::read_view::Change;
 use crud::row::bucket_of_stored;
 use foldhash::{HashMap, HashSet};
 use model::msgpack::{Reader, write_array_len, write_uint};
-use model::{Code, Error, Result, TableId};
+use model::{Code, Error, Result, Rights, TableId};
 use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::rc::Rc;
@@ -183,8 +183,8 @@ pub fn invalidate_views_and_caches(table: Option<TableId>) {
     columns::invalidate(table);
 }
 
-/// Keeps the trigger on frozen tables and on those that only transactions may write, so that it can refuse other
-/// writes.
+/// Keeps the trigger on frozen tables and on those that only transactions or SQL statements may write, so that it can
+/// refuse other writes.
 pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     let frozen = FROZEN.with_borrow_mut(|frozen| {
         // After ADD PRIMARY KEY the old space has the table's name until it is dropped. A write to it would be lost.
@@ -192,7 +192,9 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
         frozen.extend(tables.iter().filter(|it| it.table.location.is_frozen).map(|it| it.table.id));
         frozen.clone()
     });
-    let is_constrained = |table: TableId| tables.get(table).is_some_and(|it| !it.table.constraints.is_empty());
+    let is_constrained = |table: TableId| {
+        tables.get(table).is_some_and(|it| !it.table.constraints.is_empty() || locks::guards_triggers(&it.table))
+    };
     let is_wanted = |table: TableId| is_master && (is_constrained(table) || frozen.contains(&table));
     CONSTRAINED.with_borrow_mut(|watched| {
         watched.extract_if(|table| !is_wanted(*table)).for_each(release_trigger);
@@ -216,7 +218,12 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     let Some(tuple) = new.as_ref().or(old.as_ref()) else { return Ok(Ok(())) };
     // A read-only instance writes only the rows of its master, which it must not refuse.
     let (layout, is_checked) = (tables.get(table), is_external && !crate::host::space::is_read_only());
-    if let Some(Err(refusal)) = layout.filter(|_| is_checked).map(|it| locks::check_external_write(it, tuple)) {
+    let action = match (&old, &new) {
+        (None, _) => Rights::INSERT,
+        (_, None) => Rights::DELETE,
+        _ => Rights::UPDATE,
+    };
+    if let Some(Err(refusal)) = layout.filter(|_| is_checked).map(|it| locks::check_external_write(it, tuple, action)) {
         return Ok(Err(refusal));
     }
     if is_checked && layout.is_none() && FROZEN.with_borrow(|frozen| frozen.contains(&table)) {

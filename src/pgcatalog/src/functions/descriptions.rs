@@ -74,7 +74,16 @@ pub fn constraint_definition(call: &Call<'_>) -> Result<Value> {
             .find(|(known, ..)| *known == oid)
             .map(|(.., check)| format!("CHECK ({})", check.program.text))
     };
-    found(constraint.map(|constraint| call.catalog.constraint_text(constraint, form)).or_else(of_domain))
+    let of_trigger = || {
+        let is_constraint = call.catalog.objects().triggers.get(&oid)?.trigger.is_constraint;
+        is_constraint.then(|| "TRIGGER".to_owned())
+    };
+    found(constraint.map(|it| call.catalog.constraint_text(it, form)).or_else(of_domain).or_else(of_trigger))
+}
+
+pub fn trigger_definition(call: &Call<'_>) -> Result<Value> {
+    let (known, form) = (call.catalog.objects().triggers.get(&call.oid(0)?), form_argument(call, 1)?);
+    found(known.map(|known| call.catalog.trigger_text(&known.table, &known.trigger, form)))
 }
 
 /// Implements `pg_get_expr`. A stored expression is SQL text already. Its pretty form is printed from the definition

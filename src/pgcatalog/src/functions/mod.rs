@@ -93,7 +93,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_get_ruledef", MAYBE_PRETTY, TEXT, describe::rule_definition),
     function("pg_get_serial_sequence", &[&[TEXT, TEXT]], TEXT, describe::serial_sequence),
     function("pg_get_statisticsobjdef_columns", BY_OID, TEXT, no_such_object),
-    function("pg_get_triggerdef", MAYBE_PRETTY, TEXT, no_such_object),
+    function("pg_get_triggerdef", MAYBE_PRETTY, TEXT, describe::trigger_definition),
     function("pg_get_userbyid", BY_OID, NAME, describe::user_name),
     function(
         "pg_get_viewdef",
@@ -253,7 +253,7 @@ fn is_users_table(call: &Call<'_>) -> Result<Value> {
     found(call.class(0)?.map(|class| class.code() == 'r' && class.schema() == relations::PUBLIC))
 }
 
-/// Implements `pg_column_is_updatable`. Views and the catalog are read-only, and there are no triggers for the last
+/// Implements `pg_column_is_updatable`. Views and the catalog are read-only, and views have no triggers for the last
 /// argument to include. As in PostgreSQL, the table need not have a column of that number.
 fn is_column_updatable(call: &Call<'_>) -> Result<Value> {
     let (class, number, _with_triggers) = (call.class(0)?, call.integer(1)?, call.flag(2)?);

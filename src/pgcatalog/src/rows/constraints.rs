@@ -51,6 +51,7 @@ pub fn fill_pg_indexes(catalog: &Catalog, rows: &mut Rows) {
 /// Fills `pg_constraint`. Its `conbin` holds SQL text, not an expression tree as in PostgreSQL.
 pub fn fill_pg_constraint(catalog: &Catalog, rows: &mut Rows) {
     super::user_types::add_to_pg_constraint(catalog, rows);
+    super::triggers::add_to_pg_constraint(catalog, rows);
     for (oid, constraint) in &catalog.objects().constraints {
         let (table, columns) = (&constraint.table, constraint.columns());
         row!(rows,
@@ -85,6 +86,7 @@ const INTERNAL: char = 'i';
 
 /// A view depends on whole tables here, not on their columns.
 pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
+    super::triggers::add_to_pg_depend(catalog, rows);
     let [pg_class, pg_constraint, pg_attrdef, pg_rewrite, pg_type, pg_proc, pg_namespace] =
         ["pg_class", "pg_constraint", "pg_attrdef", "pg_rewrite", "pg_type", "pg_proc", "pg_namespace"]
             .map(relations::oid_of);

@@ -34,6 +34,7 @@ pub fn row_source(name: &str) -> (Fill, CacheScope) {
         "table_constraints" => table_constraints,
         "role_table_grants" | "table_privileges" => table_privileges,
         "tables" => tables,
+        "triggers" => super::triggers::fill_information_schema,
         "views" => views,
         _ => |_, _| {},
     };

@@ -25,6 +25,7 @@ mod routines;
 pub mod session_objects;
 pub mod settings;
 mod time_zones;
+mod triggers;
 mod user_types;
 
 use crate::relations::{INFORMATION_SCHEMA, Relation};
@@ -80,6 +81,7 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_tables" => classes::fill_pg_tables,
         "pg_tablespace" => fixed::fill_pg_tablespace,
         "pg_timezone_abbrevs" => time_zones::fill_pg_timezone_abbrevs,
+        "pg_trigger" => triggers::fill_pg_trigger,
         "pg_type" => fixed::fill_pg_type,
         "pg_user" => roles::fill_pg_user,
         "pg_views" => classes::fill_pg_views,

@@ -14,6 +14,7 @@ use model::domain::Domain;
 use model::index::{IndexMethod, KeyOptions};
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
 use model::{
@@ -363,6 +364,7 @@ pub enum CommentDraft {
     Column { relation: Name, name: Name },
     Index(Name),
     Constraint { table: Name, name: Name },
+    Trigger { table: Name, name: Name },
     Sequence(Name),
     Routine(RoutineName),
     Schema,
@@ -391,6 +393,8 @@ pub enum TableAlterationDraft {
     AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
     AddKeyUsingIndex { name: Option<Name>, index: Name, is_primary: bool },
     SetDurability { durability: Durability },
+    // A new trigger has its function as it was written, and nothing yet about the names in its condition.
+    Trigger(TriggerChange),
     SetStorageParameters { names: Vec<String> },
     // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
     SetType { column: Name, to: DeclaredType, using: Option<Expr>, actions_before: usize },
@@ -530,7 +534,10 @@ impl SchemaAction {
             SchemaAction::DropIndex { .. } => "DROP INDEX",
             SchemaAction::RenameIndex { .. } => "ALTER INDEX",
             SchemaAction::Truncate { .. } => "TRUNCATE",
-            SchemaAction::AlterTable { .. } => "ALTER TABLE",
+            SchemaAction::AlterTable { alteration, .. } => match **alteration {
+                TableAlterationDraft::Trigger(_) => "a change of a trigger",
+                _ => "ALTER TABLE",
+            },
             SchemaAction::CreateView { .. } => "CREATE VIEW",
             SchemaAction::DropView { .. } => "DROP VIEW",
             SchemaAction::CreateSequence { .. } => "CREATE SEQUENCE",

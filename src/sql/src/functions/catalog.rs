@@ -7,7 +7,7 @@ format_type | type, modifier | TEXT | the SQL name of a type; the modifier may b
 oidvectortypes | oidvector | TEXT | the SQL names of the types, with commas
 obj_description, shobj_description | oid [, catalog] | TEXT | the comment on an object; NULL for one that cannot have any
 col_description | table, number | TEXT | the comment on a column
-pg_get_constraintdef, pg_get_viewdef, pg_get_ruledef | oid [, pretty] | TEXT | the definition of the object
+pg_get_constraintdef, pg_get_viewdef, pg_get_ruledef, pg_get_triggerdef | oid [, pretty] | TEXT | the definition of the object
 pg_get_indexdef | index [, number, pretty] | TEXT | the statement that creates an index, or one of its columns
 pg_get_expr | expression, table [, pretty] | TEXT | the text of a default or a condition in `pg_attrdef` or `pg_constraint`
 pg_get_functiondef | routine | TEXT | the statement that creates a routine; needs the right to execute it
@@ -32,5 +32,5 @@ pg_is_other_temp_schema | oid | BOOLEAN | false
 pg_is_wal_replay_paused | | BOOLEAN | false
 getdatabaseencoding | | name | `UTF8`
 pg_encoding_to_char, pg_char_to_encoding | number; name | name; INTEGER | converts between an encoding's number and its name
-pg_get_triggerdef, pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_get_function_sqlbody, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters
+pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_get_function_sqlbody, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters
 ";

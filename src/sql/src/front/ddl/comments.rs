@@ -29,6 +29,9 @@ pub(super) fn comment_change(
         },
         CommentDraft::View(view) => names.require_view(view).map(|()| part_of(&view.text, ObjectPart::Whole))?,
         CommentDraft::Index(index) => part_of(&table_of_index(index, names)?, ObjectPart::Index(index.text.clone())),
+        CommentDraft::Trigger { table, name } => {
+            part_of(&names.table(table)?.name, ObjectPart::Trigger(name.text.clone()))
+        }
         CommentDraft::Constraint { table, name } => {
             part_of(&names.table(table)?.name, ObjectPart::Constraint(name.text.clone()))
         }

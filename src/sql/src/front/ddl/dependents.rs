@@ -1,8 +1,8 @@
 //! Builds the changes that drop a column, an index or a key together with what depends on it.
 //!
 //! As in PostgreSQL, the table's own indexes and constraints on a column are dropped with it. Foreign keys that
-//! reference a dropped key need CASCADE. The catalog refuses to drop anything that is in use, so these come first, in
-//! one batch.
+//! reference a dropped key need CASCADE, and so do triggers that name the column. The catalog refuses to drop anything
+//! that is in use, so these come first, in one batch.
 
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::{
@@ -10,6 +10,7 @@ use crate::front::ddl::constraints::{
     version_checked_batch,
 };
 use crate::front::ddl::generated_columns::generated_columns_reading;
+use crate::front::ddl::triggers::drop_triggers;
 use model::{Alteration, Code, Error, ForeignKey, Result, SchemaChange, Table};
 
 /// Builds the change that drops a column with its indexes and constraints.
@@ -96,6 +97,10 @@ impl Drops {
         }
         for check in self.table.checks.extract_if(.., |check| check.program.columns().any(|read| read == at)) {
             self.changes.push(alter_table_change(&table, Alteration::DropCheck { name: check.name }));
+        }
+        if cascade {
+            self.changes.extend(drop_triggers(&self.table, |trigger| trigger.uses_column(&column)));
+            self.table.triggers.retain(|trigger| !trigger.uses_column(&column));
         }
         self.changes.push(alter_table_change(&table, Alteration::DropColumn { column }));
         Ok(())

@@ -3,6 +3,7 @@
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::index_name;
 use crate::front::statement::{SchemaAction, TableAlterationDraft};
+use model::trigger::TriggerChange;
 use model::{Code, SchemaChange, Table};
 
 /// Whether an action that has failed with this code in this schema is skipped.
@@ -77,6 +78,9 @@ fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
                 &[Code::NoSuchTable, Code::NoSuchColumn]
             }
             (true, TableAlterationDraft::DropConstraint { if_exists: true, .. }) => {
+                &[Code::NoSuchTable, Code::NoSuchIndex]
+            }
+            (true, TableAlterationDraft::Trigger(TriggerChange::Drop { .. })) => {
                 &[Code::NoSuchTable, Code::NoSuchIndex]
             }
             (_, TableAlterationDraft::AddColumn { if_not_exists: true, .. }) => &[Code::AlreadyExists],

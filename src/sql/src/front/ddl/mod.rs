@@ -18,4 +18,5 @@ pub(super) mod schema_change;
 mod sequences;
 mod signature;
 mod time_zones;
+pub(super) mod triggers;
 mod user_types;

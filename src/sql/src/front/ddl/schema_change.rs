@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::new_column::FillInputs;
 use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
+use crate::front::ddl::triggers::{conditions_after_column_rename, table_of_triggers, trigger_alteration};
 use crate::front::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
     new_column, older_formats, sequences, user_types,
@@ -107,7 +108,10 @@ fn change(
                 let renamed = SequenceChange::Rename { name: table.text.clone(), to: to.text.clone() };
                 return Ok(SchemaChange::Sequence(renamed));
             }
-            let table = names.table(table)?;
+            let table = match &**alteration {
+                TableAlterationDraft::Trigger(change) => table_of_triggers(table, change, names)?,
+                _ => names.table(table)?,
+            };
             let original = context.original.and_then(|schema| schema.table(&table.name));
             alter(&table, original.as_ref().unwrap_or(&table), alteration, fill, names)?
         }
@@ -177,7 +181,8 @@ fn alter(
             return dependents::drop_column(table, names.column(table, column)?, *cascade, names.schema);
         }
         TableAlterationDraft::RenameColumn { from, to } => {
-            let check_texts = check_text::texts_after_column_rename(table, names.column(table, from)?, &to.text);
+            let mut check_texts = check_text::texts_after_column_rename(table, names.column(table, from)?, &to.text);
+            check_texts.extend(conditions_after_column_rename(table, &from.text, &to.text)?);
             Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
         }
         TableAlterationDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
@@ -209,6 +214,7 @@ fn alter(
             return Ok(constraint_names::rename(table, from, to, names));
         }
         TableAlterationDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
+        TableAlterationDraft::Trigger(change) => trigger_alteration(table, change)?,
         TableAlterationDraft::SetStorageParameters { .. } => {
             return Err(Error::internal("storage parameters change nothing"));
         }

@@ -12,6 +12,7 @@ use sqlparser::ast::{
 };
 
 const DEPTH_MAX: usize = 64;
+const DISTINCT: &str = "IS DISTINCT FROM";
 /// The numeric types. Each is implicitly converted to the later ones.
 const NUMBERS: [Type; 6] = [Type::INT2, Type::INT4, Type::INT8, Type::NUMERIC, Type::FLOAT4, Type::FLOAT8];
 /// Functions that are written as keywords.
@@ -81,6 +82,14 @@ impl Printer<'_> {
             Expr::CompoundIdentifier(parts) if parts.len() == 2 => self.column(Some(&parts[0]), &parts[1]),
             Expr::IsNull(operand) => test(operand, "IS NULL"),
             Expr::IsNotNull(operand) => test(operand, "IS NOT NULL"),
+            Expr::IsDistinctFrom(left, right) => self.binary(inner(left)?, DISTINCT, inner(right)?),
+            Expr::IsNotDistinctFrom(left, right) => {
+                let operand = self.binary(inner(left)?, DISTINCT, inner(right)?)?.text;
+                Some(self.operator(format!("NOT {operand}"), Type::BOOL, Precedence::Not))
+            }
+            Expr::QualifiedWildcard(name, _) if name.0.len() == 1 => {
+                Some(atom(format!("{}.*", identifier(&fold_case(name.0[0].as_ident()?).text)), Type::RECORD))
+            }
             Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
                 let operand = self.operand(inner(expr)?, Precedence::Not);
                 Some(self.operator(format!("NOT {operand}"), Type::BOOL, Precedence::Not))
@@ -168,7 +177,9 @@ impl Printer<'_> {
 
     fn binary(&self, left: Printed, sign: &str, right: Printed) -> Option<Printed> {
         let precedence = match sign {
-            "=" | "<>" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "~~" | "!~~" | "||" => Precedence::Comparison,
+            "=" | "<>" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "~~" | "!~~" | "||" | DISTINCT => {
+                Precedence::Comparison
+            }
             "+" | "-" => Precedence::Sum,
             "*" | "/" | "%" => Precedence::Product,
             _ => return None,

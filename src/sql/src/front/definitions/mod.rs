@@ -46,14 +46,23 @@ impl Drop for Planning {
     }
 }
 
+fn print_text(text: &str, printer: &Printer<'_>) -> String {
+    let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
+    let Ok(mut expr) = parsed else { return text.to_owned() };
+    let is_respelled = set_public_prefix(&mut expr, printer.qualifies_names).unwrap_or(false);
+    let printed = printer.print(&expr);
+    printed.or_else(|| to_sql(expr).ok().filter(|_| is_respelled)).unwrap_or_else(|| text.to_owned())
+}
+
 impl SqlFrontEnd for Definitions {
     fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String {
-        let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
-        let Ok(mut expr) = parsed else { return text.to_owned() };
-        let is_respelled = set_public_prefix(&mut expr, qualifies_names).unwrap_or(false);
         let tables = vec![(table.name.clone(), table)];
-        let printed = Printer { tables, is_qualified: false, is_pretty, qualifies_names }.print(&expr);
-        printed.or_else(|| to_sql(expr).ok().filter(|_| is_respelled)).unwrap_or_else(|| text.to_owned())
+        print_text(text, &Printer { tables, is_qualified: false, is_pretty, qualifies_names })
+    }
+
+    fn print_trigger_condition(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String {
+        let tables = vec![("old".to_owned(), table), ("new".to_owned(), table)];
+        print_text(text, &Printer { tables, is_qualified: true, is_pretty, qualifies_names })
     }
 
     fn print_view(&self, view: &View, is_pretty: bool, qualifies_names: bool) -> String {

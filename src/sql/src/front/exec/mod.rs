@@ -20,6 +20,7 @@ mod table_locks;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
+mod trigger_changes;
 mod validation;
 
 use crate::cluster::{Cluster, Schema};

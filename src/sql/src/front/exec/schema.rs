@@ -36,7 +36,7 @@ impl Execution<'_> {
             None => self.deadline,
         };
         match self.apply_actions(schema, deadline).await {
-            Ok(result) => Ok(self.with_schema_notices(result, schema)),
+            Ok(result) => Ok(self.with_trigger_warnings(self.with_schema_notices(result, schema), schema)),
             Err(error) if error.code == Code::SchemaAborted => {
                 Err(self.find_primary_key_violation(&schema.actions, deadline).await.unwrap_or(error))
             }
@@ -166,6 +166,7 @@ impl Execution<'_> {
                     }
                     schema.require_ownership(&PrivilegeTarget::Table(table.text.clone())).map(|()| 0)
                 }
+                TableAlterationDraft::Trigger(change) => self.change_triggers(action, table, change, deadline).await,
                 TableAlterationDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column) => {
                     self.add_not_null(action, table, column, deadline).await
                 }

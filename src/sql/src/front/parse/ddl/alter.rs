@@ -67,6 +67,9 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
     if let Some(draft) = alter_identity(source)? {
         return Ok(vec![draft]);
     }
+    if let Some(change) = super::trigger::parse_trigger_switch(source)? {
+        return Ok(vec![TableAlterationDraft::Trigger(change)]);
+    }
     if let Some(name) = super::tuning::parse_tuning_action(source)? {
         return Ok(vec![TableAlterationDraft::SetStorageParameters { names: vec![name.to_owned()] }]);
     }

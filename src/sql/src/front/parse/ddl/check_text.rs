@@ -85,7 +85,7 @@ impl walk::RewritingVisitor for Renaming<'_> {
 }
 
 /// A name, in quotes where it needs them.
-fn identifier(name: &str) -> Ident {
+pub(in crate::front) fn identifier(name: &str) -> Ident {
     let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase())
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
         && !ALL_KEYWORDS.contains(&name.to_ascii_uppercase().as_str());

@@ -37,6 +37,11 @@ fn object(source: &mut StatementParser) -> Result<CommentDraft> {
         "SEQUENCE" => CommentDraft::Sequence(source.object_name()?),
         "EXTENSION" => CommentDraft::Extension(source.name()?),
         "COLUMN" => column(source)?,
+        "TRIGGER" => {
+            let name = source.name()?;
+            source.expect_word("ON")?;
+            CommentDraft::Trigger { table: source.object_name()?, name }
+        }
         "CONSTRAINT" => {
             let name = source.name()?;
             source.expect_word("ON")?;

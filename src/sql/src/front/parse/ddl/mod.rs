@@ -19,6 +19,7 @@ pub(crate) mod sequence;
 mod signature;
 pub(crate) mod standard_body;
 pub(crate) mod table_as;
+mod trigger;
 mod tuning;
 pub(crate) mod user_type;
 pub(crate) mod view;
@@ -53,6 +54,9 @@ const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 /// Parses a statement that begins with CREATE, ALTER, DROP or TRUNCATE.
 pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaStatement> {
     let at = source.position();
+    if let Some(statement) = trigger::parse_trigger_statement(source)? {
+        return Ok(statement);
+    }
     if source.take_word("TRUNCATE") {
         return truncate(source);
     }
@@ -80,7 +84,7 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         if let Some(kind) = routine_kind(source) {
             return create_routine(source, kind, replace);
         }
-        let others = ["AGGREGATE", "CONSTRAINT", "LANGUAGE", "RULE", "TRANSFORM", "TRIGGER"];
+        let others = ["AGGREGATE", "LANGUAGE", "RULE", "TRANSFORM"];
         if let Some(kind) = others.into_iter().find(|kind| source.is_word(kind)) {
             return Err(source.unsupported(&format!("CREATE OR REPLACE {kind}"), at));
         }

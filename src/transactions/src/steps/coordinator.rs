@@ -26,7 +26,7 @@ pub fn classify_attempt(
     let is_decision = matches!(request, Request::Decide { .. });
     let error = match attempt {
         Ok(Ok(response)) => return Ok(response),
-        Ok(Err(error)) if error.code == Code::Unknown && !is_decision => Error { code: Code::Timeout, ..error },
+        Ok(Err(error)) if error.code == Code::Unknown && !is_decision => unprepared_error(),
         Ok(Err(error)) if error.code == Code::NoMaster && !is_receiver_master() => lost_error(),
         Ok(Err(error)) => error,
         Err(AttemptFailure::NoAnswer(error)) if is_decision => {
@@ -37,6 +37,12 @@ pub fn classify_attempt(
         Err(_) => lost_error(),
     };
     Err(AttemptFailure::Refused(error, 0))
+}
+
+/// The error for a prepare that a master could not make durable. Nothing is decided then, so the outcome is known.
+fn unprepared_error() -> Error {
+    let message = "the transaction was rolled back, because a replicaset could not make its part durable in time";
+    Error::new(Code::Timeout, message).with_hint("run the transaction again; `picodata status` shows lagging replicas")
 }
 
 /// Commits. The caller must release the transaction afterwards.

@@ -7,6 +7,7 @@ use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result};
 use postgres::excerpt::move_location;
 use postgres::joined::JoinedStatements;
+use postgres::words::Words;
 use sql::front::statement::{SchemaAction, TableAlterationDraft, Update};
 use sql::front::{Statement, parse};
 use sql::syntax::literal::constant_value;
@@ -110,7 +111,11 @@ pub(crate) fn parse_steps(
 
 fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
     let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
+    let is_block = Words::new(text).take("do");
     let parsed = match parse(text) {
+        Err(error) if is_block && sql::front::parse::needs_user_types(&error) => {
+            return Ok((StatementKind::Rows, vec![Action::Unknown]));
+        }
         // An earlier statement may create the unknown type, so assume a schema change with unknown effects.
         Err(error) if sql::front::parse::needs_user_types(&error) => {
             return Ok((StatementKind::Schema, vec![Action::Unknown]));
@@ -133,8 +138,9 @@ fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
             return Err(error.with_hint("write each change as an INSERT, an UPDATE or a DELETE of its own"));
         }
         Statement::Query(_) => (StatementKind::Nothing, vec![Action::Reads]),
+        Statement::Do(_) | Statement::Transaction { .. } if is_block => (StatementKind::Rows, vec![Action::Unknown]),
         _ => {
-            let message = "a migration cannot contain CALL, DO, CREATE TABLE AS, transactions, tasks or tier changes";
+            let message = "a migration cannot contain CALL, CREATE TABLE AS, transactions, tasks or tier changes";
             return Err(Error::new(Code::Unsupported, message)
                 .with_hint("write changes of the schema, of rights and of rows as plain statements"));
         }

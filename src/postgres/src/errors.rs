@@ -22,6 +22,11 @@ pub fn error_fields(error: &Error, severity: ErrorSeverity) -> Vec<(u8, String)>
         ErrorSeverity::Error => "ERROR",
         ErrorSeverity::Fatal => "FATAL",
     };
+    message_fields(error, severity)
+}
+
+/// Like `error_fields`, with the name of any severity, so also for NoticeResponse.
+pub fn message_fields(error: &Error, severity: &str) -> Vec<(u8, String)> {
     let details = error.details.as_deref().cloned().unwrap_or_default();
     let position = details.position.map(|position| position.to_string());
     let optional = [
@@ -43,7 +48,7 @@ pub fn error_fields(error: &Error, severity: ErrorSeverity) -> Vec<(u8, String)>
 }
 
 /// Returns the fields that every ErrorResponse and NoticeResponse has.
-pub fn required_fields(severity: &str, sqlstate: &str, message: &str) -> Vec<(u8, String)> {
+fn required_fields(severity: &str, sqlstate: &str, message: &str) -> Vec<(u8, String)> {
     vec![field(b'S', severity), field(b'V', severity), field(b'C', sqlstate), field(b'M', message)]
 }
 

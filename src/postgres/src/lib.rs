@@ -12,6 +12,7 @@ pub mod errors;
 pub mod excerpt;
 pub mod joined;
 pub mod local_time;
+pub mod notices;
 pub mod objects;
 pub mod oids;
 pub mod refusals;

@@ -5,18 +5,17 @@
 
 use crate::activity::Activity;
 use crate::copy::CopySource;
+use crate::notices::{NoticeQueue, QueuedNotice};
 use crate::objects::SessionObjects;
 use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
 use crate::variables::{Command, Outcome, Variables};
-use model::Result;
 use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
+use model::{Code, Error, Result};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
-
-/// The most notices that one statement can send; further ones are dropped.
-const NOTICES_MAX: usize = 1_000;
 
 /// The current time, in microseconds since 1970.
 pub fn now_us() -> i64 {
@@ -37,7 +36,9 @@ pub struct ClientSession {
     pub objects: SessionObjects,
     pub table_locks: TableLocks,
     pub sequence_values: SequenceValues,
-    notices: Mutex<Vec<Notice>>,
+    notices: Mutex<NoticeQueue>,
+    /// Whether a routine has changed rows, which the text of its statement does not show.
+    has_routine_written: AtomicBool,
     copy_source: Mutex<Option<Box<dyn CopySource>>>,
     variables: Mutex<Variables>,
 }
@@ -80,8 +81,24 @@ pub struct Notice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
+    Debug,
+    Log,
+    /// Sent whatever `client_min_messages` says.
+    Info,
     Notice,
     Warning,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "DEBUG",
+            Self::Log => "LOG",
+            Self::Info => "INFO",
+            Self::Notice => "NOTICE",
+            Self::Warning => "WARNING",
+        }
+    }
 }
 
 impl ClientSession {
@@ -94,6 +111,7 @@ impl ClientSession {
             table_locks: TableLocks::default(),
             sequence_values: SequenceValues::default(),
             notices: Mutex::default(),
+            has_routine_written: AtomicBool::new(false),
             copy_source: Mutex::default(),
             variables,
         }
@@ -117,13 +135,33 @@ impl ClientSession {
 
     /// Queues a notice, which the client receives before the running statement's result.
     pub fn notify(&self, notice: Notice) {
-        if self.variables().current().severity_min.is_none_or(|min| notice.severity < min) {
-            return;
+        self.report(notice.severity, Error::precise(Code::Procedure, notice.sqlstate, notice.message));
+    }
+
+    /// Like `notify`, for a notice that may have a detail, a hint or other fields of an error.
+    pub fn report(&self, severity: Severity, content: Error) {
+        let severity_min = self.variables().current().severity_min;
+        if severity == Severity::Info || severity_min.is_some_and(|min| severity >= min) {
+            self.notices().push(QueuedNotice { severity, content });
         }
-        let mut notices = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
-        if notices.len() < NOTICES_MAX {
-            notices.push(notice);
-        }
+    }
+
+    /// Begins an attempt at the running statement, and drops the notices of its earlier ones.
+    pub fn begin_attempt(&self) {
+        self.notices().begin_attempt();
+    }
+
+    fn notices(&self) -> MutexGuard<'_, NoticeQueue> {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn note_routine_write(&self) {
+        self.has_routine_written.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a routine has changed rows since the last call of this.
+    pub fn take_routine_writes(&self) -> bool {
+        self.has_routine_written.swap(false, Ordering::Relaxed)
     }
 
     /// Offers the data of COPY FROM STDIN to the next statement.
@@ -135,7 +173,7 @@ impl ClientSession {
         self.copy_source.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    pub fn take_notices(&self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn take_notices(&self) -> Vec<QueuedNotice> {
+        self.notices().take()
     }
 }

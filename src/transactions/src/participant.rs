@@ -22,6 +22,9 @@ use std::sync::Arc;
 /// The maximum memory of one transaction's intents on one master.
 pub const INTENT_BYTES_MAX: usize = 256 << 20;
 
+/// The most changes of one table that `Participant::rows_before` goes through, because it does not yield.
+const REPLAYED_CHANGES_MAX: usize = 100_000;
+
 /// A participant's place in the commit protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
@@ -121,6 +124,40 @@ impl Participant {
     pub fn rows_of(&self, table: TableId) -> Option<&SharedOverlay> {
         let rows = self.intents.get(&table).map(|intents| &intents.rows).or_else(|| self.global_rows.get(&table));
         rows.filter(|rows| !rows.borrow().is_empty())
+    }
+
+    /// Like `rows_of`, as the rows were before a command.
+    ///
+    /// Errors: `LimitExceeded` if the table has changed both before and since, and very often.
+    pub fn rows_before(&self, table: TableId, command: u32) -> Result<Option<SharedOverlay>> {
+        let Some(current) = self.rows_of(table) else { return Ok(None) };
+        let at = self.commands.partition_point(|(earlier, _)| *earlier < command);
+        let position = self.commands.get(at).map_or(usize::MAX, |(_, position)| position.intents);
+        let (earlier, later) = self.intent_log.split_at(position.min(self.intent_log.len()));
+        let is_of_table = |(of, ..): &&(TableId, Key, Option<Version>)| *of == table;
+        if later.iter().all(|(of, ..)| *of != table) {
+            return Ok(Some(Rc::clone(current)));
+        }
+        if earlier.iter().all(|(of, ..)| *of != table) {
+            return Ok(None);
+        }
+        let current = current.borrow();
+        if self.intent_log.iter().filter(is_of_table).nth(REPLAYED_CHANGES_MAX).is_some() {
+            let message = format!(
+                "a query reads table \"{}\" after its functions have changed it, in a transaction with more than \
+                 {REPLAYED_CHANGES_MAX} changes of it on one replicaset",
+                current.layout().table.name
+            );
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("call the functions in a separate query"));
+        }
+        let mut rows = Overlay::new(Arc::clone(current.layout()));
+        for (_, key, _) in earlier.iter().filter(is_of_table) {
+            rows.set(key.clone(), current.get(key).cloned());
+        }
+        for (_, key, previous) in later.iter().rev().filter(is_of_table) {
+            rows.set(key.clone(), previous.clone());
+        }
+        Ok(Some(Rc::new(RefCell::new(rows))))
     }
 
     /// The intents that this master commits. Those of global tables are committed through the Raft log.

@@ -34,6 +34,10 @@ pub struct Context {
     pub snapshot: Option<SnapshotRef>,
     pub is_serializable: bool,
     pub locks_reads: bool,
+    /// If set, scans see the transaction's own rows as they were before this command. A query needs that once it has
+    /// called functions, which exist from format 13 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads_before: Option<u32>,
 }
 
 /// Where a transaction's outcome is decided.

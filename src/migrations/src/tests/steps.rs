@@ -20,6 +20,12 @@ fn only_consecutive_schema_changes_are_joined() {
 }
 
 #[test]
+fn a_do_block_is_a_step_of_its_own() {
+    let script = "DROP TABLE a; DO $$ BEGIN DELETE FROM b; END $$; DO $$ BEGIN PERFORM 1; END $$; DROP TABLE c";
+    assert_eq!(steps_of(script).len(), 4);
+}
+
+#[test]
 fn a_statement_that_cannot_run_exactly_once_is_refused() {
     for script in ["CALL p()", "CREATE TABLE a AS SELECT 1 AS id", "BEGIN; DELETE FROM a; COMMIT"] {
         let error = error_of(script);

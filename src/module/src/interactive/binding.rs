@@ -127,6 +127,11 @@ pub fn run_procedure<T>(caller: StatementScope, body: impl FnOnce() -> T) -> T {
     with(Binding::Procedure { caller, locks_reads: false }, body)
 }
 
+/// Whether the calls of the running fiber belong to a transaction without naming it.
+pub fn is_bound() -> bool {
+    current().is_some()
+}
+
 /// Whether the running fiber must lock the rows that it gets.
 pub fn locks_reads() -> bool {
     matches!(current(), Some(Binding::Procedure { locks_reads: true, .. }))

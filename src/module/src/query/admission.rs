@@ -18,6 +18,8 @@ pub struct StatementAuthorization {
     user: Option<Caller>,
     /// The session of a PostgreSQL client, which determines the system tables that the statement sees.
     client: Option<Arc<ClientSession>>,
+    /// The number of triggers within which the statement runs.
+    trigger_depth: usize,
     admitted: Mutex<Option<Admitted>>,
 }
 
@@ -59,6 +61,15 @@ impl StatementAuthorization {
         Self { client, ..self }
     }
 
+    pub fn with_trigger_depth(self, trigger_depth: usize) -> Self {
+        Self { trigger_depth, ..self }
+    }
+
+    /// Returns the state for another statement of the same user, which leaves this one's permits as they are.
+    pub fn for_next_statement(&self) -> Self {
+        Self::of(self.user.clone()).with_client(self.client.clone())
+    }
+
     pub fn user(&self) -> Option<&Caller> {
         self.user.as_ref()
     }
@@ -83,9 +94,14 @@ impl StatementAuthorization {
         }
         let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
         match (self.restricted(), self.client.as_ref()) {
-            (None, None) => schema,
-            (user, client) => Arc::new(schema.visible_to(user.map(|user| &user.identity), client)),
+            (None, None) if self.trigger_depth == 0 => schema,
+            _ => self.visible(&schema),
         }
+    }
+
+    fn visible(&self, schema: &CatalogSchema) -> Arc<CatalogSchema> {
+        let identity = self.restricted().map(|user| &user.identity);
+        Arc::new(schema.visible_to(identity, self.client.as_ref()).with_trigger_depth(self.trigger_depth))
     }
 
     /// Authorizes a statement in the newest schema, and drops the permits of the previous statement.
@@ -94,7 +110,7 @@ impl StatementAuthorization {
     pub fn authorize(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
-        let schema = Arc::new(current()?.visible_to(Some(&user.identity), self.client.as_ref()));
+        let schema = self.visible(&*current()?);
         let needs = needs(&*schema)?;
         let permits = user.authorize(&schema.state, &needs)?;
         *self.admitted() = Some(Admitted { schema, needs, permits });

@@ -16,6 +16,7 @@ use sql::result::{RowSet, RowSink, StatementResult};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -35,12 +36,20 @@ struct State {
     file: Option<Arc<ResultFile>>,
     rows_sent: u64,
     is_detached: bool,
+    /// Whether the reader gets no rows before the statement has ended, because its functions have written.
+    is_withheld: bool,
     is_reader_gone: bool,
     /// Whether it was detached, and has not ended in time.
     is_overdue: bool,
     has_ended: bool,
     /// The statement's result, until the reader takes it.
     result: Option<Result<StatementResult>>,
+}
+
+impl State {
+    fn take_batch(&mut self) -> Option<Batch> {
+        if self.is_withheld && !matches!(self.result, Some(Ok(_))) { None } else { self.batches.pop_front() }
+    }
 }
 
 #[derive(Debug)]
@@ -165,7 +174,7 @@ impl ResultReader {
     ///
     /// Errors: the statement's; `Storage`.
     pub async fn next(&mut self) -> Result<Part> {
-        let next = |state: &mut State| match state.batches.pop_front() {
+        let next = |state: &mut State| match state.take_batch() {
             Some(batch) => Some(Ok(batch)),
             None => state.has_ended.then(|| Err(state.result.take())),
         };
@@ -195,6 +204,7 @@ impl Drop for ResultReader {
 pub(super) struct ChannelSink {
     pub channel: Arc<ResultChannel>,
     pub has_read: UnreplicatedReads,
+    pub began_writing: Arc<AtomicBool>,
 }
 
 impl ChannelSink {
@@ -212,6 +222,10 @@ impl RowSink for ChannelSink {
         // A client must not see rows that a change of master could undo.
         let has_read = self.has_read.clone();
         bridge::on_tx_fiber(move || has_read.await_replication()).await?;
+        // A write never pauses: it would hold its locks, and its reader might leave before the error of its commit.
+        if self.began_writing.load(Ordering::Relaxed) {
+            self.channel.change(|state| (state.is_detached, state.is_withheld) = (true, true));
+        }
         let is_reader_ready = |state: &mut State| match state.batches.is_empty() {
             true => Some(true),
             false => state.is_detached.then_some(false),

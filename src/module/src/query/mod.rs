@@ -67,7 +67,7 @@ use sql::front::{
 use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
 use std::cell::RefCell;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -313,7 +313,8 @@ pub fn run_internal(
 ) -> Result<StatementResult> {
     let (sql, deadline) = (SqlRuntime::get()?, deadline_of(session));
     run_alone(session, deadline, |statement| {
-        run_on_threads(sql, session, text, params, ClusterAdapter::internal(statement, once.clone()), None, deadline)
+        let run = |cluster| run_on_threads(sql, session, text, params, cluster, None, deadline);
+        ClusterAdapter::internal(statement, once.clone()).run_once(statement, text, deadline, run)
     })
 }
 
@@ -388,19 +389,24 @@ fn run_on_threads(
     let (first_rows_by, deadline) =
         if can_pause { (Some(deadline.instant()), Deadline::NEVER) } else { (None, deadline) };
     let channel = channel.cloned();
-    let sink = |channel| Arc::new(ChannelSink { channel, has_read: cluster.unreplicated_reads() }) as Arc<dyn RowSink>;
+    let began_writing: Arc<AtomicBool> = Arc::default();
+    let sink = |channel| {
+        let (has_read, began_writing) = (cluster.unreplicated_reads(), Arc::clone(&began_writing));
+        Arc::new(ChannelSink { channel, has_read, began_writing }) as Arc<dyn RowSink>
+    };
     let (shared_text, params): (Arc<str>, Arc<[Value]>) = (text.into(), read_params(params)?.into());
     let context = StatementContext {
         deadline: deadline.instant(),
         rows_max: session.settings().rows_max,
         memory_bytes_max: session.settings().memory_bytes_max,
-        began_writing: Arc::default(),
+        began_writing: Arc::clone(&began_writing),
         retry_cause: RetryCause::default(),
         stop: StopFlag::default(),
         executor: session.settings().executor,
         row_sink: channel.clone().map(sink),
+        call: Arc::default(),
     };
-    let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), context.retry_cause.clone());
+    let retry_cause = context.retry_cause.clone();
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);

@@ -32,12 +32,13 @@ pub struct CatalogSchema {
     by: Option<Identity>,
     /// The caller's session, if it uses the PostgreSQL protocol.
     client: Option<Arc<ClientSession>>,
+    trigger_depth: usize,
 }
 
 impl CatalogSchema {
     /// The empty schema, used before this instance has joined a cluster.
     pub fn empty() -> Self {
-        Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None, client: None }
+        Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None, client: None, trigger_depth: 0 }
     }
 
     fn has_tasks(&self) -> bool {
@@ -52,6 +53,10 @@ impl CatalogSchema {
     /// Returns the same schema as visible to a role, which is None for `admin`, and to a PostgreSQL client.
     pub fn visible_to(&self, by: Option<&Identity>, client: Option<&Arc<ClientSession>>) -> Self {
         Self { by: by.cloned(), client: client.cloned(), ..self.clone() }
+    }
+
+    pub fn with_trigger_depth(self, trigger_depth: usize) -> Self {
+        Self { trigger_depth, ..self }
     }
 
     pub fn with_state(&self, state: State) -> Self {
@@ -69,7 +74,8 @@ static ROWS: RwLock<Option<Arc<HashMap<TableId, u64>>>> = RwLock::new(None);
 /// Publishes a new catalog version. Called on the tx thread.
 pub fn publish(state: &Arc<State>, me: &InstanceName) {
     let rows = ROWS.read().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default();
-    let schema = CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None, client: None };
+    let schema =
+        CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None, client: None, trigger_depth: 0 };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
 }
 
@@ -80,7 +86,7 @@ pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
     if let Some(schema) = current.as_ref() {
         let (state, me) = (Arc::clone(&schema.state), schema.me.clone());
-        *current = Some(Arc::new(CatalogSchema { state, me, rows, by: None, client: None }));
+        *current = Some(Arc::new(CatalogSchema { state, me, rows, by: None, client: None, trigger_depth: 0 }));
     }
 }
 
@@ -283,6 +289,10 @@ impl Schema for CatalogSchema {
 
     fn user_name(&self) -> String {
         self.state.access.name_of(self.caller().role).to_owned()
+    }
+
+    fn trigger_depth(&self) -> usize {
+        self.trigger_depth
     }
 
     fn owner_of_routine(&self, name: &str) -> String {

@@ -31,11 +31,8 @@ impl Router {
         if !logical_clock::cluster_has_transactions() && !changes_keys {
             return self.write_once_by_bucket(table, changes, receipt, deadline);
         }
-        self.ensure_task_table(deadline)?;
-        statement.open(deadline)?;
-        let row = deduplication_receipt(TaskId { home: receipt, number: receipt }, clock::wall_us());
         let (command, count) = (statement.transaction.next_command(), changes.len() as u64);
-        if read_count(&self.stage_task_row(statement, row, OpKind::InsertOrSkip, deadline)?) == Ok(0) {
+        if !self.stage_receipt(statement, receipt, deadline)? {
             return Ok(count);
         }
         // Skip the buckets that have a receipt: an attempt without transactions may have changed only some.
@@ -51,6 +48,14 @@ impl Router {
         written
             .map(|_| count)
             .or_else(|error| statement.rollback_to(command, LocksOnRollback::Keep, deadline).and(Err(error)))
+    }
+
+    /// Opens the statement's transaction, and adds a receipt to it. Returns false if the receipt exists already.
+    pub fn stage_receipt(&'static self, statement: &StatementScope, receipt: i64, deadline: Deadline) -> Result<bool> {
+        self.ensure_task_table(deadline)?;
+        statement.open(deadline)?;
+        let row = deduplication_receipt(TaskId { home: receipt, number: receipt }, clock::wall_us());
+        Ok(read_count(&self.stage_task_row(statement, row, OpKind::InsertOrSkip, deadline)?) != Ok(0))
     }
 
     fn buckets_with_receipt(

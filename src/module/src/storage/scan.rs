@@ -101,7 +101,7 @@ impl Storage {
         visibility.old_versions(&layout, &buckets)?;
         visibility.record(|reads| reads.add_table(id));
         visibility.check_definitions(&self.served_tables())?;
-        let own_rows = visibility.own_rows(id);
+        let own_rows = visibility.own_rows_for_scan(id)?;
         let counted =
             self.count_without_scan(request, &layout, &buckets, &view.borrow())?.filter(|_| own_rows.is_none());
         let yields = request.table.engine == Engine::Vinyl;

@@ -124,9 +124,14 @@ impl Session<'_> {
     pub(super) async fn run_sql(&mut self, sql: &SqlStatement, invocation: ExecutionOptions) -> Result<CommandOutcome> {
         let scope =
             if invocation.is_last && self.can_autocommit() { TransactionScope::Alone } else { self.transaction.join() };
+        // Forget the writes of a statement that has failed, or has not come through here.
+        self.client.take_routine_writes();
         let outcome = self.call_backend(sql, scope, invocation).await?;
-        self.transaction.has_committed =
-            scope == TransactionScope::Alone && matches!(&outcome, CommandOutcome::Rows(..)) && may_write(sql);
+        let has_routine_written = self.client.take_routine_writes();
+        self.transaction.may_have_written |= has_routine_written;
+        self.transaction.has_committed = scope == TransactionScope::Alone
+            && matches!(&outcome, CommandOutcome::Rows(..))
+            && (has_routine_written || may_write(sql));
         Ok(outcome)
     }
 

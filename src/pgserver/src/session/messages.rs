@@ -2,8 +2,8 @@
 
 use crate::copy::{CopyDirection, CopyFormat};
 use bytes::{BufMut, BytesMut};
-use postgres::errors::required_fields;
-use postgres::session::{Notice, Severity};
+use postgres::errors::message_fields;
+use postgres::notices::QueuedNotice;
 use postgres::tag::Tag;
 use postgres::types::{Field, Format, Type};
 use std::fmt::Write;
@@ -58,13 +58,9 @@ pub fn write_parameter_status(out: &mut BytesMut, name: &str, value: &str) {
     message(out, b'S', |out| [name, value].into_iter().for_each(|text| string(out, text)));
 }
 
-pub fn write_notice(out: &mut BytesMut, notice: &Notice) {
-    let severity = match notice.severity {
-        Severity::Notice => "NOTICE",
-        Severity::Warning => "WARNING",
-    };
+pub fn write_notice(out: &mut BytesMut, notice: &QueuedNotice) {
     message(out, b'N', |out| {
-        for (kind, text) in required_fields(severity, notice.sqlstate, &notice.message) {
+        for (kind, text) in message_fields(&notice.content, notice.severity.name()) {
             out.put_u8(kind);
             string(out, &text);
         }

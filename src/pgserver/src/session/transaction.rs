@@ -11,7 +11,7 @@ use futures::FutureExt;
 use model::{Code, Error, IsolationLevel, Result, TransactionModes, sqlstate};
 use postgres::activity::SessionState;
 use postgres::command::{Command, SqlStatement};
-use postgres::control::Control;
+use postgres::control::{COMMITTED_BEFORE_SCHEMA_CHANGE, Control, schema_change_in_transaction_error};
 use postgres::session::Severity;
 use postgres::tag::Tag;
 use postgres::variables::TypedVariables;
@@ -297,9 +297,7 @@ impl Session<'_> {
             return Err(state_error(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
         if !variables.commits_before_schema_change && (self.transaction.is_block() || self.transaction.is_open) {
-            let error =
-                state_error(sqlstate::ACTIVE_SQL_TRANSACTION, "a schema change cannot run inside a transaction");
-            return Err(error.with_hint("run it by itself, or set picodata.autocommit_before_ddl to on"));
+            return Err(schema_change_in_transaction_error());
         }
         if self.transaction.block == BlockState::None && !self.transaction.is_open {
             return Ok(());
@@ -316,8 +314,7 @@ impl Session<'_> {
                 self.transaction.savepoints.push(name);
             }
         }
-        let message = "the transaction was committed before the schema change, which cannot be rolled back";
-        self.notify(Severity::Notice, sqlstate::SUCCESSFUL_COMPLETION, message);
+        self.notify(Severity::Notice, sqlstate::SUCCESSFUL_COMPLETION, COMMITTED_BEFORE_SCHEMA_CHANGE);
         Ok(())
     }
 

@@ -7,7 +7,7 @@
 mod tests;
 
 use crate::words::Words;
-use model::{Code, Error, IsolationLevel, Result, TransactionModes};
+use model::{Code, Error, IsolationLevel, Result, TransactionModes, sqlstate};
 use std::time::Duration;
 
 /// PostgreSQL's limit for `lock_timeout`.
@@ -103,6 +103,17 @@ pub fn is_schema_change(text: &str) -> bool {
         }
     }
     words.take_any(&["create", "alter", "drop", "truncate", "comment", "grant", "revoke", "reassign"])
+}
+
+/// The notice for a client whose transaction a schema change has committed.
+pub const COMMITTED_BEFORE_SCHEMA_CHANGE: &str =
+    "the transaction was committed before the schema change, which cannot be rolled back";
+
+/// The error for a schema change within a transaction while `picodata.autocommit_before_ddl` is off.
+pub fn schema_change_in_transaction_error() -> Error {
+    let message = "a schema change cannot run inside a transaction";
+    Error::precise(Code::InvalidStatement, sqlstate::ACTIVE_SQL_TRANSACTION, message)
+        .with_hint("run it by itself, or set picodata.autocommit_before_ddl to on")
 }
 
 /// Returns the modes of the BEGIN that a text of several statements starts with.

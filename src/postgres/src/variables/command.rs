@@ -52,7 +52,8 @@ impl Command {
         matches!(self, Self::Set { is_local: true, .. })
     }
 
-    pub(crate) fn run(&self, variables: &mut Variables) -> Result<Outcome> {
+    /// Runs the command without the warning about SET LOCAL outside a block, which does not apply in a routine.
+    pub fn run(&self, variables: &mut Variables) -> Result<Outcome> {
         match self {
             Self::Set { assignments, is_local } => {
                 for (name, value) in assignments {

@@ -11,6 +11,7 @@ mod command;
 mod definitions;
 mod errors;
 mod listing;
+mod routines;
 mod startup;
 mod syntax;
 #[cfg(test)]
@@ -21,6 +22,7 @@ pub use command::{Command, Outcome, parse};
 pub use definitions::{SERVER_VERSION, SERVER_VERSION_NUMBER};
 pub use errors::unknown_parameter as unknown_name_error;
 pub use listing::Setting;
+pub use routines::Checkpoint;
 pub use syntax::split_names;
 pub use values::TypedVariables;
 

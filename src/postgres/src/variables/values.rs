@@ -113,7 +113,9 @@ impl TypedVariables {
                 self.severity_min = match text {
                     "error" => None,
                     "warning" => Some(Severity::Warning),
-                    _ => Some(Severity::Notice),
+                    "notice" => Some(Severity::Notice),
+                    "log" => Some(Severity::Log),
+                    _ => Some(Severity::Debug),
                 };
             }
             _ => {}

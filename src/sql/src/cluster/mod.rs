@@ -5,6 +5,7 @@
 
 mod authorizer;
 mod catalog;
+mod nesting;
 mod reader;
 mod routines;
 mod schema;
@@ -15,6 +16,7 @@ mod writer;
 pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use crud::change::RowChange;
+pub use nesting::{BodyOptions, NestedExecution, TransactionBoundary, UndoPoint, invalid_termination_error};
 pub use reader::{
     Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, QueryReads, ReadView,
     Scan, ScanRequest, TupleBatch,
@@ -27,6 +29,6 @@ pub use sharding::{BucketRange, OwnedRange};
 pub use writer::{DataWriter, LockRequest, Operation, RowLock, TableChanges, sequence_exhausted};
 
 /// The cluster, accessed as one user: everything that a statement may need.
-pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner {}
+pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner + NestedExecution {}
 
-impl<T: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner> Cluster for T {}
+impl<T: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner + NestedExecution> Cluster for T {}

@@ -127,6 +127,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn user_name(&self) -> String {
         String::new()
     }
+    /// The number of triggers within which the statement runs.
+    fn trigger_depth(&self) -> usize {
+        0
+    }
     /// The name of the role that owns a routine.
     fn owner_of_routine(&self, name: &str) -> String;
     /// The objects that a role owns.

@@ -72,7 +72,7 @@ impl EngineWithLimits {
 impl QueryEngine for EngineWithLimits {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
         // Waits for advisory locks must not take all slots: their holders could not release them any more.
-        let _slot = match has_side_effects_without_from(&request.query)? {
+        let _slot = match cluster.is_within_query() || has_side_effects_without_from(&request.query)? {
             true => None,
             false => Some(self.limits.slots.take(request.deadline).await?),
         };
@@ -126,7 +126,10 @@ impl QueryEngine for EngineWithLimits {
     }
 
     async fn explain(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, analyze: bool) -> Result<Vec<String>> {
-        let _slot = self.limits.slots.take(request.deadline).await?;
+        let _slot = match cluster.is_within_query() {
+            true => None,
+            false => Some(self.limits.slots.take(request.deadline).await?),
+        };
         let input = self.input(request);
         if analyze {
             self.engine.explain_analyze(cluster.clone(), input).await

@@ -12,4 +12,5 @@ pg_backend_pid | | INTEGER | the number of the session, which is unique in the c
 pg_client_encoding | | TEXT | the value of `client_encoding`
 pg_is_in_recovery | | BOOLEAN | false, because every instance accepts writes
 pg_postmaster_start_time | | TIMESTAMPTZ | when this instance opened its PostgreSQL port
+pg_trigger_depth | | INTEGER | the number of triggers within which the statement runs; for clients of any protocol
 ";

@@ -2,14 +2,16 @@
 
 use super::catalog::Catalog;
 use super::light::MemoryHost;
+use super::operations::ScriptRows;
 use super::schema::MemorySchema;
 use super::store::Store;
+use super::transactions::Journal;
 use crate::cluster::{
     BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation, OwnedRange,
     PlacementStatement, ReadView, RoutineRunner, RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput,
     SequenceCall, TableChanges, TupleBatch, require_sequence,
 };
-use crate::front::routine::{Procedure, ScriptStorage};
+use crate::front::routine::Procedure;
 use crate::result::StatementResult;
 use ::catalog::{ExistingRowsAction, PendingTableWork};
 use async_trait::async_trait;
@@ -37,6 +39,7 @@ pub(super) struct Shared {
     pub placement: Vec<OwnedRange>,
     pub catalog: Mutex<Catalog>,
     pub stores: Vec<Mutex<Store>>,
+    pub journal: Mutex<Journal>,
     runner: OnceLock<FragmentRunner>,
     counts: Counts,
 }
@@ -76,6 +79,7 @@ impl MemoryCluster {
         let shared = Shared {
             placement: placement.collect(),
             stores: names.iter().map(|_| Mutex::default()).collect(),
+            journal: Mutex::default(),
             replicasets: names,
             catalog: Mutex::new(Catalog::new(BUCKET_COUNT)),
             runner: OnceLock::new(),
@@ -93,7 +97,12 @@ impl MemoryCluster {
     /// The node of replicaset number `at`, from 0.
     pub fn node(&self, at: usize) -> Arc<dyn Cluster> {
         assert!(at < self.shared.replicasets.len());
-        Arc::new(MemoryNode { shared: self.shared.clone(), at })
+        Arc::new(MemoryNode::new(&self.shared, at))
+    }
+
+    /// Commits the transaction of a statement, or rolls it back if the statement has failed.
+    pub(super) fn end_call<T>(&self, result: Result<T>) -> Result<T> {
+        self.shared.end_call(result)
     }
 
     /// The same node, as the light executor uses it.
@@ -134,8 +143,16 @@ impl MemoryCluster {
 
 /// One instance, the master of its replicaset.
 pub struct MemoryNode {
-    shared: Arc<Shared>,
-    at: usize,
+    pub(super) shared: Arc<Shared>,
+    pub(super) at: usize,
+    pub(super) trigger_depth: usize,
+    pub(super) is_within_query: bool,
+}
+
+impl MemoryNode {
+    fn new(shared: &Arc<Shared>, at: usize) -> Self {
+        Self { shared: Arc::clone(shared), at, trigger_depth: 0, is_within_query: false }
+    }
 }
 
 impl Shared {
@@ -159,6 +176,7 @@ impl Shared {
 
     /// Applies a schema change as the real cluster does: prepare, validate the existing rows, commit.
     fn change_schema(&self, change: SchemaChange) -> Result<()> {
+        self.commit();
         let mut catalog = lock(&self.catalog);
         let Some(pending) = catalog.prepare(&change)? else { return Ok(()) };
         let (before, work) = (catalog.state.schema.clone(), catalog.state.schema.pending_table_work());
@@ -210,6 +228,7 @@ impl Shared {
         if lock(&self.catalog).state.schema.table_by_id(table.id).is_none_or(|now| now.version != table.version) {
             return Err(Error::new(Code::SchemaChanged, "the table was changed while the statement ran"));
         }
+        self.before_write();
         let mut parts: BTreeMap<usize, Vec<(BucketId, RowChange)>> = BTreeMap::new();
         let (mut split, mut insertions) = (Vec::new(), Vec::new());
         for change in changes {
@@ -257,7 +276,7 @@ impl Shared {
         Ok(changed / copies - rekeyed)
     }
 
-    fn row(&self, table: &Table, key: &[Value]) -> Result<Option<Vec<Value>>> {
+    pub fn row(&self, table: &Table, key: &[Value]) -> Result<Option<Vec<Value>>> {
         let bucket = self.bucket_of_key(table, key)?;
         Ok(lock(&self.stores[self.owner(bucket)]).get(table, bucket, key).map(|row| row.to_vec()))
     }
@@ -336,7 +355,12 @@ impl DataReader for MemoryNode {
             placement: self.shared.placement.clone(),
             bucket_count: BUCKET_COUNT,
             replicaset: self.shared.replicasets[self.at].clone(),
+            trigger_depth: self.trigger_depth,
         })
+    }
+
+    fn is_within_query(&self) -> bool {
+        self.is_within_query
     }
 
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
@@ -365,7 +389,7 @@ impl DataReader for MemoryNode {
         let at = at.ok_or_else(|| Error::new(Code::NoSuchReplicaset, format!("no replicaset \"{to}\"")))?;
         let runner = self.shared.runner.get().ok_or_else(|| Error::internal("no fragment runner is set"))?;
         self.shared.counts.fragments.fetch_add(1, Ordering::SeqCst);
-        runner(Arc::new(MemoryNode { shared: self.shared.clone(), at }), request).await
+        runner(Arc::new(MemoryNode::new(&self.shared, at)), request).await
     }
 
     async fn rows(
@@ -433,20 +457,25 @@ impl DataWriter for MemoryNode {
     }
 
     async fn begin_transaction(&self, _: TransactionModes, _: Instant) -> Result<()> {
-        Err(unsupported("transactions"))
-    }
-
-    async fn set_constraints(&self, _: Option<Vec<String>>, _: bool, _: Instant) -> Result<()> {
-        Err(unsupported("transactions"))
-    }
-
-    /// A failed write changes nothing, and a call has only one.
-    async fn undo_call(&self, _: Instant) -> Result<()> {
+        self.shared.begin_transaction();
         Ok(())
     }
 
-    async fn transaction(&self, _: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {
-        Err(unsupported("transactions"))
+    async fn set_constraints(&self, _: Option<Vec<String>>, _: bool, _: Instant) -> Result<()> {
+        Err(unsupported("SET CONSTRAINTS"))
+    }
+
+    async fn undo_call(&self, _: Instant) -> Result<()> {
+        self.shared.roll_back_to(0);
+        Ok(())
+    }
+
+    async fn transaction(&self, operations: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {
+        self.shared.begin_transaction();
+        let mut responses = Vec::new();
+        model::msgpack::write_array_len(&mut responses, operations.len());
+        operations.iter().try_for_each(|it| self.shared.operate(&it.table, it.bucket, &it.bytes, &mut responses))?;
+        Ok(responses)
     }
 
     async fn submit(&self, _: Vec<Operation>, _: Vec<Vec<u8>>, _: Instant) -> Result<(Vec<u8>, Vec<String>)> {
@@ -494,7 +523,9 @@ impl RoutineRunner for MemoryNode {
         _: Instant,
     ) -> Result<StatementResult> {
         let script = Procedure::compile(Arc::clone(routine), &*self.schema())?.script;
-        script.ok_or_else(|| Error::internal("the procedure has no script"))?.run(&input, &mut NoRows)
+        let script = script.ok_or_else(|| Error::internal("the procedure has no script"))?;
+        self.shared.begin_transaction();
+        script.run(&input, &mut ScriptRows(&self.shared))
     }
 
     async fn run_lua(&self, _: &Arc<Routine>, _: u64, _: Vec<Value>, _: Instant) -> Result<Vec<u8>> {
@@ -503,15 +534,6 @@ impl RoutineRunner for MemoryNode {
 
     async fn check_lua(&self, _: &Arc<Routine>) -> Result<()> {
         Err(unsupported("Lua procedures"))
-    }
-}
-
-/// The storage of a script, which may compute here but not read or write.
-struct NoRows;
-
-impl ScriptStorage for NoRows {
-    fn operate(&mut self, _: &crud::Layout, _: BucketId, _: &[u8], _: &mut Vec<u8>) -> Result<()> {
-        Err(unsupported("scripts that read or write rows"))
     }
 }
 

@@ -7,11 +7,13 @@ mod catalog;
 mod cluster;
 mod doubles;
 mod light;
+mod operations;
 pub mod point;
 mod schema;
 mod session;
 pub mod slt;
 mod store;
+mod transactions;
 
 pub use cluster::{FragmentRunner, MemoryCluster, MemoryNode};
 pub(crate) use doubles::{scans_in_one_step, serves_admin};

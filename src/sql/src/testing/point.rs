@@ -1,6 +1,7 @@
 //! The point path on an in-memory cluster: simulates how routers and storages execute the operations of a `PointPlan`.
 
 use super::MemoryCluster;
+use super::operations::{change_of, values_of};
 use crate::cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
 use crate::front::parse;
 use crate::front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
@@ -8,7 +9,7 @@ use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
 use crud::wire::{Op, OpKind};
 use model::msgpack::Reader;
-use model::{BucketId, Code, ColumnType, Error, Result, Table, Value};
+use model::{BucketId, Result, Table, Value};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -55,7 +56,7 @@ impl Point<'_> {
             let op = Op::read(&mut Reader::new(&operation))?;
             let bucket = self.bound.item(at).1;
             if op.verb == OpKind::Get {
-                if let Some(tuple) = self.get(&self.values(op.payload, &self.table().primary_key)?, bucket).await? {
+                if let Some(tuple) = self.get(&self.key(&op)?, bucket).await? {
                     count += usize::from(self.plan.write_row(self.bound, &tuple, &mut rows)?);
                 }
             } else {
@@ -68,52 +69,17 @@ impl Point<'_> {
         }
     }
 
-    /// The values of a tuple or key, of these columns.
-    fn values(&self, mut payload: Reader<'_>, columns: &[usize]) -> Result<Vec<Value>> {
-        payload.array_len()?;
-        if self.plan.layout.is_sharded() {
-            payload.skip()?;
-        }
-        columns.iter().map(|at| Value::read_stored(&mut payload, self.table().columns[*at].ty)).collect()
-    }
-
     async fn change(&self, op: &Op<'_>, bucket: BucketId) -> Result<Option<RowChange>> {
-        let all: Vec<usize> = (0..self.table().columns.len()).collect();
-        let key = || self.values(op.payload, &self.table().primary_key);
-        Ok(Some(match op.verb {
-            OpKind::Insert => RowChange::Insert { row: self.values(op.payload, &all)? },
-            OpKind::InsertOrSkip => RowChange::InsertOrSkip { row: self.values(op.payload, &all)? },
-            OpKind::Replace => RowChange::Replace { row: self.values(op.payload, &all)? },
-            OpKind::Delete => RowChange::Delete { key: key()?, expected: Vec::new() },
-            OpKind::Update => {
-                let key = key()?;
-                let Some(tuple) = self.get(&key, bucket).await? else { return Ok(None) };
-                let old = self.plan.layout.values_of_stored(&tuple)?;
-                let mut operations = op.payload;
-                operations.skip()?;
-                RowChange::Update { key, expected: Vec::new(), set: self.updated(old, operations)? }
-            }
-            other => return Err(Error::internal(format!("{other:?} is not an operation of a point statement"))),
-        }))
+        let mut old = Vec::new();
+        if op.verb == OpKind::Update {
+            let Some(tuple) = self.get(&self.key(op)?, bucket).await? else { return Ok(None) };
+            old = self.plan.layout.values_of_stored(&tuple)?;
+        }
+        change_of(self.table(), op, old).map(Some)
     }
 
-    /// The new values, as Tarantool computes them and the storage checks them.
-    fn updated(&self, mut row: Vec<Value>, mut operations: Reader<'_>) -> Result<Vec<(usize, Value)>> {
-        let mut set = Vec::new();
-        for _ in 0..operations.array_len()? {
-            operations.array_len()?;
-            let operator = operations.str()?;
-            let column = operations.uint()? as usize - 1 - self.table().first_column_field();
-            let ty = self.table().columns[column].ty;
-            let argument = Value::read_stored(&mut operations, ty)?;
-            row[column] = match (operator, &row[column], argument) {
-                ("+", Value::Integer(a), Value::Integer(b)) => summed(a.checked_add(b), ty)?,
-                ("-", Value::Integer(a), Value::Integer(b)) => summed(a.checked_sub(b), ty)?,
-                (_, _, argument) => argument,
-            };
-            set.push((column, row[column].clone()));
-        }
-        Ok(set)
+    fn key(&self, op: &Op<'_>) -> Result<Vec<Value>> {
+        values_of(self.table(), op.payload, &self.table().primary_key)
     }
 
     async fn get(&self, key: &[Value], bucket: BucketId) -> Result<Option<Vec<u8>>> {
@@ -135,9 +101,4 @@ impl Point<'_> {
         let mut scan = node.scan(request, read_view).await?;
         Ok(scan.next().await?.map(|batch| batch.bytes))
     }
-}
-
-fn summed(sum: Option<i64>, ty: ColumnType) -> Result<Value> {
-    let sum = sum.ok_or_else(|| Error::new(Code::ValueOutOfRange, "the sum does not fit"))?;
-    Value::Integer(sum).coerce(ty)
 }

@@ -24,6 +24,7 @@ pub struct MemorySchema {
     pub placement: Vec<OwnedRange>,
     pub bucket_count: u32,
     pub replicaset: ReplicasetName,
+    pub trigger_depth: usize,
 }
 
 impl Schema for MemorySchema {
@@ -33,6 +34,10 @@ impl Schema for MemorySchema {
 
     fn definitions_version(&self) -> u64 {
         self.version()
+    }
+
+    fn trigger_depth(&self) -> usize {
+        self.trigger_depth
     }
 
     fn supports_ddl_batches(&self) -> bool {

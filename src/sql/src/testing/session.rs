@@ -86,7 +86,7 @@ impl Session {
                 Err(_) => {}
             }
         }
-        self.executor.execute(&self.nodes[at], text, params, &context).await
+        self.cluster.end_call(self.executor.execute(&self.nodes[at], text, params, &context).await)
     }
 
     fn run_prepared(

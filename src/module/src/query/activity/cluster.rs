@@ -81,7 +81,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let response = match request {
         Request::Sessions => Response::Sessions(of_open_sessions(|entry| Some(describe(entry)))),
         Request::Transactions => {
-            Response::Transactions(of_open_sessions(|entry| Some((entry.transaction()?.id, entry.client.identity.pid))))
+            let ids = |entry: &Entry| Some((entry.transaction()?.current_id(), entry.client.identity.pid));
+            Response::Transactions(of_open_sessions(ids))
         }
         Request::Identify { pid } => Response::Identified(find(pid).map(|entry| (entry.role, entry.secret))),
         Request::Signal { pid, secret, signal } => Response::Signalled(deliver(pid, secret, signal)),

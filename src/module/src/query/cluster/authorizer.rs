@@ -20,6 +20,7 @@ impl Authorizer for ClusterAdapter {
     }
 
     fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
+        self.called().functions_start = None;
         self.admission.authorize(needs)
     }
 
@@ -33,17 +34,7 @@ impl Authorizer for ClusterAdapter {
     }
 
     fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
-        let admission = self.admission.acting_as(role)?;
-        let (client, has_read) = (self.client.clone(), self.unreplicated_reads.clone());
-        Ok(Some(Arc::new(Self {
-            admission,
-            client,
-            client_session: self.client_session.clone(),
-            unreplicated_reads: has_read,
-            statement: self.statement,
-            snapshot: Arc::clone(&self.snapshot),
-            bucket_owners: self.bucket_owners.clone(),
-            ..Self::default()
-        })))
+        let snapshot = Arc::clone(&self.snapshot);
+        Ok(Some(Arc::new(Self { snapshot, ..self.with_admission(self.admission.acting_as(role)?) })))
     }
 }

@@ -11,13 +11,17 @@ use crate::router::sequences;
 use async_trait::async_trait;
 use model::{AccessChange, Result, SchemaChange};
 use sql::cluster::{CatalogWriter, PlacementStatement};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        bridge::on_tx_fiber(move || audit::with_client(client, || propose::with_cas_guard(guard, change))).await
+        let propose = move || audit::with_client(client, || propose::with_cas_guard(guard, change));
+        let proposed = bridge::on_tx_fiber(propose).await?;
+        self.call.migration.has_changed_catalog.store(true, Ordering::Relaxed);
+        Ok(proposed)
     }
 }
 

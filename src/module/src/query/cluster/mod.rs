@@ -2,7 +2,11 @@
 //! connections.
 
 mod authorizer;
+mod call;
 mod catalog;
+mod migrations;
+mod nesting;
+mod notices;
 mod reader;
 mod routines;
 mod sequences;
@@ -14,11 +18,13 @@ use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;
-use crate::router::coordinator::{BucketOwners, StatementKey, StatementScope};
+use crate::router::coordinator::{StatementKey, StatementScope};
 use crate::storage;
 use ::catalog::CasGuard;
+use call::SharedCall;
 use model::access::ADMIN;
 use model::{Code, Error, Result, RoleId, TableId};
+use nesting::CalledRoutines;
 use postgres::session::ClientSession;
 use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
@@ -40,14 +46,17 @@ pub struct ClusterAdapter {
     /// The key of the fragment, when running part of another instance's query.
     fragment: Option<QueryKey>,
     once: Option<MigrationStatementGuard>,
-    /// The statement's call in its transaction; None for a fragment.
-    statement: Option<StatementKey>,
+    /// The statement's call in its transaction.
+    call: Arc<SharedCall>,
+    /// Whether it runs the body of a routine, rather than a client's own statement.
+    is_for_body: bool,
+    /// Whether that routine is a function, or runs within one.
+    is_within_query: bool,
+    called: Mutex<CalledRoutines>,
     /// The rows that a fragment sees, if they are not just the newest ones.
     fragment_context: Option<Context>,
     /// The snapshot of the query that is running.
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
-    /// The owners of buckets in the transaction's snapshot.
-    bucket_owners: Option<BucketOwners>,
     /// Set while several queries share `snapshot`: the tables that they may read.
     shared_tables: Mutex<Option<Vec<TableId>>>,
     avoids_lock_waits: AtomicBool,
@@ -100,8 +109,7 @@ impl ClusterAdapter {
     ///
     /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
     pub fn for_session(session: &Session, statement: &StatementScope) -> Result<Self> {
-        let bucket_owners = statement.transaction.bucket_owners();
-        Ok(Self { statement: Some(statement.key()), bucket_owners, ..Self::for_planning(session)? })
+        Ok(Self { call: Arc::new(SharedCall::new(statement)), ..Self::for_planning(session)? })
     }
 
     /// Like `for_session`, for a statement that does not run.
@@ -123,11 +131,11 @@ impl ClusterAdapter {
     }
 
     pub fn internal(statement: &StatementScope, once: Option<MigrationStatementGuard>) -> Self {
-        Self { once, statement: Some(statement.key()), ..Self::default() }
+        Self { once, call: Arc::new(SharedCall::new(statement)), ..Self::default() }
     }
 
     pub fn statement_key(&self) -> Result<StatementKey> {
-        self.statement.ok_or_else(|| Error::internal("a fragment cannot use the transaction of its query"))
+        self.call.required_key()
     }
 
     /// Runs work for the statement on a fiber of the tx thread.
@@ -135,12 +143,11 @@ impl ClusterAdapter {
         &self,
         work: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (key, last_timeout) = (self.statement_key()?, self.last_timeout());
-        let waits = !self.avoids_lock_waits.load(Ordering::Relaxed);
-        crate::bridge::on_tx_fiber(move || {
-            work(&key.statement()?.with_lock_waits(waits)).inspect_err(|error| last_timeout.record(error))
-        })
-        .await
+        let (waits, last_timeout) = (!self.avoids_lock_waits.load(Ordering::Relaxed), self.last_timeout());
+        let work = self.work_in_statement(move |statement: &StatementScope| {
+            work(&statement.with_lock_waits(waits)).inspect_err(|error| last_timeout.record(error))
+        });
+        crate::bridge::on_tx_fiber(work).await
     }
 
     fn role(&self) -> RoleId {

@@ -5,6 +5,7 @@ use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit;
 use crate::query::{lua, lua_calls, scripts};
+use crate::router::coordinator::StatementScope;
 use crate::storage;
 use async_trait::async_trait;
 use model::{Result, Routine, Value};
@@ -37,13 +38,11 @@ impl RoutineRunner for ClusterAdapter {
         deadline: Instant,
     ) -> Result<Vec<u8>> {
         let (routine, role) = (Arc::clone(routine), self.role());
-        let (key, client) = (self.statement_key()?, self.client.clone());
-        let run = move || match key.statement()? {
-            caller if caller.is_open() => {
-                lua::run_in_transaction(&caller, &routine, definitions, arguments, role, Deadline::at(deadline))
-            }
-            _ => lua::run(&routine, definitions, &arguments, role, Deadline::at(deadline)),
-        };
+        let client = self.client.clone();
+        let run = self.work_in_statement(move |caller: &StatementScope| match caller.is_open() {
+            true => lua::run_in_transaction(caller, &routine, definitions, arguments, role, Deadline::at(deadline)),
+            false => lua::run(&routine, definitions, &arguments, role, Deadline::at(deadline)),
+        });
         lua_calls::run_for_worker_thread(move || audit::with_client(client, run)).await
     }
 

@@ -15,13 +15,13 @@ use std::time::Instant;
 impl ClusterAdapter {
     /// A call may wait for long, so it has a fiber of its own.
     pub(super) async fn run_server_call(&self, call: ServerCall, deadline: Instant) -> Result<bool> {
-        let (key, client, last_timeout) = (self.statement_key()?, self.client_session.clone(), self.last_timeout());
+        let (client, last_timeout) = (self.client_session.clone(), self.last_timeout());
         let by = self.admission.user().map_or_else(Identity::admin, |user| user.identity.clone());
-        bridge::on_own_fiber("pico_server_call", move || {
-            let result = run(call, client.as_deref(), &key.statement()?, &by, Deadline::at(deadline));
+        let work = self.work_in_statement(move |statement: &StatementScope| {
+            let result = run(call, client.as_deref(), statement, &by, Deadline::at(deadline));
             result.inspect_err(|error| last_timeout.record(error))
-        })
-        .await
+        });
+        bridge::on_own_fiber("pico_server_call", work).await
     }
 }
 

@@ -5,7 +5,7 @@ use crate::host::{Deadline, inbox, logical_clock};
 use crate::router::coordinator::{BucketOwners, StatementScope, StatementSnapshot};
 use crate::router::{self, MasterRoute, ReplicasetRoute, RoutingSnapshot};
 use model::{Code, Error, ReplicasetName, Result, TableId};
-use sql::cluster::QueryReads;
+use sql::cluster::{QueryReads, UndoPoint};
 use std::rc::Rc;
 use std::sync::PoisonError;
 use std::time::Instant;
@@ -80,6 +80,7 @@ impl ClusterAdapter {
     pub(super) fn set_shared_tables(&self, tables: Option<Vec<TableId>>) {
         *self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner) = tables;
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.called().query_start = None;
     }
 
     pub(super) fn has_shared_snapshot(&self) -> bool {
@@ -90,7 +91,7 @@ impl ClusterAdapter {
     /// The owners of buckets that the next query must be planned for, if its snapshot exists already.
     pub(super) fn snapshot_owners(&self) -> Option<BucketOwners> {
         if !self.has_shared_snapshot() {
-            return self.bucket_owners.clone();
+            return self.call.bucket_owners();
         }
         Some(self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.0.as_ref()?.owners.clone())
     }
@@ -109,12 +110,21 @@ impl ClusterAdapter {
             }
             reads = QueryReads { tables, replicasets: None, has_local_scans: true };
         }
+        self.record_query_start(is_shared);
         let pinned = move |statement: &StatementScope| {
             Ok(pin(statement, reads, is_shared, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
         };
         let pinned = self.in_statement(pinned).await?;
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
         Ok(())
+    }
+
+    /// Queries that share a snapshot also see the same rows of their own transaction.
+    fn record_query_start(&self, is_shared: bool) {
+        let mut called = self.called();
+        if !is_shared || called.query_start.is_none() {
+            (called.query_start, called.has_called) = (Some(self.call.undo_point()), false);
+        }
     }
 
     /// Returns a function for the tx thread, which finds the context for reading at a place. It may yield.
@@ -125,11 +135,13 @@ impl ClusterAdapter {
         const COPY_MS: u64 = 10_000;
         let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot: Option<SnapshotRef> = snapshot.as_ref().and_then(|it| it.0.as_ref()).map(|it| it.reference);
-        let (statement, own) = (self.statement, self.fragment_context);
+        let (statement, own, called) = (self.call.key(), self.fragment_context, self.called());
+        let reads_before = called.query_start.as_ref().filter(|_| called.has_called).and_then(UndoPoint::position);
         move || {
             let Some(statement) = statement else { return Ok(own) };
             let target = target_of(&router::get()?.routes(), &place)?;
-            let context = statement.statement()?.read_context(target.as_deref(), snapshot, Deadline::after_ms(COPY_MS));
+            let deadline = Deadline::after_ms(COPY_MS);
+            let context = statement.statement()?.read_context(target.as_deref(), snapshot, reads_before, deadline);
             context.map_err(|failure| failure.error().clone())
         }
     }
@@ -137,7 +149,7 @@ impl ClusterAdapter {
     /// Makes a serialization failure of a read final, so that its statement is not retried.
     pub(super) async fn explain_read_error<T: Send + 'static>(&self, result: Result<T>) -> Result<T> {
         match result {
-            Err(error) if error.code == model::Code::Conflict && self.statement.is_some() => {
+            Err(error) if error.code == model::Code::Conflict && self.call.key().is_some() => {
                 self.in_statement(move |statement| Err(statement.fail_if_open(error))).await
             }
             result => result,

@@ -7,6 +7,7 @@ use crate::host::context::CallContext;
 use crate::host::random;
 use crate::node::propose;
 use crate::router::changes::{EncodedChange, EncodedChanges};
+use crate::router::coordinator::{LocksOnRollback, StatementScope};
 use crate::router::{self, sequences};
 use async_trait::async_trait;
 use model::{Code, Error, Result, Rights, Sequence, Table, TransactionModes};
@@ -17,13 +18,37 @@ use std::time::{Duration, Instant};
 
 const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
+impl ClusterAdapter {
+    /// Like `in_statement`, for a write. If it fails, the writes of the functions that have computed it are undone too,
+    /// because a retry calls them again. A recheck, which keeps its snapshot, also keeps most of their results.
+    async fn write_in_statement<T: Send + 'static>(
+        &self,
+        deadline: Instant,
+        write: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let functions_start = self.called().functions_start.take();
+        let functions_start = functions_start.filter(|_| !self.has_shared_snapshot());
+        self.in_statement(move |statement| {
+            write(statement).or_else(|error| match functions_start.and_then(|start| start.position()) {
+                Some(command) if statement.is_open() => {
+                    statement.rollback_to(command, LocksOnRollback::Keep, Deadline::at(deadline)).and(Err(error))
+                }
+                _ => Err(error),
+            })
+        })
+        .await
+    }
+}
+
 #[async_trait]
 impl DataWriter for ClusterAdapter {
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, WRITES)?;
         let has_generated_values = self.has_generated_values.load(Ordering::Relaxed);
-        let (table, once, keeps_snapshot) = (Arc::clone(table), self.once.clone(), self.has_shared_snapshot());
-        self.in_statement(move |statement| {
+        let migration = &self.call.migration;
+        let once = self.once.clone().filter(|_| !migration.writes_in_steps.load(Ordering::Relaxed));
+        let (table, has_receipt, keeps_snapshot) = (Arc::clone(table), once.is_some(), self.has_shared_snapshot());
+        let write = self.write_in_statement(deadline, move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
             // A write that commits by itself ends the statement's snapshot on its master, even if it fails.
             if keeps_snapshot && !table.is_global() {
@@ -40,14 +65,16 @@ impl DataWriter for ClusterAdapter {
                     router.write_changes(statement, &table, changes, deadline)
                 }),
             }
-        })
-        .await
+        });
+        write.await.inspect(|_| _ = migration.has_receipt.fetch_or(has_receipt, Ordering::Relaxed))
     }
 
     async fn write_together(&self, writes: Vec<TableChanges>, deadline: Instant) -> Result<Vec<u64>> {
         writes.iter().try_for_each(|(table, _)| self.admission.check(table.id, WRITES))?;
-        self.in_statement(move |statement| router::get()?.write_together(statement, writes, shortly_before(deadline)))
-            .await
+        self.write_in_statement(deadline, move |statement| {
+            router::get()?.write_together(statement, writes, shortly_before(deadline))
+        })
+        .await
     }
 
     async fn stage(&self, table: &Arc<Table>, insertions: Vec<EncodedChange>, deadline: Instant) -> Result<u64> {
@@ -64,6 +91,8 @@ impl DataWriter for ClusterAdapter {
 
     async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>> {
         self.admission.check(request.table.id, Rights::ALL)?;
+        // The results of the functions so far are kept with the locked rows.
+        self.called().functions_start = None;
         self.in_statement(move |statement| statement.lock_rows(&request, shortly_before(deadline))).await
     }
 
@@ -72,6 +101,7 @@ impl DataWriter for ClusterAdapter {
     }
 
     async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()> {
+        self.call.migration.writes_in_steps.store(true, Ordering::Relaxed);
         self.in_statement(move |statement| {
             if statement.transaction.is_interactive && modes.has_effect() {
                 return Err(Error::new(Code::InvalidStatement, "there is already a transaction in progress"));
@@ -93,6 +123,7 @@ impl DataWriter for ClusterAdapter {
     }
 
     async fn undo_call(&self, deadline: Instant) -> Result<()> {
+        self.call.migration.has_receipt.store(false, Ordering::Relaxed);
         self.in_statement(move |statement| statement.undo_call(Deadline::at(deadline))).await
     }
 
@@ -120,7 +151,7 @@ impl DataWriter for ClusterAdapter {
         self.has_generated_values.store(true, Ordering::Relaxed);
         let (sequence, client) = (sequence.clone(), self.client_session.clone());
         // Only PostgreSQL clients are refused `nextval` in a read-only transaction: others may rely on it.
-        let statement = self.statement.filter(|_| client.is_some());
+        let statement = self.call.key().filter(|_| client.is_some());
         bridge::on_tx_fiber(move || {
             statement.map_or(Ok(()), |key| key.statement()?.check_writable())?;
             sequences::next_values(&sequence, count, client.as_deref(), Deadline::at(deadline))
@@ -135,7 +166,7 @@ impl DataWriter for ClusterAdapter {
 }
 
 /// Returns a deadline slightly before the statement's, so that a write's error says what it was waiting for.
-fn shortly_before(deadline: Instant) -> Deadline {
+pub(super) fn shortly_before(deadline: Instant) -> Deadline {
     let margin = (deadline.saturating_duration_since(Instant::now()) / 10).min(Duration::from_millis(100));
     Deadline::at(deadline - margin)
 }

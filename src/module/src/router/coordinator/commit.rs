@@ -21,7 +21,7 @@ impl StatementScope {
         let began_s = clock::now_s();
         let result = self.check_and_commit(deadline);
         metrics::events::record_commit(clock::now_s() - began_s, result.as_ref().err().map(|error| error.code));
-        result
+        result.map_err(|error| self.transaction.mark_if_partly_committed(error))
     }
 
     fn check_and_commit(&self, deadline: Deadline) -> Result<()> {
@@ -50,7 +50,7 @@ fn send_step(to: &InstanceName, request: &Request, deadline: Deadline) -> Result
 
 impl CoordinatorHost for FiberHost<&StatementScope> {
     fn id(&self) -> TransactionId {
-        self.0.transaction.id
+        self.0.transaction.current_id()
     }
 
     fn is_interactive(&self) -> bool {

@@ -28,6 +28,8 @@ use transactions::protocol::{ChangedRow, Request, Work};
 const FINISH_MS: u64 = 60_000;
 const FINISH_PAUSE_MS: u64 = 200;
 const ABANDONED_AFTER_ENTRIES: u64 = 1_000;
+/// The version of a copy that lacks the latest changes on purpose. No log has it.
+const PARTIAL_COPY: u64 = u64::MAX;
 
 tx_local! {
     static IS_FINISHING_ABANDONED: Cell<bool> = const { Cell::new(false) };
@@ -77,6 +79,14 @@ impl GlobalRows {
         self.version.update(|version| version + u64::from(!self.is_empty()));
         self.log.borrow_mut().retain(|(of, ..)| *of < command);
         self.tables.borrow_mut().retain(|(of, _)| *of < command);
+    }
+
+    /// Returns to the state of a new transaction.
+    pub fn clear(&self) {
+        self.rollback_to(0);
+        self.version.set(0);
+        self.has_read.set(false);
+        self.is_unordered.set(false);
     }
 
     /// Checks that the transaction's global rows still fit their tables.
@@ -153,13 +163,26 @@ impl StatementScope {
         member: Member,
         deadline: Deadline,
     ) -> Result<Member, AttemptFailure> {
+        self.copy_global_rows_before(name, member, u32::MAX, deadline)
+    }
+
+    /// Like `copy_global_rows`, without the changes from a command on.
+    pub(super) fn copy_global_rows_before(
+        &self,
+        name: &InstanceName,
+        member: Member,
+        command: u32,
+        deadline: Deadline,
+    ) -> Result<Member, AttemptFailure> {
         let rows = &self.transaction.global_rows;
-        let version = rows.version.get();
-        if member.global_rows_version == version || *name == node::get().map_err(AttemptFailure::NotSent)?.me.name {
+        let is_partial = rows.log.borrow().last().is_some_and(|(of, ..)| *of >= command);
+        let version = if is_partial { PARTIAL_COPY } else { rows.version.get() };
+        let is_current = member.global_rows_version == version && !is_partial;
+        if is_current || *name == node::get().map_err(AttemptFailure::NotSent)?.me.name {
             return Ok(member);
         }
-        let changes =
-            rows.log.borrow().iter().filter(|(.., row)| row.old != row.new).map(|(.., row)| row.clone()).collect();
+        let is_copied = |(of, _, row): &&(u32, Arc<Layout>, ChangedRow)| *of < command && row.old != row.new;
+        let changes = rows.log.borrow().iter().filter(is_copied).map(|(.., row)| row.clone()).collect();
         self.send_work(name, &member, Work::SetGlobalRows(changes), WorkOptions::default(), deadline)?;
         self.change_member(name, |member| member.global_rows_version = version);
         Ok(self.transaction.members.borrow().get(name).cloned().unwrap_or(member))

@@ -10,6 +10,7 @@
 mod backup_scan;
 mod commit;
 mod constraints;
+mod early_end;
 mod global_rows;
 mod last_statement;
 mod locking;
@@ -18,6 +19,7 @@ mod nested;
 mod probes;
 pub mod registry;
 mod requests;
+mod routines;
 mod snapshot;
 mod snapshot_routes;
 mod staging;
@@ -36,7 +38,7 @@ use model::access::ADMIN;
 use model::{
     Code, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, TransactionModes, sqlstate,
 };
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -45,7 +47,9 @@ use transactions::protocol::SnapshotRef;
 
 /// The coordinator's state of one transaction: its members, snapshot, modes and pending checks.
 pub struct Transaction {
+    /// The id by which its client and its advisory locks know it.
     pub id: TransactionId,
+    current_id: Cell<TransactionId>,
     pub user: u32,
     started_us: i64,
     /// Whether a client has opened it with BEGIN.
@@ -67,7 +71,7 @@ pub struct Transaction {
     members: RefCell<BTreeMap<InstanceName, Member>>,
     /// The snapshot of the whole transaction, once it is taken.
     snapshot: Cell<Option<SnapshotRef>>,
-    snapshot_routes: OnceCell<snapshot_routes::SnapshotRoutes>,
+    snapshot_routes: RefCell<Option<Rc<snapshot_routes::SnapshotRoutes>>>,
     snapshots_taken: Cell<u32>,
     /// The snapshot that a backup reads.
     backup_snapshot: Cell<Option<SnapshotRef>>,
@@ -79,6 +83,12 @@ pub struct Transaction {
     is_ended: Cell<bool>,
     /// Whether its commit has succeeded, or has an unknown outcome.
     may_have_committed: Cell<bool>,
+    /// Whether a routine is committing it or rolling it back: see `early_end`.
+    is_ending_early: Cell<bool>,
+    /// Whether a routine has committed changes, so that a client must not repeat all of it.
+    is_partly_committed: Cell<bool>,
+    /// Whether a routine of the running call is changing the schema.
+    is_changing_schema: Cell<bool>,
     global_rows: global_rows::GlobalRows,
     checks: constraints::ConstraintChecks,
     on_rollback: RefCell<Option<RollbackHook>>,
@@ -132,8 +142,10 @@ impl Transaction {
     }
 
     fn new(user: u32, is_interactive: bool) -> Result<Rc<Self>> {
+        let id = registry::next_id()?;
         Ok(Rc::new(Self {
-            id: registry::next_id()?,
+            id,
+            current_id: Cell::new(id),
             user,
             started_us: clock::wall_us(),
             is_interactive,
@@ -149,7 +161,7 @@ impl Transaction {
             last_statement: RefCell::default(),
             members: RefCell::default(),
             snapshot: Cell::new(None),
-            snapshot_routes: OnceCell::new(),
+            snapshot_routes: RefCell::default(),
             snapshots_taken: Cell::new(0),
             backup_snapshot: Cell::new(None),
             has_run_statement: Cell::new(false),
@@ -157,6 +169,9 @@ impl Transaction {
             lost: RefCell::default(),
             is_ended: Cell::new(false),
             may_have_committed: Cell::new(false),
+            is_ending_early: Cell::new(false),
+            is_partly_committed: Cell::new(false),
+            is_changing_schema: Cell::new(false),
             global_rows: global_rows::GlobalRows::default(),
             checks: constraints::ConstraintChecks::default(),
             on_rollback: RefCell::default(),
@@ -168,6 +183,7 @@ impl Transaction {
         self.call.update(|call| call + 1);
         self.call_start.set(self.next_command());
         self.failure.take();
+        self.is_changing_schema.set(false);
         StatementScope { transaction: Rc::clone(self), call: self.call.get(), waits_for_locks: true }
     }
 
@@ -208,13 +224,13 @@ impl Transaction {
     }
 
     fn is_serializable(&self) -> bool {
-        self.isolation.get() == IsolationLevel::Serializable
+        self.isolation.get() == IsolationLevel::Serializable && !self.is_changing_schema.get()
     }
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        registry::unregister(self.id);
+        registry::unregister(self.current_id());
     }
 }
 
@@ -300,7 +316,7 @@ impl StatementScope {
 
     pub fn key(&self) -> StatementKey {
         registry::register(&self.transaction);
-        StatementKey(self.transaction.id, self.call)
+        StatementKey(self.transaction.current_id(), self.call)
     }
 
     /// Whether writes are kept as intents until the transaction commits.
@@ -337,15 +353,16 @@ impl StatementScope {
     /// Checks the constraints that are left, and ends the call. Returns `result`, or the error that has failed the
     /// transaction meanwhile.
     pub fn end_call<T>(&self, result: Result<T>, deadline: Deadline) -> Result<T> {
-        let result = result.and_then(|value| self.check_constraints(deadline).map(|()| value));
         let transaction = &self.transaction;
+        transaction.await_early_end();
+        let result = result.and_then(|value| self.check_constraints(deadline).map(|()| value));
         transaction.call.update(|call| call + 1);
         // A write that has committed by itself counts, even if the transaction was cancelled meanwhile.
         if !self.is_open() && result.as_ref().err().is_none_or(|error| error.code != Code::TransactionAborted) {
-            return result;
+            return result.map_err(|error| transaction.mark_if_partly_committed(error));
         }
         let cause = transaction.lost.borrow().clone().or_else(|| transaction.failure.borrow().clone());
-        cause.map_or(result, Err)
+        cause.map_or(result, Err).map_err(|error| transaction.mark_if_partly_committed(error))
     }
 
     /// Records the error as the outcome of the call. Returns it as `TransactionAborted`, which no executor retries.
@@ -388,7 +405,7 @@ impl StatementScope {
     pub fn undo_call(&self, deadline: Deadline) -> Result<()> {
         self.check()?;
         if self.transaction.last_program.get() > self.transaction.call_start.get() {
-            let cause = "it has run a Lua procedure, or taken or released a session's advisory lock";
+            let cause = "it has committed, run a Lua procedure, or taken or released a session's advisory lock";
             let error = Error::new(Code::Conflict, format!("the statement cannot be restarted, because {cause}"));
             return Err(self.fail(error.with_hint("run the transaction again")));
         }
@@ -405,12 +422,7 @@ impl StatementKey {
     ///
     /// Errors: `TransactionAborted` when the call has ended.
     pub fn statement(self) -> Result<StatementScope> {
-        let ended = || Error::new(Code::TransactionAborted, "the statement has ended");
-        let statement = StatementScope {
-            transaction: registry::find(self.0).ok_or_else(ended)?,
-            call: self.1,
-            waits_for_locks: true,
-        };
+        let statement = self.failed_statement()?;
         statement.check().map(|()| statement)
     }
 }

@@ -31,7 +31,8 @@ pub fn next_id() -> Result<TransactionId> {
 }
 
 pub(super) fn register(transaction: &Rc<Transaction>) {
-    REGISTERED.with_borrow_mut(|all| _ = all.entry(transaction.id).or_insert_with(|| Rc::downgrade(transaction)));
+    let id = transaction.current_id();
+    REGISTERED.with_borrow_mut(|all| _ = all.entry(id).or_insert_with(|| Rc::downgrade(transaction)));
 }
 
 pub(super) fn unregister(id: TransactionId) {
@@ -76,7 +77,7 @@ fn list() -> Result<Vec<TransactionInfo>> {
     // A query outside a transaction is listed in `_pico_query` instead.
     let is_listed = |it: &&Rc<Transaction>| it.is_open.get() || it.members.borrow().values().any(|it| it.needs_release);
     let describe = |transaction: &Rc<Transaction>| TransactionInfo {
-        id: transaction.id,
+        id: transaction.current_id(),
         coordinator: coordinator.clone(),
         user: transaction.user,
         isolation: transaction.isolation.get(),

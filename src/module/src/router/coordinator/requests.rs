@@ -58,7 +58,7 @@ impl Transaction {
     /// Returns the description of the transaction that a request to a member carries.
     pub(super) fn context(&self, member: &Member, snapshot: Option<SnapshotRef>) -> Context {
         Context {
-            id: self.id,
+            id: self.current_id(),
             // A statement by itself is run again unnoticed, so it is the better victim of a deadlock.
             started_us: self.started_us + if self.is_interactive { 0 } else { i64::MAX / 2 },
             command: self.command.get(),
@@ -66,11 +66,13 @@ impl Transaction {
             snapshot: self.snapshot.get().or(snapshot),
             is_serializable: self.is_serializable(),
             locks_reads: false,
+            reads_before: None,
         }
     }
 
     /// Ends the transaction on all masters that have not ended it themselves.
     pub fn release(&self, mode: ReleaseMode) {
+        self.await_early_end();
         self.is_ended.set(true);
         self.release_members(mode);
         self.run_rollback_hook(0);
@@ -82,19 +84,19 @@ impl Transaction {
         self.run_rollback_hook(0);
     }
 
-    fn run_rollback_hook(&self, command: u32) {
+    pub(super) fn run_rollback_hook(&self, command: u32) {
         let hook = self.on_rollback.borrow().clone();
         hook.inspect(|hook| hook(command));
     }
 
-    fn release_members(&self, mode: ReleaseMode) {
+    pub(super) fn release_members(&self, mode: ReleaseMode) {
         if self.members.borrow().is_empty() {
             return;
         }
         let waits = mode == ReleaseMode::Wait;
         let members = self.members.take().into_iter().filter(|(_, member)| member.needs_release);
         let (locking, others): (Vec<_>, Vec<_>) = members.partition(|(_, member)| waits && member.holdings.has_locks);
-        let (id, may_have_committed) = (self.id, self.may_have_committed.get());
+        let (id, may_have_committed) = (self.current_id(), self.may_have_committed.get());
         let release = move |members: Vec<(InstanceName, Member)>| {
             let requests =
                 members.into_iter().map(|(name, _)| (name, Request::Release { id, may_have_committed })).collect();
@@ -129,7 +131,7 @@ impl Transaction {
             return;
         }
         self.failure.borrow_mut().get_or_insert(cause);
-        let request = Request::Interrupt { id: self.id, command: self.next_command() };
+        let request = Request::Interrupt { id: self.current_id(), command: self.next_command() };
         let members = self.members.borrow();
         let requests =
             members.iter().filter(|(_, it)| it.needs_release).map(|(name, _)| (name.clone(), request.clone()));
@@ -137,8 +139,9 @@ impl Transaction {
         _ = fiber::spawn("pico_interrupt", move || _ = messages::ask_all(requests, Deadline::after_ms(RELEASE_MS)));
     }
 
+    /// Whether its final commit is running, after which it ends by itself.
     pub fn is_committing(&self) -> bool {
-        self.state.get() == "committing"
+        self.state.get() == "committing" && !self.is_ending_early.get()
     }
 }
 

@@ -13,6 +13,7 @@ use crate::storage::transactions::messages::{self, TARGETS_MAX};
 use catalog::{Instance, State};
 use crud::retry::AttemptFailure;
 use model::{Code, Error, InstanceName, Result, TableId, Timestamp, TransactionId};
+use std::rc::Rc;
 use transactions::drain;
 use transactions::protocol::{Context, Request, Response, SnapshotRef, TRANSACTION_SNAPSHOT, unexpected_response};
 
@@ -125,7 +126,8 @@ impl StatementScope {
         let answers = self.pin_all(sites, number, PinExtent::Tables(tables), deadline)?;
         let at = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).max().copied().unwrap_or_default();
         let pinned = answers.iter().map(|(name, _)| name.clone()).collect();
-        let snapshot = StatementSnapshot { id: transaction.id, reference: SnapshotRef { number, at }, owners, pinned };
+        let reference = SnapshotRef { number, at };
+        let snapshot = StatementSnapshot { id: transaction.current_id(), reference, owners, pinned };
         for (_, answer) in answers {
             match answer {
                 Err(AttemptFailure::Refused(error, _)) => return Err(self.classify_failure(error).error().clone()),
@@ -158,7 +160,7 @@ impl StatementScope {
                 continue;
             }
             transaction.snapshot.set(Some(snapshot));
-            _ = transaction.snapshot_routes.set(SnapshotRoutes::new(owners));
+            transaction.snapshot_routes.replace(Some(Rc::new(SnapshotRoutes::new(owners))));
             let is_ordered = || super::locking::owner_of_value(&[]).is_none_or(|owner| self.has_pinned(&owner));
             transaction.global_rows.is_unordered.set(transaction.is_serializable() && !is_ordered());
             return self.check();
@@ -220,7 +222,7 @@ impl StatementScope {
 
     /// Fixes the timestamp of the transaction's snapshot. Returns None if a master wants it to be taken again.
     fn deliver_timestamp(&self, answers: Vec<(InstanceName, PinResult)>) -> Result<Option<SnapshotRef>> {
-        let (id, me) = (self.transaction.id, &node::get()?.me.name);
+        let (id, me) = (self.transaction.current_id(), &node::get()?.me.name);
         let pinned: Vec<_> = answers.into_iter().filter_map(|(name, answer)| Some((name, answer.ok()?))).collect();
         let at = pinned.iter().map(|(_, at)| *at).max().unwrap_or_else(logical_clock::now);
         let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at };
@@ -238,13 +240,15 @@ impl StatementScope {
         Ok(Some(snapshot))
     }
 
-    /// Returns what a fragment of a query needs to read at a site; None if it reads the newest committed rows.
+    /// Returns what a fragment of a query needs to read at a site; None if it reads the newest committed rows. With
+    /// `reads_before`, it does not see the transaction's changes from that command on.
     ///
     /// Errors: as `work`.
     pub fn read_context(
         &self,
         site: WorkTarget<'_>,
         snapshot: Option<SnapshotRef>,
+        reads_before: Option<u32>,
         deadline: Deadline,
     ) -> Result<Option<Context>, AttemptFailure> {
         self.check_locks_after_moves(deadline)?;
@@ -252,8 +256,8 @@ impl StatementScope {
             return self.check().map(|()| None).map_err(AttemptFailure::NotSent);
         }
         let (name, member) = self.member_at(site)?;
-        let member = self.copy_global_rows(&name, member, deadline)?;
-        let context = self.transaction.context(&member, snapshot);
+        let member = self.copy_global_rows_before(&name, member, reads_before.unwrap_or(u32::MAX), deadline)?;
+        let context = Context { reads_before, ..self.transaction.context(&member, snapshot) };
         // Assume that a serializable transaction has reads there, because a fragment does not report them.
         self.change_member(&name, |member| member.holdings.has_reads |= context.is_serializable);
         Ok(Some(context))

@@ -61,7 +61,7 @@ impl SnapshotRoutes {
 impl Transaction {
     /// The owners of buckets in the snapshot of the whole transaction, if it has one.
     pub fn bucket_owners(&self) -> Option<BucketOwners> {
-        self.snapshot_routes.get().map(|it| it.owners.clone())
+        self.snapshot_routes.borrow().as_ref().map(|it| it.owners.clone())
     }
 }
 
@@ -69,7 +69,8 @@ impl StatementScope {
     /// Returns the routes for reads that take no locks.
     pub fn read_routes(&self) -> Result<Rc<RoutingSnapshot>> {
         let present = router::get()?.routes();
-        let Some(SnapshotRoutes { owners, cached }) = self.transaction.snapshot_routes.get() else {
+        let snapshot_routes = self.transaction.snapshot_routes.borrow().clone();
+        let Some(SnapshotRoutes { owners, cached }) = snapshot_routes.as_deref() else {
             return Ok(present);
         };
         if let Some(routes) = cached.borrow().as_ref().filter(|routes| routes.version == present.version) {

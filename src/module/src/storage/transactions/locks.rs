@@ -257,6 +257,7 @@ pub fn await_lock_turn(id: TransactionId, name: &[u8], deadline: Deadline) -> Re
         snapshot: None,
         is_serializable: false,
         locks_reads: false,
+        reads_before: None,
     };
     let _request = all.enter(&context)?;
     let policy = LockPolicy { wait: LockWait::Wait, timeout_ms: None };

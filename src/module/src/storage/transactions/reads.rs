@@ -27,6 +27,8 @@ pub struct Visibility {
     snapshot: Option<Rc<PinnedSnapshot>>,
     attachment: Option<Attachment>,
     records_reads: bool,
+    /// The first command whose rows a scan must not see.
+    reads_before: Option<u32>,
     /// The commit that caused the last `RowLocked` error.
     pub(super) awaited: Cell<Option<TransactionId>>,
 }
@@ -42,6 +44,7 @@ impl Visibility {
             snapshot: None,
             attachment: None,
             records_reads: false,
+            reads_before: None,
             has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         }
@@ -64,6 +67,7 @@ impl Visibility {
             snapshot,
             attachment,
             records_reads: context.is_serializable,
+            reads_before: context.reads_before,
             has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         })
@@ -143,6 +147,16 @@ impl Visibility {
 
     pub fn own_rows(&self, table: TableId) -> Option<SharedOverlay> {
         existing()?.participants.borrow().find(self.transaction?)?.rows_of(table).cloned()
+    }
+
+    /// Like `own_rows`, without the changes of the functions that the scan's query has called.
+    ///
+    /// Errors: `LimitExceeded`.
+    pub fn own_rows_for_scan(&self, table: TableId) -> Result<Option<SharedOverlay>> {
+        let (Some(all), Some(id), Some(command)) = (existing(), self.transaction, self.reads_before) else {
+            return Ok(self.own_rows(table));
+        };
+        all.participants.borrow().find(id).map_or(Ok(None), |participant| participant.rows_before(table, command))
     }
 
     /// The overlays that apply to box, the lower one first.

@@ -81,6 +81,7 @@ impl<'f> Transaction<'f> {
             snapshot,
             is_serializable: self.isolation == IsolationLevel::Serializable,
             locks_reads: false,
+            reads_before: None,
         }
     }
 

@@ -75,6 +75,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
             name_count: 0,
             client,
             sets_variables,
+            trigger_depth: schema.trigger_depth(),
             zone: schema.time_zone(),
             now_us: schema.now_us(),
             time_placeholder: parameters.and_then(Parameters::statement_time),
@@ -89,6 +90,7 @@ struct QueryRewriter<'s> {
     client: Option<&'s ClientSession>,
     /// Whether the query calls `set_config`.
     sets_variables: bool,
+    trigger_depth: usize,
     zone: TimeZone,
     /// The number of names generated so far.
     name_count: usize,

@@ -49,6 +49,14 @@ impl QueryRewriter<'_> {
         match (name, args) {
             ("current_setting", [name]) => return Ok(Some(self.setting(name, boolean(false)))),
             ("current_setting", [name, missing_ok]) => return Ok(Some(self.setting(name, missing_ok.clone()))),
+            ("pg_trigger_depth", []) => {
+                let depth = cast(text(&self.trigger_depth.to_string()), DataType::Integer(None));
+                return Ok(Some(call(SESSION_VALUE, vec![depth])));
+            }
+            ("pg_trigger_depth", _) => {
+                let message = "function \"pg_trigger_depth\" takes no arguments";
+                return Err(Error::precise(Code::InvalidStatement, model::sqlstate::UNDEFINED_FUNCTION, message));
+            }
             _ => {}
         }
         let needs_client = CLIENT_FUNCTIONS.contains(&name);

@@ -3,9 +3,9 @@
 //! rows while the batch is pending.
 
 use crate::cluster::{
-    Authorizer, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation,
-    PlacementStatement, QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
-    Schema, ScriptInput, TableChanges, TupleBatch,
+    Authorizer, BodyOptions, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest,
+    NestedExecution, Operation, PlacementStatement, QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange,
+    RowLock, Scan, ScanRequest, Schema, ScriptInput, TableChanges, TransactionBoundary, TupleBatch, UndoPoint,
 };
 use crate::front::ddl::constraints;
 use crate::result::StatementResult;
@@ -15,7 +15,7 @@ use model::{
     AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
     TransactionModes, Value,
 };
-use postgres::session::ClientSession;
+use postgres::session::{ClientSession, Severity};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -222,6 +222,33 @@ impl RoutineRunner for DdlRecorder {
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
         self.cluster.check_lua(routine).await
+    }
+}
+
+#[async_trait]
+impl NestedExecution for DdlRecorder {
+    fn for_body(&self, _: BodyOptions<'_>) -> Result<Arc<dyn Cluster>> {
+        Err(unsupported("run functions or triggers"))
+    }
+
+    fn undo_point(&self) -> UndoPoint {
+        UndoPoint::default()
+    }
+
+    async fn undo_to(&self, _: &UndoPoint, _: Instant) -> Result<()> {
+        Err(unsupported("roll back a part of itself"))
+    }
+
+    async fn failure(&self) -> Option<Error> {
+        None
+    }
+
+    async fn end_transaction(&self, _: TransactionBoundary, _: Instant) -> Result<()> {
+        Err(unsupported("commit a part of itself"))
+    }
+
+    fn log_notice(&self, severity: Severity, message: &Error) {
+        self.cluster.log_notice(severity, message);
     }
 }
 

@@ -116,7 +116,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("current_schemas", &[BOOL], Type::NAME_ARRAY),
     ("current_setting", &[TEXT, BOOL], TEXT),
     ("set_config", &[TEXT, TEXT, BOOL], TEXT),
-    ("pg_backend_pid", &[], INT4),
+    ("pg_backend_pid pg_trigger_depth", &[], INT4),
     ("hashtextextended", &[TEXT, INT8], INT8),
     ("pg_blocking_pids", &[INT4], Type::INT4_ARRAY),
     ("pg_cancel_backend pg_terminate_backend", &[INT4, INT8], BOOL),

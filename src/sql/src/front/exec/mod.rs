@@ -42,6 +42,8 @@ use crate::result::{RowSet, RowSink, StatementResult};
 use crate::stop::StopFlag;
 use model::{Code, ColumnType, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
 use postgres::excerpt::with_position_of_name;
+use routine::call_state::CallState;
+use routine::scope::Nesting;
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -93,6 +95,8 @@ pub struct StatementContext {
     pub executor: ExecutorChoice,
     /// Takes the rows of a large query, for which the limits on the size of results then do not apply.
     pub row_sink: Option<Arc<dyn RowSink>>,
+    /// The state that the statement's routines share.
+    pub call: Arc<CallState>,
 }
 
 impl StatementContext {
@@ -107,6 +111,7 @@ impl StatementContext {
             stop: StopFlag::default(),
             executor: ExecutorChoice::Auto,
             row_sink: None,
+            call: Arc::default(),
         }
     }
 }
@@ -178,9 +183,11 @@ impl Executor {
         // The queries within a procedure do not return their rows to the client.
         let row_sink = context.row_sink.clone().filter(|_| matches!(parsed.statement, Statement::Query(_)));
         let context = &StatementContext { row_sink, ..context.clone() };
-        let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None };
+        let nesting = Nesting::default();
+        let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
+            cluster.client_session().inspect(|client| client.begin_attempt());
             match run.execute_statement(&parsed.statement).await {
                 Err(error) if context.row_sink.as_ref().is_some_and(|sink| sink.has_rows()) => return Err(error),
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
@@ -198,6 +205,7 @@ impl Executor {
                 Err(error)
                     if may_be_stale_catalog(error.code)
                         && !has_caught_up
+                        && !context.call.has_ended_transaction()
                         && !context.began_writing.load(Ordering::Relaxed) =>
                 {
                     has_caught_up = true;
@@ -290,6 +298,7 @@ pub(super) struct Execution<'a> {
     pub(super) deadline: Instant,
     /// Set while the statements of `BEGIN; ...; COMMIT` or of a procedure run in turn, in one transaction.
     pub(super) transaction: Option<TransactionModes>,
+    pub(super) nesting: Nesting,
 }
 
 impl Execution<'_> {
@@ -307,6 +316,7 @@ impl Execution<'_> {
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
         }
+        let _indivisible = self.context.call.count_if_indivisible(statement);
         let resolved = self.run_locking_subqueries(statement).await?;
         let statement = resolved.as_ref().unwrap_or(statement);
         match statement {

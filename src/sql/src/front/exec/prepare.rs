@@ -1,6 +1,6 @@
 //! Describes statements, compiles them for the light executor, and says in EXPLAIN which executor runs one.
 
-use super::{Execution, Executor, StatementContext};
+use super::{Execution, Executor, Nesting, StatementContext};
 use crate::cluster::Cluster;
 use crate::front::describe::{CacheableDescription, describe};
 use crate::front::params::wrong_count_error;
@@ -47,8 +47,9 @@ impl Executor {
             return Err(wrong_count_error(parsed.params_count, params.len()));
         }
         cluster.admit(&|schema| rights::required_rights(&parsed.statement, schema))?;
+        let (deadline, nesting) = (context.deadline, Nesting::default());
         let execution =
-            Execution { executor: self, cluster, text, params, context, deadline: context.deadline, transaction: None };
+            Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
         let dml = execution.dml_execution(&parsed.statement);
         Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema())
     }

@@ -109,7 +109,7 @@ impl Binder<'_> {
         let input = match fold_case(name).text.as_str() {
             "gen_random_uuid" | "uuid" if is_plain => (Step::NewUuid, ColumnType::Uuid),
             "random" | "rand" if is_plain => (Step::Random, ColumnType::Double),
-            name @ ("nextval" | "setval" | "currval" | "lastval") => {
+            name @ ("nextval" | "setval" | "currval" | "lastval" | "pg_trigger_depth") => {
                 return Err(unsupported(format!("{name} cannot be used in this place")));
             }
             // Every instance checks the rows of a global table, and all must agree during an upgrade too.

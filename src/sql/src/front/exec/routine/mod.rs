@@ -1,7 +1,11 @@
 //! Executes CALL and DO, and validates new procedures and functions by planning their statements.
 
+pub(super) mod call_state;
 mod check;
 mod check_function;
 mod lua;
+mod nested_statements;
 mod run;
+pub(super) mod scope;
+mod transaction_control;
 mod unchecked;

@@ -1,0 +1,83 @@
+//! The client's call, as the adapters of its statement and of the routines within it share it.
+
+use crate::router::coordinator::{BucketOwners, StatementKey, StatementScope};
+use model::{Error, Result};
+use sql::cluster::UndoPoint;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The default is that of a fragment, or of a statement that does not run.
+#[derive(Default)]
+pub(super) struct SharedCall {
+    transaction: Mutex<CurrentTransaction>,
+    /// Whether the transaction belongs to a stream, a Lua function or a Lua procedure, which expects it not to end.
+    pub is_bound: bool,
+    pub migration: MigrationProgress,
+}
+
+/// The part of a call that a routine replaces when it commits.
+#[derive(Default)]
+struct CurrentTransaction {
+    statement: Option<StatementKey>,
+    /// The owners of buckets in the transaction's snapshot.
+    bucket_owners: Option<BucketOwners>,
+    /// The point that all those share which were taken since the last work on the tx thread.
+    next_point: Option<UndoPoint>,
+}
+
+/// The effects that the statement of a migration has had so far.
+#[derive(Default)]
+pub(super) struct MigrationProgress {
+    /// Whether it may write several times, and so stores its receipt at its end.
+    pub writes_in_steps: AtomicBool,
+    /// Whether a write has stored the receipt.
+    pub has_receipt: AtomicBool,
+    pub has_changed_catalog: AtomicBool,
+}
+
+impl SharedCall {
+    /// Must be called on the fiber of the call.
+    pub fn new(statement: &StatementScope) -> Self {
+        let call = Self { is_bound: crate::interactive::binding::is_bound(), ..Self::default() };
+        call.follow(statement);
+        call
+    }
+
+    fn transaction(&self) -> MutexGuard<'_, CurrentTransaction> {
+        self.transaction.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the transaction in which the call goes on.
+    pub fn follow(&self, statement: &StatementScope) {
+        let (key, owners) = (statement.key(), statement.transaction.bucket_owners());
+        let mut current = self.transaction();
+        (current.statement, current.bucket_owners) = (Some(key), owners);
+    }
+
+    pub fn key(&self) -> Option<StatementKey> {
+        self.transaction().statement
+    }
+
+    pub fn required_key(&self) -> Result<StatementKey> {
+        self.key().ok_or_else(|| Error::internal("a fragment cannot use the transaction of its query"))
+    }
+
+    pub fn bucket_owners(&self) -> Option<BucketOwners> {
+        self.transaction().bucket_owners.clone()
+    }
+
+    pub fn undo_point(&self) -> UndoPoint {
+        self.transaction().next_point.get_or_insert_default().clone()
+    }
+
+    /// Returns the statement for work that may write or lock, and places the undo points that precede it. Must be
+    /// called on the tx thread.
+    ///
+    /// Errors: `TransactionAborted` when the call has ended or must fail.
+    pub fn begin_work(&self) -> Result<StatementScope> {
+        let statement = self.required_key()?.statement()?;
+        let point = self.transaction().next_point.take();
+        point.inspect(|point| point.place(statement.transaction.next_command()));
+        Ok(statement)
+    }
+}

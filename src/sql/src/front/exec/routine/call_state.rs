@@ -1,0 +1,67 @@
+//! The state that all routines of one client's call share. They run in turn, so the atomics only make it shareable.
+
+use crate::front::statement::Statement;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+/// The progress of a call's transaction, as far as its routines must know it.
+#[derive(Debug, Default)]
+pub struct CallState {
+    /// Whether the call's writes are known to be one transaction.
+    pub(super) has_transaction: AtomicBool,
+    /// Whether a procedure, rather than only a function or a trigger, has asked for that.
+    pub(super) has_procedure_transaction: AtomicBool,
+    /// The number of transactions that have ended within the call.
+    pub(super) transactions_ended: AtomicU64,
+    /// The number of statements that have changed rows or the catalog, without those that were rolled back.
+    pub(super) effects: AtomicU64,
+    /// The number of those effects that cannot be undone any more.
+    pub(super) committed_effects: AtomicU64,
+    pub(super) subtransactions: AtomicUsize,
+    /// The number of running statements that a commit would split.
+    pub(super) indivisible_statements: AtomicUsize,
+}
+
+/// Keeps a counter of `CallState` raised until it is dropped.
+pub(in crate::front) struct Counted {
+    state: Arc<CallState>,
+    counter: fn(&CallState) -> &AtomicUsize,
+}
+
+impl Counted {
+    fn new(state: &Arc<CallState>, counter: fn(&CallState) -> &AtomicUsize) -> Self {
+        counter(state).fetch_add(1, Relaxed);
+        Self { state: Arc::clone(state), counter }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        (self.counter)(&self.state).fetch_sub(1, Relaxed);
+    }
+}
+
+impl CallState {
+    /// Whether a transaction has ended within the call, so that it cannot be restarted.
+    pub(in crate::front) fn has_ended_transaction(&self) -> bool {
+        self.transactions_ended.load(Relaxed) > 0
+    }
+
+    pub(super) fn has_procedure_transaction(&self) -> bool {
+        self.has_procedure_transaction.load(Relaxed)
+    }
+
+    pub(super) fn count_subtransaction(self: &Arc<Self>) -> Counted {
+        Counted::new(self, |state| &state.subtransactions)
+    }
+
+    /// Keeps the routines that a statement calls from committing, if it has writes or locks of its own.
+    pub(in crate::front) fn count_if_indivisible(self: &Arc<Self>, statement: &Statement) -> Option<Counted> {
+        match statement {
+            Statement::Query(query) if query.locks.is_empty() => None,
+            Statement::Call(_) | Statement::Do(_) => None,
+            _ => Some(Counted::new(self, |state| &state.indivisible_statements)),
+        }
+    }
+}

@@ -185,7 +185,8 @@ impl ChangeColumns {
 /// Errors: `WrongType`, `ValueOutOfRange`.
 pub fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Value> {
     let column = &table.columns[column];
-    let checked = text::assignment_cast(value, column.ty).and_then(|value| {
+    let checked = array_as_json(value, column.ty).and_then(|value| text::assignment_cast(value, column.ty));
+    let checked = checked.and_then(|value| {
         if column.ty == ColumnType::Json && !value.is_null() {
             let mut stored = Vec::new();
             value.write_stored(&mut stored);
@@ -197,6 +198,16 @@ pub fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Va
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error
     })
+}
+
+/// Converts an array that is assigned to a JSON column, as `ColumnCodec::read` does for the statements on keys.
+fn array_as_json(value: Value, ty: ColumnType) -> Result<Value> {
+    if !ty.is_json() || !matches!(value, Value::Array(_)) {
+        return Ok(value);
+    }
+    let mut encoded = Vec::new();
+    value.write_external(&mut encoded);
+    ColumnCodec::new(ty).read(&mut msgpack::Reader::new(&encoded))
 }
 
 pub fn null_violation(table: &Table, column: usize) -> Error {

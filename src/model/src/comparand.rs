@@ -38,6 +38,8 @@ impl Comparand {
             (T::Double, number) if is_number => (Value::Double(number.to_double(ty)? + 0.0), Ordering::Equal),
             (T::Real, number) if is_number => near_real(number.to_double(ty)? + 0.0),
             (T::Varchar { length } | T::Char { length }, Value::Text(text)) => near_text(text, length, ty)?,
+            // Bit strings of all lengths are ordered as their texts are.
+            (T::Bit { .. }, value) => (value.coerce(crate::bits::VARBIT)?, Ordering::Equal),
             (T::Date, timestamp @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
                 (timestamp.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
             }

@@ -57,6 +57,9 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
     let value = match value {
         Value::Text(padded) if matches!(from, Some(T::Char { .. })) => Value::Text(padded.trim_end_matches(' ').into()),
         Value::Text(address) if from == Some(T::Inet) => Value::Text(address.parse::<Inet>()?.with_prefix()),
+        Value::Text(bits) if from.is_some_and(T::is_bit_string) && !to.is_bit_string() && !text::is_text(to) => {
+            Value::Integer(crate::bits::to_integer(&bits, to)?)
+        }
         Value::Array(items) if text::is_text(to) => Value::Text(array::to_text(&items, from == Some(T::Real.array()))),
         Value::Array(items) if to.element().is_some() => {
             return array::convert(items, to, &|item, to| convert(item, from.map(T::scalar), to));

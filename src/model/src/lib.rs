@@ -6,6 +6,7 @@
 pub mod abort_reason;
 pub mod access;
 pub mod array;
+pub mod bits;
 pub mod canonical_text;
 pub mod comment;
 pub mod comparand;

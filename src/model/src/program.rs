@@ -124,6 +124,11 @@ impl CompiledExpression {
         })
     }
 
+    /// The expression of the query engine that computes the value; None for basic steps.
+    pub fn sql_step(&self) -> Option<&SqlExpression> {
+        self.steps.iter().find_map(|step| if let Step::Sql(sql) = step { Some(&**sql) } else { None })
+    }
+
     /// Whether this expression has a `Convert` step, which catalog formats before `FORMAT_WITH_DDL_BATCHES` cannot
     /// store.
     pub fn has_convert_step(&self) -> bool {

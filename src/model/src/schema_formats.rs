@@ -5,7 +5,7 @@ use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
 use crate::table::{Column, Generated};
 use crate::types::{ColumnType, TypeSpelling};
-use crate::user_type::HasTypes;
+use crate::user_type::{HasTypes, TypeAlteration, TypeChange, UserType};
 
 impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 11.
@@ -16,6 +16,7 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 13.
     pub fn needs_format_13(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            _ if changes_bit_strings(part) => true,
             SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
             SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
             _ => false,
@@ -59,6 +60,34 @@ fn is_new_column(column: &Column) -> bool {
     is_new_type(column.ty, column.spelling)
         || sequence.is_some_and(|sequence| sequence.cycle)
         || column.expression.is_some()
+}
+
+/// Whether a change has a bit string type in a column, a signature or an expression.
+fn changes_bit_strings(change: &SchemaChange) -> bool {
+    let is_bits = |ty: ColumnType| ty.scalar().is_bit_string();
+    change.has_expression(has_bit_strings::<CompiledExpression>)
+        || match change {
+            SchemaChange::CreateTable { table } => has_bit_strings(table),
+            SchemaChange::AlterTable { alteration, .. } => match alteration {
+                Alteration::AddColumn { column } => is_bits(column.ty),
+                Alteration::AddFilledColumn { column, values } => is_bits(column.ty) || has_bit_strings(values),
+                Alteration::SetType { ty, .. } | Alteration::Convert { ty, .. } => is_bits(*ty),
+                _ => false,
+            },
+            SchemaChange::CreateIndex { index, .. } => index.expressions().any(has_bit_strings::<CompiledExpression>),
+            SchemaChange::CreateRoutine { routine, .. } => has_bit_strings(routine),
+            SchemaChange::Type(
+                TypeChange::Create(UserType::Domain(domain))
+                | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
+            ) => has_bit_strings(&**domain),
+            _ => false,
+        }
+}
+
+fn has_bit_strings<T: HasTypes>(definition: &T) -> bool {
+    let mut is_found = false;
+    definition.clone().visit_types(&mut |ty| is_found |= ty.scalar().is_bit_string());
+    is_found
 }
 
 fn is_new_type(ty: ColumnType, spelling: Option<TypeSpelling>) -> bool {

@@ -61,6 +61,11 @@ pub enum ColumnType {
     Enum(EnumType),
     /// Of one dimension: see `array`.
     Array(ElementType),
+    /// A string of `length` bits, or at most so many if it `is_varying`: see `bits`. Since format 13.
+    Bit {
+        length: Option<u32>,
+        is_varying: bool,
+    },
 }
 
 /// A declared type that behaves like another one here, but is a type of its own in PostgreSQL. Its clients compare the
@@ -146,6 +151,7 @@ impl ColumnType {
             TimestampTz => Some(9),
             Inet => Some(10),
             Enum(_) => Some(11),
+            Bit { .. } => Some(12),
             Json | Jsonb | Interval | Array(_) => None,
         }
     }
@@ -193,7 +199,7 @@ impl ColumnType {
     pub fn needs_format_11(self) -> bool {
         use ColumnType::*;
         match self {
-            Jsonb | Interval | Inet | Enum(_) | Array(_) => true,
+            Jsonb | Interval | Inet | Enum(_) | Array(_) | Bit { .. } => true,
             Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } => false,
             Char { .. } | Varchar { .. } | Text | Varbinary | Uuid | Json => false,
             Date | Time | Timestamp | TimestampTz => false,
@@ -242,6 +248,10 @@ impl ColumnType {
             "jsonb" => Jsonb,
             "interval" => Interval,
             "inet" => Inet,
+            "bit" => Bit { length: Some(1), is_varying: false },
+            // As in PostgreSQL, the name in quotes has no default length.
+            "\"bit\"" => Bit { length: None, is_varying: false },
+            "varbit" => crate::bits::VARBIT,
             _ => return None,
         })
     }
@@ -273,6 +283,10 @@ impl fmt::Display for ColumnType {
             Jsonb => f.write_str("jsonb"),
             Interval => f.write_str("interval"),
             Inet => f.write_str("inet"),
+            Bit { length: Some(length), is_varying: false } => write!(f, "bit({length})"),
+            Bit { length: Some(length), is_varying: true } => write!(f, "varbit({length})"),
+            Bit { length: None, is_varying: false } => f.write_str("\"bit\""),
+            Bit { length: None, is_varying: true } => f.write_str("varbit"),
             Enum(ty) => write!(f, "{}", **ty),
             Array(_) => write!(f, "{}[]", self.scalar()),
         }

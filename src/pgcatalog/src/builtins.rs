@@ -31,7 +31,8 @@ pub fn language_oid(language: Language) -> u32 {
 }
 
 /// The operator families of B-trees.
-pub const OPERATOR_FAMILIES: [(u32, &str); 11] = [
+pub const OPERATOR_FAMILIES: [(u32, &str); 13] = [
+    (423, "bit_ops"),
     (424, "bool_ops"),
     (426, "bpchar_ops"),
     (428, "bytea_ops"),
@@ -42,11 +43,13 @@ pub const OPERATOR_FAMILIES: [(u32, &str); 11] = [
     (1988, "numeric_ops"),
     (1994, "text_ops"),
     (1996, "time_ops"),
+    (2002, "varbit_ops"),
     (2968, "uuid_ops"),
 ];
 
 /// The types that an index can have, each with the OIDs of its operator class and of that class's family.
-pub const OPERATOR_CLASSES: [(Type, u32, u32); 16] = [
+pub const OPERATOR_CLASSES: [(Type, u32, u32); 18] = [
+    (Type::BIT, 10_002, 423),
     (Type::BOOL, 10_003, 424),
     (Type::BPCHAR, 10_004, 426),
     (Type::BYTEA, 10_006, 428),
@@ -63,6 +66,7 @@ pub const OPERATOR_CLASSES: [(Type, u32, u32); 16] = [
     (Type::TIMESTAMP, 3128, 434),
     (Type::TIMESTAMPTZ, 3127, 434),
     (Type::UUID, 10_065, 2968),
+    (Type::VARBIT, 10_043, 2002),
 ];
 
 pub fn operator_class(ty: Type) -> u32 {

@@ -33,6 +33,8 @@ pub fn constant_text(value: &Value, ty: Type) -> String {
         ty if ty.is_user_defined() => quote_literal(text),
         // `character` alone would mean a length of 1.
         Type::BPCHAR => format!("{}::bpchar", quote_literal(text.trim_end_matches(' '))),
+        // So would `bit`.
+        Type::BIT | Type::BIT_ARRAY => format!("{}::{}", quote_literal(text), ty.format(postgres::types::NO_MODIFIER)),
         ty => format!("{}::{ty}", quote_literal(text)),
     };
     let number = |digits: &str| match (digits.parse::<i32>(), digits.parse::<i64>()) {

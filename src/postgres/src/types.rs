@@ -129,6 +129,8 @@ types! {
         TIMESTAMP = 1114, TIMESTAMP_ARRAY = 1115, "timestamp", "timestamp without time zone", 8, 'D', "timestamp_";
         TIMESTAMPTZ = 1184, TIMESTAMPTZ_ARRAY = 1185, "timestamptz", "timestamp with time zone", 8, 'D', "timestamptz_";
         INTERVAL = 1186, INTERVAL_ARRAY = 1187, "interval", "interval", 16, 'T', "interval_";
+        BIT = 1560, BIT_ARRAY = 1561, "bit", "bit", -1, 'V', "bit_";
+        VARBIT = 1562, VARBIT_ARRAY = 1563, "varbit", "bit varying", -1, 'V', "varbit_";
         NUMERIC = 1700, NUMERIC_ARRAY = 1231, "numeric", "numeric", -1, 'N', "numeric_";
         REGPROCEDURE = 2202, REGPROCEDURE_ARRAY = 2207, "regprocedure", "regprocedure", 4, 'N', "regprocedure";
         REGCLASS = 2205, REGCLASS_ARRAY = 2210, "regclass", "regclass", 4, 'N', "regclass";
@@ -245,6 +247,10 @@ impl Type {
             }
             T::Char { length } => return (Type::BPCHAR, MODIFIER_OFFSET.saturating_add_unsigned(length)),
             T::Varchar { length } => return (Type::VARCHAR, MODIFIER_OFFSET.saturating_add_unsigned(length)),
+            T::Bit { length, is_varying } => {
+                let modifier = length.map_or(NO_MODIFIER, |length| i32::try_from(length).unwrap_or(i32::MAX));
+                return (if is_varying { Type::VARBIT } else { Type::BIT }, modifier);
+            }
             T::Boolean => Type::BOOL,
             T::SmallInt => Type::INT2,
             T::Integer => Type::INT4,
@@ -288,8 +294,8 @@ impl Type {
         Self::of_spelling(column.ty, column.spelling)
     }
 
-    /// The type of a column that is declared with this type and no modifier. None for arrays, intervals, `inet`, and
-    /// the types that only the catalog knows.
+    /// The type of a column that is declared with this type and no modifier. None for arrays, intervals, `inet`, bit
+    /// strings, and the types that only the catalog knows.
     pub fn column_type(self) -> Option<ColumnType> {
         use ColumnType as T;
         Some(match self {
@@ -322,6 +328,8 @@ impl Type {
         match self {
             Type::BPCHAR if size < 0 => "bpchar".to_owned(),
             Type::BPCHAR | Type::VARCHAR if size >= 0 => format!("{self}({size})"),
+            Type::BIT if modifier < 0 => "\"bit\"".to_owned(),
+            Type::BIT | Type::VARBIT if modifier >= 0 => format!("{self}({modifier})"),
             Type::NUMERIC if size >= 0 => format!("{self}({},{})", size >> 16, size & 0xffff),
             Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ if modifier >= 0 => {
                 self.to_string().replacen(' ', &format!("({modifier}) "), 1)

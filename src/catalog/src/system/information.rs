@@ -262,6 +262,8 @@ fn standard_type(ty: ColumnType) -> &'static str {
         ColumnType::Jsonb => "jsonb",
         ColumnType::Interval => "interval",
         ColumnType::Inet => "inet",
+        ColumnType::Bit { is_varying: false, .. } => "bit",
+        ColumnType::Bit { is_varying: true, .. } => "bit varying",
         ColumnType::Enum(_) => "USER-DEFINED",
         ColumnType::Array(_) => "ARRAY",
     }

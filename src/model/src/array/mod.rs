@@ -48,7 +48,7 @@ macro_rules! element_types {
 element_types! {
     Boolean, SmallInt, Integer, BigInt, Unsigned, Real, Double, Decimal { precision: u8, scale: u8 },
     Char { length: u32 }, Varchar { length: u32 }, Text, Varbinary, Uuid, Date, Time, Timestamp, TimestampTz, Json,
-    Jsonb, Interval, Inet
+    Jsonb, Interval, Inet, Bit { length: Option<u32>, is_varying: bool }
 }
 
 impl ColumnType {

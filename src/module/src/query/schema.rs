@@ -220,6 +220,10 @@ impl Schema for CatalogSchema {
         self.state.format >= FORMAT_WITH_POSTGRES
     }
 
+    fn supports_format_13(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_WITH_TRIGGERS
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= FORMAT_WITH_SQL_EXPRESSIONS
     }

@@ -106,7 +106,7 @@ pub fn fill_pg_type(catalog: &Catalog, rows: &mut Rows) {
         let is_preferred = matches!(
             ty,
             Type::BOOL | Type::TEXT | Type::OID | Type::FLOAT8 | Type::INET | Type::TIMESTAMPTZ | Type::INTERVAL
-        );
+        ) || ty == Type::VARBIT;
         row!(rows,
             oid: ty, typname: info.name, typnamespace: oids::PG_CATALOG, typowner: builtins::SUPERUSER_OID,
             typlen: info.length, typtype: if matches!(info.category, 'P' | 'X') { 'p' } else { 'b' },

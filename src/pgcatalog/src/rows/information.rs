@@ -164,6 +164,7 @@ fn set_sizes(rows: &mut Rows, ty: Type, modifier: i32) {
             numeric_precision: size.map(|size| size >> 16), numeric_precision_radix: 10,
             numeric_scale: size.map(|size| size & 0xffff),
         ),
+        Type::BIT | Type::VARBIT if modifier >= 0 => set!(rows, character_maximum_length: modifier),
         Type::DATE => set!(rows, datetime_precision: 0),
         Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ if modifier >= 0 => set!(rows, datetime_precision: modifier),
         Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL => set!(rows, datetime_precision: 6),

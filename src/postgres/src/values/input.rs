@@ -2,7 +2,8 @@
 
 use super::budget::check_size;
 use super::{
-    JSONB_VERSION, Style, array, exactly, float, inet, invalid_binary, invalid_text, numeric, out_of_range, temporal,
+    JSONB_VERSION, Style, array, bits, exactly, float, inet, invalid_binary, invalid_text, numeric, out_of_range,
+    temporal,
 };
 use crate::types::{Format, Type};
 use model::interval::{self, IntervalUnitName};
@@ -96,6 +97,7 @@ pub(super) fn read_text(text: &str, ty: Type, style: &Style) -> Result<Value> {
         Type::JSON => return Err(invalid_text(text, ty)),
         Type::CHAR => Value::Text(text.chars().take(1).collect()),
         Type::INET => text::read(text, ColumnType::Inet).map_err(invalid)?,
+        Type::BIT | Type::VARBIT => Value::Text(model::bits::parse(text).map_err(invalid)?),
         Type::ACLITEM => Value::Text(text.to_owned()),
         _ if ty.is_oid_alias() => {
             read_integer(text, Type::OID).map_or_else(|_| Value::Text(text.into()), Value::Integer)
@@ -119,6 +121,7 @@ fn read_binary(bytes: &[u8], ty: Type, style: &Style) -> Result<Value> {
         Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => temporal::read_binary(bytes, ty)?,
         Type::INTERVAL => Value::Text(temporal::read_binary_interval(bytes)?.to_string()),
         Type::INET => Value::Text(inet::read_binary(bytes)?.to_string()),
+        Type::BIT | Type::VARBIT => Value::Text(bits::read_binary(bytes, ty)?),
         Type::JSONB => match bytes {
             [JSONB_VERSION, text @ ..] => read_text(checked_utf8(text)?, ty, style)?,
             _ => return Err(invalid_binary(ty)),

@@ -5,6 +5,7 @@
 //! family of types.
 
 mod array;
+mod bits;
 mod budget;
 mod float;
 mod inet;

@@ -4,7 +4,9 @@
 //! type is converted if that keeps its meaning, and is an error otherwise.
 
 use super::input::{self, integer_fits_type};
-use super::{ByteaOutput, IntervalStyle, JSONB_VERSION, Style, array, float, inet, numeric, out_of_range, temporal};
+use super::{
+    ByteaOutput, IntervalStyle, JSONB_VERSION, Style, array, bits, float, inet, numeric, out_of_range, temporal,
+};
 use super::{write_digits, write_formatted};
 use crate::types::{Field, Format, Type};
 use model::interval::{self, IntervalUnitName};
@@ -278,6 +280,8 @@ impl Writer<'_> {
                 self.put(normal.as_bytes())
             }
             Type::CHAR if !is_text => self.put(&[bytes.first().copied().unwrap_or(0)]),
+            Type::BIT | Type::VARBIT if is_text => self.put(bytes),
+            Type::BIT | Type::VARBIT => bits::write_binary(input::checked_utf8(bytes)?, self.out),
             Type::INET if !is_text => {
                 input::checked_utf8(bytes)?.parse().map(|address| inet::write_binary(address, self.out))
             }

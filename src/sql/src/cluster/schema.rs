@@ -74,6 +74,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_sql_expressions(&self) -> bool;
     /// Whether all instances know `jsonb` as a type of its own: see `syntax::jsonb`.
     fn supports_jsonb(&self) -> bool;
+    /// Whether all instances know bit strings, and tables whose definitions call users' functions.
+    fn supports_format_13(&self) -> bool {
+        true
+    }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

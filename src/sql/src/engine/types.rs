@@ -10,6 +10,7 @@
 //! | interval                  | Interval(MonthDayNano)      |      |
 //! | array                     | List                        | the list has the mark of its elements |
 //! | json, jsonb, inet, enum   | Utf8View                    | marked in the field's metadata |
+//! | bit, bit varying          | Utf8View                    | marked as bit varying without a length |
 //! | uuid                      | Utf8View                    | lower case with hyphens, marked; orders as its bytes do |
 //! | varbinary                 | BinaryView                  |      |
 //! | date, time                | Date32, Time64(us)          |      |
@@ -82,7 +83,11 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
         T::Decimal { .. } | T::Varchar { .. } | T::Text | T::Varbinary => false,
         T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Interval | T::Array(_) => false,
     };
-    if is_marked { field.with_metadata([(TYPE_MARK.to_owned(), type_text(ty))].into()) } else { field }
+    if is_marked {
+        field.with_metadata([(TYPE_MARK.to_owned(), type_text(ty.with_bits_as_varbit()))].into())
+    } else {
+        field
+    }
 }
 
 /// Gives the columns of a result the type marks that they had when the query was planned. Optimisation loses some, as
@@ -364,6 +369,7 @@ pub fn parse_type(text: &str) -> Option<ColumnType> {
     Some(match (name, &numbers[..]) {
         ("char", [length]) => ColumnType::Char { length: *length },
         ("varchar", [length]) => ColumnType::Varchar { length: *length },
+        ("bit" | "varbit", [length]) => ColumnType::Bit { length: Some(*length), is_varying: name == "varbit" },
         ("decimal", [precision, scale]) => {
             ColumnType::Decimal { precision: u8::try_from(*precision).ok()?, scale: u8::try_from(*scale).ok()? }
         }

@@ -4,6 +4,7 @@
 //! been checked against the schema yet.
 
 pub(super) mod compound;
+pub(super) mod returning;
 pub(super) mod traversal;
 
 pub use compound::{Compound, Part};

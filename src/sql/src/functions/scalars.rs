@@ -88,13 +88,16 @@ upper | text | TEXT | converts to upper case
 ";
 
 pub const BINARY_FUNCTIONS: &str = "
+bit_count | bits or bytes | BIGINT | the number of bits that are set
 convert_from | bytes, 'UTF8' | TEXT | decodes UTF-8 bytes to a string
 convert_to | text, 'UTF8' | VARBINARY | encodes a string as UTF-8 bytes
 decode | text, format | VARBINARY | decodes a string in the format 'hex', 'base64' or 'escape'
 digest | value, algorithm | VARBINARY | the hash, computed with 'md5', 'sha224' to 'sha512', 'blake2s', 'blake2b' or 'blake3'
 encode | bytes, format | TEXT | encodes bytes in the format 'hex', 'base64' or 'escape'
 gen_random_uuid, uuid | | UUID | a random (version 4) UUID for each row
+get_bit | bits or bytes, index | INTEGER | one bit, counted from 0: from the left in bits, from the lowest in bytes
 md5 | value | TEXT | the MD5 hash in hexadecimal
+set_bit | bits or bytes, index, bit | same as the argument | sets the bit at this index to 0 or 1
 sha224, sha256, sha384, sha512 | value | VARBINARY | the SHA-2 hash
 ";
 

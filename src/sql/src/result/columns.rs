@@ -35,6 +35,8 @@ pub enum ResultType {
     Interval,
     Json,
     Inet,
+    /// A bit string of any length.
+    Bit,
     /// Clients of IPROTO know it as `text`.
     Enum(EnumType),
     /// With its type as a column, if a column can have it.
@@ -63,6 +65,7 @@ impl ResultType {
             Self::Interval => "interval",
             Self::Json => "json",
             Self::Inet => "inet",
+            Self::Bit => "varbit",
             Self::Array(_) => "array",
         }
     }
@@ -100,11 +103,12 @@ impl From<ColumnType> for ResultType {
             ColumnType::Json | ColumnType::Jsonb => Self::Json,
             ColumnType::Interval => Self::Interval,
             ColumnType::Inet => Self::Inet,
+            ColumnType::Bit { .. } => Self::Bit,
             ColumnType::Enum(ty) => Self::Enum(ty),
             ColumnType::Array(_) => Self::Array(Some(match ty.scalar() {
                 ColumnType::Char { .. } | ColumnType::Varchar { .. } => ColumnType::Text.array(),
                 ColumnType::Unsigned => ColumnType::BigInt.array(),
-                _ => ty,
+                _ => ty.with_bits_as_varbit(),
             })),
         }
     }

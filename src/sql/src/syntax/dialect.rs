@@ -1,7 +1,7 @@
 //! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is read as a parameter. `operators` takes it
 //! for an operator where it follows an operand.
 
-use crate::syntax::{operators, set_subquery};
+use crate::syntax::{operators, set_subquery, string_prefixes};
 use sqlparser::ast::Expr;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
@@ -122,6 +122,8 @@ impl Dialect for PicodataDialect {
             && parser.peek_nth_token_ref(1).token != Token::LParen;
         if is_name {
             Some(parser.parse_identifier().map(Expr::Identifier))
+        } else if let Some(literal) = string_prefixes::parse(parser) {
+            Some(Ok(literal))
         } else {
             set_subquery::parse(parser).or_else(|| operators::parse_prefix_operator(parser))
         }

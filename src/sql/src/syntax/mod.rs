@@ -18,6 +18,7 @@ pub mod position;
 pub mod server_functions;
 pub mod set_functions;
 mod set_subquery;
+mod string_prefixes;
 pub mod time_zone;
 pub mod types;
 pub mod whole_rows;

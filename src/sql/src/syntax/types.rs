@@ -42,6 +42,8 @@ const NAMES: &[&str] = &[
     "jsonb",
     "interval",
     "inet",
+    "bit",
+    "varbit",
 ];
 
 /// The column type that an SQL type stands for. The precision of a time is not part of it: see `spelling`.
@@ -77,9 +79,12 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         D::Time(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             return Err(unsupported(ty, "TIME or TIMESTAMPTZ"));
         }
+        D::Bit(length) => T::Bit { length: Some(bit_length(*length)?.unwrap_or(1)), is_varying: false },
+        D::BitVarying(length) | D::VarBit(length) => T::Bit { length: bit_length(*length)?, is_varying: true },
         D::JSON => T::Json,
         D::JSONB => T::Jsonb,
         D::Custom(name, modifiers) if name.to_string().eq_ignore_ascii_case("bpchar") => bpchar(modifiers)?,
+        D::Custom(name, _) if name.to_string() == "\"char\"" => return Err(unsupported(ty, "CHAR(1)")),
         D::Custom(name, modifiers) if modifiers.is_empty() => type_by_name(&name.to_string())?,
         D::Interval { fields: None, precision: None | Some(6) } => T::Interval,
         D::Interval { .. } => return Err(unsupported(ty, "INTERVAL without fields and a precision")),
@@ -270,6 +275,15 @@ fn characters(length: &Option<CharacterLength>) -> Result<Option<u32>> {
             .map(Some)
             .ok_or_else(|| out_of_range(format!("invalid length {length}: it must be from 1 to {LENGTH_MAX}"))),
     }
+}
+
+fn bit_length(length: Option<u64>) -> Result<Option<u32>> {
+    let max = model::bits::LENGTH_MAX;
+    let checked = |length: u64| {
+        let valid = u32::try_from(length).ok().filter(|length| (1..=max).contains(length));
+        valid.ok_or_else(|| out_of_range(format!("invalid length {length}: it must be from 1 to {max}")))
+    };
+    length.map(checked).transpose()
 }
 
 /// PostgreSQL's internal name for CHAR, which pg_dump writes. Without a length it accepts strings of any length.

@@ -426,7 +426,7 @@ pub fn is_comparison(op: &BinaryOperator) -> bool {
 }
 
 /// Narrows a literal or a parameter to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
-fn narrow_literal(expr: Expr) -> Expr {
+pub fn narrow_literal(expr: Expr) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(value) {
             Ok(value) => Expr::Literal(ScalarValue::Int32(Some(value)), metadata),
@@ -512,6 +512,7 @@ impl ExprPlanner for OperatorPlanner {
         };
         if let Some(planned) = crate::engine::functions::jsonb::plan_operator(&expr, &left, &right)
             .or_else(|| super::inet::plan_operator(&expr, &left, &right))
+            .or_else(|| super::bits::plan_operator(&expr, &left, &right))
         {
             return Ok(PlannerResult::Planned(planned));
         }

@@ -19,7 +19,8 @@ use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
 use datafusion::scalar::ScalarValue;
-use model::{Code, ColumnType, Error, sqlstate};
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{Code, ColumnType, Decimal, Error, sqlstate};
 use sqlparser::ast::BinaryOperator;
 use std::iter::repeat_n;
 use std::sync::{Arc, LazyLock};
@@ -235,9 +236,19 @@ pub fn coerce_literal(expr: &mut RawBinaryExpr, left: &DataType, right: &DataTyp
         (text, DataType::List(_)) if text.is_string() => (&mut expr.left, right),
         _ => return None,
     };
-    literal.as_literal()?;
-    *literal = rewrite_cast(literal, &DataType::Utf8, ty)?;
+    let text = literal.as_literal()?.try_as_str().flatten();
+    let wider = text.filter(|_| !is_concatenation).and_then(|text| with_scale_of_literal(ty, text));
+    *literal = rewrite_cast(literal, &DataType::Utf8, wider.as_ref().unwrap_or(ty))?;
     Some(())
+}
+
+/// Returns the type that holds a literal without rounding, if an array of decimals has too few digits for it.
+fn with_scale_of_literal(array: &DataType, literal: &str) -> Option<DataType> {
+    let (depth, DataType::Decimal128(_, scale)) = dimensions_and_element_type(array) else { return None };
+    let elements = parse_elements(literal).ok()?;
+    let scales = elements.iter().flatten().filter_map(|text| Some(text.trim().parse::<Decimal>().ok()?.scale));
+    let needed = i8::try_from(scales.max()?).ok().filter(|needed| needed > scale)?;
+    Some(array_of(DataType::Decimal128(DECIMAL_PRECISION_MAX, needed), depth))
 }
 
 /// The white space of the array syntax. Other spaces of Unicode are part of an element.

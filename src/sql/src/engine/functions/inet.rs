@@ -1,6 +1,8 @@
 //! The functions and operators of `inet`. They read any string as an address: `model::inet` has the logic.
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::arrays::{array_of, build_list_array, dimensions_and_element_type};
+use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, is_text, nullable, text, wrong_types_error};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, StringViewArray};
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -36,8 +38,24 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
+/// Returns the function that prints an address, or each one of an array, with its prefix.
 pub fn cast_to_text() -> Arc<ScalarUDF> {
-    Function::new("inet_text", strings::<1>, text, |args, _| each::<StringViewArray, _>(args, Inet::with_prefix)).udf()
+    let coerce = |types: &[DataType]| match types {
+        [DataType::List(item)] if item.data_type().is_string() => Ok(types.to_vec()),
+        _ => strings::<1>(types),
+    };
+    let returns = |args: &ReturnFieldArgs<'_>| {
+        let depth = args.arg_fields.first().map_or(0, |value| dimensions_and_element_type(value.data_type()).0);
+        Ok(nullable(array_of(DataType::Utf8View, depth)))
+    };
+    Function::new("inet_text", coerce, returns, |args, _| with_prefixes(&args[0])).udf()
+}
+
+fn with_prefixes(values: &ArrayRef) -> DfResult<ArrayRef> {
+    let Some(list) = values.as_list_opt::<i32>() else {
+        return each::<StringViewArray, _>(&[to_text(values)?], Inet::with_prefix);
+    };
+    Ok(Arc::new(build_list_array(with_prefixes(list.values())?, list.offsets().clone(), list.nulls().cloned())?))
 }
 
 /// Returns the function `inet_compare(a, b, operator)`, which implements the operators of `inet`.

@@ -31,6 +31,7 @@ pub enum Operation {
     DistinctValues,
     Greatest,
     Least,
+    NullIf,
     /// `(value, 'number' or 'boolean')`: the text of a value, which must be of this kind.
     ScalarText,
     Element,
@@ -48,13 +49,14 @@ pub enum Operation {
     Pretty,
 }
 
-const OPERATIONS: [Operation; 18] = {
+const OPERATIONS: [Operation; 19] = {
     use Operation::*;
     [
         SortKey,
         DistinctValues,
         Greatest,
         Least,
+        NullIf,
         ScalarText,
         Element,
         ElementText,
@@ -95,6 +97,7 @@ impl Operation {
             }
             Self::Greatest => new("jsonb_greatest", coerce_values, jsonb, |args, _| extreme(args, Ordering::Greater)),
             Self::Least => new("jsonb_least", coerce_values, jsonb, |args, _| extreme(args, Ordering::Less)),
+            Self::NullIf => new("jsonb_nullif", |it| coerce(it, &[Text, Text]), jsonb, null_if),
             Self::ScalarText => new("jsonb_scalar_text", |it| coerce(it, &[Text, Text]), text, scalar_text),
             Self::Element => new("jsonb_element", |it| coerce(it, &[Text, Index]), jsonb, element),
             Self::ElementText => new("jsonb_element_text", |it| coerce(it, &[Text, Index]), text, element_text),
@@ -307,6 +310,20 @@ fn extreme_of(row: Row<'_>, wanted: Ordering) -> Result<Option<String>> {
         }
     }
     Ok(best.map(|(_, value)| value.to_text()).transpose()?)
+}
+
+fn null_if(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let results = (0..args[0].len()).map(|at| unless_equal(Row { args, at }));
+    Ok(Arc::new(results.collect::<Result<StringViewArray>>().map_err(to_datafusion_error)?))
+}
+
+fn unless_equal(row: Row<'_>) -> Result<Option<String>> {
+    if row.args[0].is_null(row.at) {
+        return Ok(None);
+    }
+    let value = row.value(0)?;
+    let is_equal = row.args[1].is_valid(row.at) && row.value(1)?.sort_key() == value.sort_key();
+    Ok(if is_equal { None } else { Some(value.to_text()?) })
 }
 
 fn scalar_text(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

@@ -8,6 +8,7 @@ pub mod ages;
 pub mod arithmetic;
 pub mod array_rows;
 pub mod arrays;
+pub mod bits;
 pub mod bytes;
 pub mod casts;
 pub mod catalog;
@@ -256,6 +257,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         json_rows::functions(),
         jsonb::functions(),
         inet::functions(),
+        bits::functions(),
         sort_keys::functions(),
         user_types::functions(),
         ordered_set::functions(),

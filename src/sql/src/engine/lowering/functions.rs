@@ -25,10 +25,13 @@ const BOUNDED: &str = "
     json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
     json_part_text json_typeof to_json
     jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_element jsonb_element_text jsonb_exists
-    jsonb_exists_all jsonb_exists_any jsonb_greatest jsonb_insert jsonb_least jsonb_scalar_text jsonb_set
+    jsonb_exists_all jsonb_exists_any jsonb_greatest jsonb_insert jsonb_least jsonb_nullif jsonb_scalar_text jsonb_set
     jsonb_sort_key jsonb_strip_nulls
 
     family host inet_compare inet_text masklen sort_key with_sort_key without_sort_key
+
+    bit_count bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor get_bit
+    integer_of_bits set_bit
 
     as_written coalesce convert_to exact_numeric nullif nvl nvl2
 ";

@@ -2,7 +2,7 @@
 
 use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::fold_case;
-use crate::syntax::types::{column_type, user_type_name};
+use crate::syntax::types::{column_type, spelling, user_type_name};
 use model::ColumnType;
 use sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField,
@@ -116,7 +116,10 @@ fn type_name(ty: &DataType) -> String {
         Ok(T::Decimal { .. }) => "numeric",
         Ok(T::Char { .. }) => "bpchar",
         Ok(T::Varchar { .. }) => "varchar",
+        Ok(T::Text) if spelling(ty).is_some() => "varchar",
         Ok(T::Text) => "text",
+        Ok(T::Bit { is_varying: false, .. }) => "bit",
+        Ok(T::Bit { is_varying: true, .. }) => "varbit",
         Ok(T::Json) => "json",
         Ok(T::Jsonb) => "jsonb",
         Ok(T::Uuid) => "uuid",
@@ -153,6 +156,7 @@ mod tests {
             ("CAST(a AS TEXT)", "a"),
             ("CAST(a + 1 AS NUMERIC(10, 2))", "numeric"),
             ("1::bigint", "int8"),
+            ("1::varchar", "varchar"),
             ("CAST('x' AS CHAR(5))", "bpchar"),
             ("'{1}'::int[]", "int4"),
             ("'{}'::jsonb", "jsonb"),

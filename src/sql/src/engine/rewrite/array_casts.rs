@@ -46,7 +46,11 @@ fn element_by_array_name(ty: &DataType) -> Option<DataType> {
     let DataType::Custom(name, modifiers) = ty else { return None };
     let ([ObjectNamePart::Identifier(name)], []) = (&name.0[..], &modifiers[..]) else { return None };
     let element = Type::by_name(&fold_case(name).text).filter(|ty| ty.is_array())?.element()?;
-    // Without quotes, `char` is CHARACTER.
-    let name = if element == Type::CHAR { "\"char\"" } else { element.info()?.name };
+    // Without quotes, `char` is CHARACTER, and `bit` has the length 1.
+    let name = match element {
+        Type::CHAR => "\"char\"",
+        Type::BIT => "\"bit\"",
+        other => other.info()?.name,
+    };
     Parser::new(&PicodataDialect).try_with_sql(name).ok()?.parse_data_type().ok()
 }

@@ -20,6 +20,9 @@ pub fn let_dot_match_newline(expr: &mut Expr) {
         Expr::Function(function) => {
             let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return };
             let FunctionArguments::List(list) = &mut function.args else { return };
+            if name.value.eq_ignore_ascii_case(FUNCTION) && respell_newline_flag(list.args.get_mut(2)) {
+                return;
+            }
             match list.args.get_mut(1) {
                 Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern)))
                     if name.value.eq_ignore_ascii_case(FUNCTION) =>
@@ -42,4 +45,19 @@ pub fn let_dot_match_newline(expr: &mut Expr) {
     }
     let inner = std::mem::replace(pattern, text(""));
     *pattern = Expr::Nested(Box::new(binary(text(DOT_ALL_FLAG), B::StringConcat, Expr::Nested(Box::new(inner)))));
+}
+
+/// Replaces the flag `n`, which DataFusion lacks, in constant flags. Returns whether it is in effect, so that `.` must
+/// not match a newline.
+fn respell_newline_flag(flags: Option<&mut FunctionArg>) -> bool {
+    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(value)))) = flags else { return false };
+    let Value::SingleQuotedString(flags) = &mut value.value else { return false };
+    if !flags.contains('n') {
+        return false;
+    }
+    // The last of these flags overrides the others.
+    let is_sensitive = flags.chars().rfind(|flag| "mns".contains(*flag)) != Some('s');
+    flags.retain(|flag| !"mns".contains(flag));
+    flags.push(if is_sensitive { 'm' } else { 's' });
+    is_sensitive
 }

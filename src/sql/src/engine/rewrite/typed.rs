@@ -18,7 +18,7 @@ use crate::engine::rewrite::{binary, call, is_text_literal, text};
 use crate::syntax::jsonb::is_jsonb_call;
 use crate::syntax::literal;
 use crate::syntax::types::{array_type, column_type, dimensions_and_element, without_time_precision};
-use model::ColumnType;
+use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
     ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
@@ -110,6 +110,17 @@ pub fn rename_regex_substring_call(expr: &mut Expr) {
     }
 }
 
+/// Errors: `Unsupported` for a slice of several dimensions, which DataFusion would take for a slice of a slice.
+pub fn check_slices(expr: &Expr) -> Result<()> {
+    let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return Ok(()) };
+    let is_slice = |access: &AccessExpr| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. }));
+    if access_chain.windows(2).any(|pair| pair.iter().all(is_slice)) {
+        let error = Error::new(Code::Unsupported, "a slice of several dimensions is not supported");
+        return Err(error.with_hint("for a slice of a slice, write (a[1:3])[1:2]"));
+    }
+    Ok(())
+}
+
 /// Clamps the bounds of an array slice, and fills in missing ones.
 fn clamp_slice(access: &AccessExpr) -> AccessExpr {
     let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) = access else {
@@ -120,7 +131,11 @@ fn clamp_slice(access: &AccessExpr) -> AccessExpr {
         None => number(missing),
         Some(bound) => match literal::constant_value(bound) {
             Some(Ok(model::Value::Integer(at))) => number(at.max(least)),
-            _ => call("greatest", vec![bound.clone(), number(least)]),
+            // `greatest` ignores NULL, so a number that is no subscript stands in for it.
+            _ => {
+                let known = call("coalesce", vec![bound.clone(), number(i64::MAX)]);
+                call("nullif", vec![call("greatest", vec![known, number(least)]), number(i64::MAX)])
+            }
         },
     };
     AccessExpr::Subscript(Subscript::Slice {

@@ -1,5 +1,7 @@
 //! Translates ALTER COLUMN TYPE into catalog changes.
 
+use crate::cluster::Schema;
+use crate::front::ddl::function_calls;
 use crate::front::parse::ddl::check_text;
 use crate::front::program::{
     AllowedSteps, ExprContext, Scope, columns_of, compile_with_cast, is_assignable, type_class_of,
@@ -24,9 +26,9 @@ pub(in crate::front) fn type_change_alterations(
     at: usize,
     &DeclaredType { ty, spelling, ref domain }: &DeclaredType,
     using: Option<&Expr>,
-    form: AllowedSteps,
+    schema: &dyn Schema,
 ) -> Result<Vec<Alteration>> {
-    let column = &table.columns[at];
+    let (column, form) = (&table.columns[at], AllowedSteps::of(schema));
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
     let mut using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
@@ -56,7 +58,7 @@ pub(in crate::front) fn type_change_alterations(
     }
     for check in table.checks.iter().filter(is_affected) {
         let Some(expr) = condition_of(check, table)? else { continue };
-        let program = compile_check(check, &expr, &after, form)?;
+        let program = compile_check(check, &function_calls::inline(&expr, schema)?, &after, form)?;
         if program.steps != check.program.steps {
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });

@@ -1,7 +1,10 @@
 //! Compiles the expressions of generated columns, and checks the schema changes that affect such columns.
 
+use crate::cluster::Schema;
+use crate::front::ddl::function_calls;
 use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::parse::ddl::check_text;
+use crate::front::program::user_calls::written_form;
 use crate::front::program::{self, AllowedSteps, ExprContext, Scope, columns_of, parse_text};
 use model::precision::rounded_digits;
 use model::program::Step;
@@ -15,36 +18,48 @@ pub(super) fn compile_immutable(
     expr: &Expr,
     to: Option<ColumnType>,
     table: &Table,
+    schema: &dyn Schema,
 ) -> Result<(CompiledExpression, ColumnType)> {
+    let expr = &function_calls::inline_immutable(expr, schema)?;
     check_no_named_zones(table, expr)?;
     let (columns, context) = (&columns_of(table), ExprContext::Conversion);
     let scope = Scope { table: &table.name, columns, variables: &[], context, form: AllowedSteps::Sql };
     let (steps, ty) = program::compile_immutable_expression(expr, to, scope)?;
-    Ok((CompiledExpression { text: check_text::to_sql(expr.clone())?, steps }, ty))
+    Ok((CompiledExpression { text: check_text::to_sql(written_form(expr).clone())?, steps }, ty))
 }
 
 /// Compiles a generated column. The parser has left only its text, because it may name columns that are defined later.
-fn compile(column: &Column, written: &CompiledExpression, table: &Table) -> Result<CompiledExpression> {
+fn compile(
+    column: &Column,
+    written: &CompiledExpression,
+    table: &Table,
+    schema: &dyn Schema,
+) -> Result<CompiledExpression> {
     let expr = parse_text(written).ok_or_else(|| Error::new(Code::Unsupported, "it cannot be stored as text"));
-    let compiled = expr.and_then(|expr| compile_immutable(&expr, Some(column.ty), table));
+    let compiled = expr.and_then(|expr| compile_immutable(&expr, Some(column.ty), table, schema));
     let (mut program, _) = compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))?;
     program.steps.extend(rounded_digits(column.spelling).map(Step::RoundTime));
     Ok(program)
 }
 
 /// Compiles the generated columns of a new table.
-pub(super) fn compile_generated_columns(mut table: Table) -> Result<Table> {
+pub(super) fn compile_generated_columns(mut table: Table, schema: &dyn Schema) -> Result<Table> {
     for at in 0..table.columns.len() {
         if let Some(written) = &table.columns[at].expression {
-            table.columns[at].expression = Some(Box::new(compile(&table.columns[at], written, &table)?));
+            table.columns[at].expression = Some(Box::new(compile(&table.columns[at], written, &table, schema)?));
         }
     }
     Ok(table)
 }
 
 /// Returns the alteration that adds a generated column, and computes it for the existing rows.
-pub(super) fn add_generated_column(table: &Table, column: &Column, written: &CompiledExpression) -> Result<Alteration> {
-    let values = compile(column, written, table)?;
+pub(super) fn add_generated_column(
+    table: &Table,
+    column: &Column,
+    written: &CompiledExpression,
+    schema: &dyn Schema,
+) -> Result<Alteration> {
+    let values = compile(column, written, table, schema)?;
     Ok(Alteration::AddFilledColumn {
         column: Column { expression: Some(Box::new(values.clone())), ..column.clone() },
         values,

@@ -1,5 +1,6 @@
 //! Builds the schema changes that create an index. `model::index` describes how its expressions are stored.
 
+use crate::cluster::Schema;
 use crate::front::ddl::constraints::{add_global_unique, alter_table_change, version_checked_batch};
 use crate::front::ddl::generated_columns::compile_immutable;
 use crate::front::names::NameResolver;
@@ -32,7 +33,8 @@ pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameRes
                 let at = names.column(table, &fold_case(name))?;
                 (KeyValue::Column(at), table.columns[at].ty)
             }
-            _ => compile_immutable(expr, None, table).map(|(program, ty)| (KeyValue::Expression(program, ty), ty))?,
+            _ => compile_immutable(expr, None, table, names.schema)
+                .map(|(program, ty)| (KeyValue::Expression(program, ty), ty))?,
         };
         let mut options = options.clone();
         if let Some(class) = options.operator_class.take() {
@@ -40,12 +42,13 @@ pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameRes
         }
         keys.push(IndexKey { value, options });
     }
-    let predicate = draft.predicate.as_ref().map(|predicate| compile_predicate(predicate, table)).transpose()?;
+    let predicate =
+        draft.predicate.as_ref().map(|predicate| compile_predicate(predicate, table, names.schema)).transpose()?;
     Ok(IndexDefinition { method: draft.method, keys, included: names.columns(table, &draft.included)?, predicate })
 }
 
-fn compile_predicate(expr: &Expr, table: &Table) -> Result<CompiledExpression> {
-    match compile_immutable(expr, None, table)? {
+fn compile_predicate(expr: &Expr, table: &Table, schema: &dyn Schema) -> Result<CompiledExpression> {
+    match compile_immutable(expr, None, table, schema)? {
         (program, ColumnType::Boolean) => Ok(program),
         _ => Err(Error::precise(
             Code::WrongType,
@@ -90,7 +93,7 @@ pub(super) fn changes_around_type_change(
         let refused = |error: Error| {
             error.with_subject(format_args!("index \"{}\"", index.name)).with_hint("drop the index first")
         };
-        let definition = recompile(index.to_definition(), table, &after).map_err(refused)?;
+        let definition = recompile(index.to_definition(), table, &after, names.schema).map_err(refused)?;
         if definition == index.to_definition() {
             continue;
         }
@@ -104,17 +107,22 @@ pub(super) fn changes_around_type_change(
     Ok(version_checked_batch(changes, names.schema))
 }
 
-fn recompile(mut definition: IndexDefinition, before: &Table, after: &Table) -> Result<IndexDefinition> {
+fn recompile(
+    mut definition: IndexDefinition,
+    before: &Table,
+    after: &Table,
+    schema: &dyn Schema,
+) -> Result<IndexDefinition> {
     let parse = |program: &CompiledExpression| {
         check_text::parse_program(program, before).ok_or_else(|| Error::internal("its text cannot be parsed"))
     };
     for key in &mut definition.keys {
         if let KeyValue::Expression(program, ty) = &mut key.value {
-            (*program, *ty) = compile_immutable(&parse(program)?, None, after)?;
+            (*program, *ty) = compile_immutable(&parse(program)?, None, after, schema)?;
         }
     }
     if let Some(predicate) = &mut definition.predicate {
-        *predicate = compile_predicate(&parse(predicate)?, after)?;
+        *predicate = compile_predicate(&parse(predicate)?, after, schema)?;
     }
     Ok(definition)
 }

@@ -8,6 +8,7 @@ mod dependents;
 pub(super) mod draft;
 mod extensions;
 pub(super) mod format_10;
+mod function_calls;
 mod generated_columns;
 mod if_exists;
 mod indexes;

@@ -1,6 +1,7 @@
 //! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
+use crate::front::ddl::function_calls;
 use crate::front::ddl::new_column::FillInputs;
 use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
 use crate::front::ddl::{
@@ -47,6 +48,7 @@ pub(in crate::front) async fn run(
     let fill = FillInputs { now_us: context.now_us.unwrap_or_else(|| schema.now_us()), cluster: &**cluster };
     let checked = change(action, context, fill, names).and_then(|change| {
         check_session_zone(action, &change, names)?;
+        function_calls::check_not_inlined(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
     let change = match checked {
@@ -70,13 +72,15 @@ fn change(
             if names.schema.table(&table.name).is_some() {
                 return Err(already_exists(format!("table \"{}\" already exists", table.name)));
             }
+            let table = &function_calls::compile_postponed(table, names.schema)?;
             let mut conditions = table.checks.iter().filter_map(|check| check_text::parse_condition(check, table));
             conditions.try_for_each(|condition| check_no_named_zones(table, &condition))?;
             let table = match AllowedSteps::of(names.schema) {
                 AllowedSteps::Basic => older_formats::recompile_to_basic_steps(table)?,
                 AllowedSteps::Sql => Table::clone(table),
             };
-            constraints::create_table(generated_columns::compile_generated_columns(table)?, foreign_keys, names)?
+            let table = generated_columns::compile_generated_columns(table, names.schema)?;
+            constraints::create_table(table, foreign_keys, names)?
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::SetConstraints(_) => return Err(Error::internal("SET CONSTRAINTS is not a schema change")),
@@ -159,10 +163,11 @@ fn alter(
             if let Some(written) = &column.expression {
                 return Ok(for_this_version(
                     table,
-                    vec![generated_columns::add_generated_column(table, column, written)?],
+                    vec![generated_columns::add_generated_column(table, column, written, names.schema)?],
                 ));
             }
             let mut column = column.clone();
+            function_calls::compile_postponed_default(&mut column, names.schema)?;
             if form == AllowedSteps::Basic {
                 older_formats::adapt_default(&mut column)?;
             }
@@ -181,7 +186,9 @@ fn alter(
             Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
         }
         TableAlterationDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
-        TableAlterationDraft::SetDefault { column: name, value } => set_default(column(name)?, Some(value), form)?,
+        TableAlterationDraft::SetDefault { column: name, value } => {
+            set_default(column(name)?, Some(&function_calls::inline(value, names.schema)?), form)?
+        }
         TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
         TableAlterationDraft::Identity { column, change } => {
             let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
@@ -190,6 +197,7 @@ fn alter(
         TableAlterationDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         TableAlterationDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         TableAlterationDraft::AddCheck { name, condition } => {
+            let condition = &function_calls::inline(condition, names.schema)?;
             check_no_named_zones(table, condition)?;
             let check = check(table, name.as_ref(), condition, form)?;
             // An expression of the engine is planned for the exact types of its columns.
@@ -216,7 +224,7 @@ fn alter(
             using.iter().try_for_each(|using| check_no_named_zones(table, using))?;
             let at = names.column(table, column)?;
             generated_columns::check_type_may_change(table, at)?;
-            let alterations = convert::type_change_alterations(table, original, at, to, using.as_ref(), form)?;
+            let alterations = convert::type_change_alterations(table, original, at, to, using.as_ref(), names.schema)?;
             return indexes::changes_around_type_change(table, at, alterations, names);
         }
         TableAlterationDraft::AddUnique { name, columns } => return add_unique(table, name.as_ref(), columns, names),

@@ -8,6 +8,7 @@ use crate::front::ddl::extensions::{programs_of_domain, programs_of_table};
 use crate::front::parse::parse_stored;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::program::parse_text;
+use crate::front::program::user_calls::parse_inlined;
 use crate::front::statement::Statement;
 use crate::syntax::types::user_type_name;
 use generics::walk;
@@ -45,6 +46,7 @@ fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {
     for table in schema.table_names().into_iter().filter_map(|name| schema.table(&name)) {
         for program in programs_of_table(&table) {
             walk::read(&parse_text(program), &mut NoCastTo { name, relation: &table.name })?;
+            walk::read(&parse_inlined(program), &mut NoCastTo { name, relation: &table.name })?;
         }
     }
     Ok(())

@@ -240,6 +240,7 @@ impl Inference<'_> {
             O::PGExp if known == Type::NUMERIC => known,
             O::PGExp => Type::FLOAT8,
             O::StringConcat if known.is_array() || matches!(known, Type::BYTEA | Type::JSONB) => known,
+            O::StringConcat if is_bit_string(known) => Type::VARBIT,
             O::HashArrow | O::HashLongArrow | O::HashMinus | O::QuestionAnd | O::QuestionPipe => Type::TEXT_ARRAY,
             _ => Type::TEXT,
         };
@@ -271,6 +272,7 @@ impl Inference<'_> {
                 common_type(array_type(first), array_type(second))
             }
             O::StringConcat if first == second && matches!(first, Type::BYTEA | Type::JSONB) => first,
+            O::StringConcat if is_bit_string(first) && is_bit_string(second) => Type::VARBIT,
             O::StringConcat if is_known(first) && is_known(second) => Type::TEXT,
             O::Arrow | O::HashArrow if is_json(first) => first,
             O::LongArrow | O::HashLongArrow => Type::TEXT,
@@ -303,6 +305,10 @@ impl Inference<'_> {
         }
         Ok(ty)
     }
+}
+
+fn is_bit_string(ty: Type) -> bool {
+    matches!(ty, Type::BIT | Type::VARBIT)
 }
 
 fn is_text(ty: Type) -> bool {

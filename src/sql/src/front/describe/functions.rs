@@ -60,6 +60,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("encode convert_from", &[BYTEA, TEXT], TEXT),
     ("decode convert_to", &[TEXT], BYTEA),
     ("sha224 sha256 sha384 sha512", &[BYTEA], BYTEA),
+    ("get_bit", &[ANY, INT4], INT4),
+    ("set_bit", &[SAME, INT4], SAME),
+    ("bit_count", &[ANY], INT8),
     ("gen_random_uuid", &[], Type::UUID),
     ("bytes_of_seed", &[INT4, ANY], BYTEA),
     ("now current_timestamp statement_timestamp transaction_timestamp clock_timestamp", &[], TIMESTAMPTZ),
@@ -138,6 +141,8 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
         }
         ("round" | "trunc", _) if is_exact => (&[NUMERIC, INT4], NUMERIC),
         ("substr" | "substring", _) if first.is_string() && first != NOT_INFERRED => (&[TEXT, INT4], TEXT),
+        ("substr" | "substring", [Type::BIT | Type::VARBIT, ..]) => (&[ANY, INT4], Type::BIT),
+        ("overlay", [Type::BIT | Type::VARBIT, ..]) => (&[ANY, Type::BIT, INT4], Type::BIT),
         ("date_trunc", [_, Type::TIMESTAMP | TIMESTAMPTZ | INTERVAL, ..]) => (&[TEXT, SAME, TEXT], SAME),
         ("timezone", [_, Type::TIMESTAMP]) => (&[TEXT, ANY], TIMESTAMPTZ),
         ("timezone", [_, TIMESTAMPTZ | UNTYPED]) => (&[TEXT, TIMESTAMPTZ], Type::TIMESTAMP),

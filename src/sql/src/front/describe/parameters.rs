@@ -48,7 +48,7 @@ pub fn placeholder(expr: &Expr) -> Option<(usize, Location)> {
 fn is_lost(ty: Type) -> bool {
     use Type as T;
     matches!(ty, T::DATE | T::TIME | T::TIMESTAMP | T::TIMESTAMPTZ | T::INTERVAL)
-        || matches!(ty, T::FLOAT4 | T::UUID | T::JSON | T::JSONB | T::INET)
+        || matches!(ty, T::FLOAT4 | T::UUID | T::JSON | T::JSONB | T::INET | T::BIT | T::VARBIT)
         || ty.is_oid_alias()
         // A CAST would round the elements of a `numeric[]`.
         || ty.is_array() && ty != T::NUMERIC_ARRAY && !ty.is_user_defined()
@@ -92,6 +92,10 @@ impl Parameters {
 
     /// Returns a type as a CAST names it.
     fn sql_name(&self, ty: Type) -> String {
+        // A bare BIT has the length 1.
+        if matches!(ty, Type::BIT | Type::BIT_ARRAY) {
+            return ty.format(postgres::types::NO_MODIFIER);
+        }
         self.enums.get(&ty).cloned().unwrap_or_else(|| ty.to_string())
     }
 

@@ -179,7 +179,7 @@ pub fn can_be_sent_as(planned: Type, wanted: Type) -> bool {
         ty.is_string()
             || ty.is_oid_alias()
             || ty.is_enum()
-            || ty == Type::INET
+            || matches!(ty, Type::INET | Type::BIT | Type::VARBIT)
             || matches!(ty, Type::CHAR | Type::JSON | Type::JSONB | Type::UUID)
     };
     match planned {
@@ -190,6 +190,7 @@ pub fn can_be_sent_as(planned: Type, wanted: Type) -> bool {
         Type::JSON | Type::JSONB => matches!(wanted, Type::JSON | Type::JSONB) || wanted.is_string(),
         Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::NAME => is_held_in_string(wanted),
         Type::CHAR | Type::UUID => wanted.is_string(),
+        Type::VARBIT => wanted == Type::BIT,
         _ => planned.is_array() && wanted.is_array() && can_be_sent_as(element_type(planned), element_type(wanted)),
     }
 }

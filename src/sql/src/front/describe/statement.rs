@@ -11,6 +11,7 @@ use crate::front::names::NameResolver;
 use crate::front::queries::QueryEngine;
 use crate::front::routine::find_procedure;
 use crate::front::statement::compound::Definitions;
+use crate::front::statement::returning::with_extra_sources;
 use crate::front::statement::{Assignment, Call, Compound, Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::front::submission::is_task_insert;
 use crate::syntax::parts::{self, column, select};
@@ -119,8 +120,10 @@ impl<'s> StatementQueries<'s> {
             _ => return Ok(()),
         };
         let Some(items) = returning else { return Ok(()) };
-        let changed = target(table, &known_as.as_ref().unwrap_or(table).text);
-        self.add_output(Box::new(select(items.clone(), vec![changed], None)))
+        let qualifier = &known_as.as_ref().unwrap_or(table).text;
+        let query = select(items.clone(), vec![target(table, qualifier)], None);
+        let definition = self.schema.table(&table.text);
+        self.add_output(Box::new(with_extra_sources(query, statement, definition.as_deref(), qualifier)))
     }
 
     fn add_compound(&mut self, compound: &Compound) -> Result<()> {

@@ -60,6 +60,7 @@ fn intermediate_type(from: ColumnType, to: ColumnType) -> Option<ColumnType> {
         (T::Char { .. }, T::Char { .. }) | (T::Uuid, T::Uuid) => None,
         (T::Char { .. }, _) if from.element().is_none() => Some(T::Text),
         (T::Real, T::Decimal { .. }) => Some(to),
+        (T::Bit { .. }, other) if !other.is_bit_string() && !text::is_text(other) => Some(to),
         (T::Timestamp | T::TimestampTz, T::Time) => Some(from),
         (T::Uuid, to) if !text::is_text(to) => Some(from),
         _ => None,

@@ -45,10 +45,13 @@ impl DefaultInputs<'_> {
             let message = format!("DEFAULT {} is supported only if the session's time zone is UTC", program.text);
             return Err(Error::new(Code::Unsupported, message).with_hint("give the column a value"));
         }
-        // As in the stored steps, an unused input says that the expression has `jsonb`.
-        let inputs = Vec::from_iter(program.uses_jsonb().then_some(model::ColumnType::Jsonb));
+        // The text of the step has users' functions inlined. Its inputs are unused, and only name types.
+        let (text, inputs) = match program.sql_step() {
+            Some(sql) => (sql.text(), sql.inputs().to_vec()),
+            None => (program.text.as_str(), Vec::from_iter(program.uses_jsonb().then_some(model::ColumnType::Jsonb))),
+        };
         let operands = std::iter::once(Value::TimestampTz(self.now_us)).chain(inputs.iter().map(|_| Value::Null));
-        plan_in_zone(&program.text, &inputs, self.zone)?.evaluate(operands.collect())
+        plan_in_zone(text, &inputs, self.zone)?.evaluate(operands.collect())
     }
 }
 

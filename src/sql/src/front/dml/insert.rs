@@ -63,7 +63,7 @@ impl DmlExecution<'_> {
         };
         let (changes, rows): (Vec<_>, Vec<_>) = changed.into_iter().unzip();
         let returned = match returning {
-            Some(returning) => Some(self.compute_returning(&returning, &rows).await?),
+            Some(returning) => Some(self.compute_inserted(&returning, &changes, rows).await?),
             None => None,
         };
         Ok(WritePlan { table, changes, returned, has_looked_up_keys: looks_for_keys })

@@ -22,6 +22,7 @@ pub(super) mod condition_zone;
 mod conflict;
 mod copy;
 mod defaults;
+mod extra_columns;
 mod insert;
 mod literal_rows;
 mod moved;

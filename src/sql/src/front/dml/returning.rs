@@ -4,13 +4,15 @@
 //! list over the rows as literals.
 
 use crate::front::dml::DmlExecution;
+use crate::front::dml::extra_columns::join_relations;
 use crate::front::dml::literal_rows::{self, column};
 use crate::front::dml::select::{columns_read, query_of_items};
 use crate::front::expand::views;
 use crate::front::params::substitute;
+use crate::front::statement::returning::ExtraColumn;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
-use model::{Code, Error, Result, Table, Value};
+use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +20,18 @@ use std::sync::Arc;
 /// The number of rows that one query processes.
 const CHUNK_ROWS: usize = 1_000;
 
+#[derive(Clone)]
 pub(in crate::front) struct Returning {
     table: Arc<Table>,
     qualifier: String,
     outputs: Vec<Output>,
+    /// The columns in the list that the table does not have.
+    pub extra: Vec<ExtraColumn>,
+    /// Those of `extra` whose values follow the table's in each row.
+    supplied: Vec<(ExtraColumn, ColumnType)>,
 }
 
+#[derive(Clone)]
 enum Output {
     Column { at: usize, name: String },
     Computed(Box<SelectItem>),
@@ -32,11 +40,18 @@ enum Output {
 impl Returning {
     /// Resolves a RETURNING list against a table that the statement calls `qualifier`.
     pub fn new(items: &[SelectItem], table: &Arc<Table>, qualifier: &str, params: &[Value]) -> Result<Self> {
-        let mut returning = Self { table: table.clone(), qualifier: qualifier.to_owned(), outputs: Vec::new() };
+        let (extra, supplied) = (ExtraColumn::find_all(items, Some(&**table), qualifier), Vec::new());
+        let mut returning =
+            Self { table: table.clone(), qualifier: qualifier.to_owned(), outputs: Vec::new(), extra, supplied };
         for item in items {
             returning.add(item, params)?;
         }
         Ok(returning)
+    }
+
+    /// Returns the list for rows that have the values of these columns after those of the table.
+    pub(super) fn with_supplied(&self, supplied: Vec<(ExtraColumn, ColumnType)>) -> Self {
+        Self { supplied, ..self.clone() }
     }
 
     fn add(&mut self, item: &SelectItem, params: &[Value]) -> Result<()> {
@@ -126,8 +141,13 @@ impl Returning {
             }
             Output::Computed(item) => (**item).clone(),
         };
-        let relation = literal_rows::relation(&self.table, &self.qualifier, rows.iter().map(Vec::as_slice))?;
-        query_of_items(self.outputs.iter().map(item).collect(), vec![relation], None)
+        let own = rows.iter().map(|row| &row[..row.len().min(self.table.columns.len())]);
+        let relation = literal_rows::relation(&self.table, &self.qualifier, own)?;
+        let mut query = query_of_items(self.outputs.iter().map(item).collect(), vec![relation], None)?;
+        if !self.supplied.is_empty() {
+            join_relations(&mut query, &self.table, &self.qualifier, &self.supplied, rows)?;
+        }
+        Ok(query)
     }
 
     /// The columns of the result, given those of `query`.

@@ -167,16 +167,17 @@ impl DmlExecution<'_> {
             let at = selected.table.primary_key.len() + selected.columns.read.len() + place;
             rows.iter_mut().zip(values).for_each(|(row, value)| row[at] = value);
         }
-        let (mut changes, mut after) = (Vec::with_capacity(rows.len()), Vec::new());
-        for row in rows {
+        let (mut changes, mut after) = (Vec::with_capacity(rows.len()), Vec::<Vec<Value>>::new());
+        for mut row in rows {
+            let extra = row.split_off(row.len().saturating_sub(selected.extra_columns().len()));
             let change = selected.columns.change(&selected.table, row)?;
             if selected.returning.is_some() {
-                after.push(selected.columns.changed_row(&selected.table, &change)?);
+                after.push(selected.columns.changed_row(&selected.table, &change)?.into_iter().chain(extra).collect());
             }
             changes.push(if selected.moves { rekey_if_key_changed(&selected.table, change)? } else { change });
         }
         let returned = match &selected.returning {
-            Some(returning) => Some(self.compute_returning(returning, &after).await?),
+            Some(returning) => Some(self.compute_changed(returning, selected, &after).await?),
             None => None,
         };
         Ok(WritePlan { table: Arc::clone(&selected.table), changes, returned, has_looked_up_keys: false })
@@ -222,7 +223,8 @@ impl DmlExecution<'_> {
             read.extend(more);
         }
         let column = |at: &usize| crate::front::dml::literal_rows::column(&qualifier.text, &table.columns[*at].name);
-        let items = table.primary_key.iter().chain(&read).map(column).chain(values);
+        let extra = returning.iter().filter(|_| !parts.others.is_empty()).flat_map(|returning| &returning.extra);
+        let items = table.primary_key.iter().chain(&read).map(column).chain(values).chain(extra.map(|it| it.to_expr()));
         let mut from = vec![target_table_from_item(&table, parts.alias.map(|alias| alias.text.as_str()))?];
         if parts.with.is_some() {
             views::qualify(&mut from[0].relation, &table.name);
@@ -261,7 +263,9 @@ impl TargetRowsQuery {
 
     pub fn target_types(&self) -> TargetTypes {
         let set = self.columns.set.as_deref().unwrap_or_default();
-        target_types(&self.table, self.columns.width(&self.table) - set.len(), set)
+        let mut types = target_types(&self.table, self.columns.width(&self.table) - set.len(), set);
+        types.extend(self.extra_columns().iter().map(|_| None));
+        types
     }
 }
 

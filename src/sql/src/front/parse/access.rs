@@ -383,6 +383,9 @@ fn options(source: &mut StatementParser) -> Result<Options> {
         if take_any(source, &TRUE).is_some() {
             continue;
         }
+        if take_no_expiry(source) {
+            continue;
+        }
         if let Some(word) = take_any(source, &["LOGIN", "NOLOGIN"]) {
             options.can_log_in = Some(word == "LOGIN");
         } else if source.is_word("PASSWORD") || source.is_word("ENCRYPTED") {
@@ -397,12 +400,26 @@ fn options(source: &mut StatementParser) -> Result<Options> {
     }
 }
 
+/// Takes `VALID UNTIL 'infinity'`, which holds for every role.
+fn take_no_expiry(source: &mut StatementParser) -> bool {
+    let until = &source.parser.peek_nth_token_ref(2).token;
+    let is_written = source.is_word("VALID")
+        && source.is_word_at(1, "UNTIL")
+        && matches!(until, Token::SingleQuotedString(text) if text == "infinity");
+    if is_written {
+        (0..3).for_each(|_| source.parser.advance_token());
+    }
+    is_written
+}
+
 /// Parses a password (`'...'`, a parameter or NULL) and an optional USING, which names the only verifier to store.
 fn password(source: &mut StatementParser) -> Result<Option<Password>> {
     if source.take_word("NULL") {
         return Ok(None);
     }
     let mut password = match source.parser.next_token().token {
+        // As in PostgreSQL, an empty password is none.
+        Token::SingleQuotedString(text) if text.is_empty() => return Ok(None),
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Password::new(text),
         Token::DollarQuotedString(text) => Password::new(text.value),
         Token::Placeholder(name) => {

@@ -81,9 +81,9 @@ impl StatementParser<'_> {
         Ok(DeclaredType { ty, spelling: spelling(written), domain: None })
     }
 
-    /// The type of a routine's parameter or result.
+    /// The type of a routine's parameter or result. As in PostgreSQL, it takes bit strings of any length.
     pub fn type_of_parameter(&self, written: &DataType) -> Result<ColumnType> {
         let DeclaredType { ty, domain, .. } = self.declared_type(written)?;
-        self.reject_if(domain.is_some(), "a domain in the signature of a routine").map(|()| ty)
+        self.reject_if(domain.is_some(), "a domain in the signature of a routine").map(|()| ty.without_bit_length())
     }
 }

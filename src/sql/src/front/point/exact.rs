@@ -70,6 +70,7 @@ fn is_compared_exactly(ty: ColumnType, value: &Value) -> bool {
         (T::Decimal { .. }, Value::Double(_)) | (T::Real | T::Double, Value::Decimal(_)) => false,
         (T::Real | T::Double, Value::Integer(i)) => i.unsigned_abs() <= DOUBLE_INTEGER_MAX.unsigned_abs(),
         (T::Real | T::Double, Value::Double(d)) => d.is_finite(),
+        (T::Bit { .. }, Value::Text(_)) => value.clone().coerce(ty).is_ok(),
         (T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double, _)
         | (T::Decimal { .. } | T::Varchar { .. } | T::Text | T::Varbinary | T::Uuid, _)
         | (T::Date | T::Time | T::Timestamp | T::TimestampTz | model::canonical_text_types!(), _) => true,

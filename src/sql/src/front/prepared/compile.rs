@@ -169,6 +169,9 @@ impl Compiler<'_> {
     }
 
     fn returning(&self, returning: &dml::Returning) -> Result<Returning> {
+        if !returning.extra.is_empty() {
+            return Err(unsupported("its RETURNING reads columns that the table does not have"));
+        }
         let positions = returning.positions();
         if let Some(columns) = returning.plain_columns() {
             return Ok(Returning { columns, positions, computed: None });

@@ -6,6 +6,7 @@
 
 mod basic;
 mod sql;
+pub(super) mod user_calls;
 
 pub(super) use sql::to_sql;
 
@@ -18,6 +19,7 @@ use model::program::{STEPS_MAX, Step};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, Table};
 use sqlparser::ast::{self, CastKind, Expr};
 use sqlparser::parser::Parser;
+use user_calls::written_form;
 
 /// The columns and variables that an expression may refer to.
 #[derive(Clone, Copy)]
@@ -124,7 +126,7 @@ pub(super) fn compile_condition(expr: &Expr, scope: Scope<'_>) -> Result<Compile
     let (program, class) = compile(expr, scope)?;
     match class {
         TypeClass::Boolean | TypeClass::Null => Ok(program),
-        _ => Err(Error::new(Code::WrongType, format!("{expr} is not a boolean condition"))),
+        _ => Err(Error::new(Code::WrongType, format!("{} is not a boolean condition", written_form(expr)))),
     }
 }
 
@@ -142,7 +144,7 @@ pub(super) fn compile_for_column(
     scope: Scope<'_>,
 ) -> Result<(CompiledExpression, TypeClass)> {
     let (steps, class) = steps_of(expr, target, scope)?;
-    Ok((CompiledExpression { text: to_sql(expr.clone())?, steps }, class))
+    Ok((CompiledExpression { text: to_sql(written_form(expr).clone())?, steps }, class))
 }
 
 /// Compiles the expression of USING, and its conversion to the column's new type.
@@ -150,7 +152,9 @@ pub(super) fn compile_for_column(
 /// Errors: as `compile_condition`.
 pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -> Result<CompiledExpression> {
     // A cast to the new type only spells out the conversion, which rejects long strings instead of truncating them.
-    let converted = operand_of_cast(expr, ty).and_then(|operand| steps_of(operand, Some(ty), scope).ok());
+    // A bit string has no other way to change its length, so there the cast stays.
+    let operand = operand_of_cast(expr, ty).filter(|_| !ty.scalar().is_bit_string());
+    let converted = operand.and_then(|operand| steps_of(operand, Some(ty), scope).ok());
     let (steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
     Ok(CompiledExpression { text: format!("{expr} as {ty}"), steps })
 }
@@ -164,8 +168,9 @@ pub(super) fn compile_immutable_expression(
     to: Option<ColumnType>,
     scope: Scope<'_>,
 ) -> Result<(Vec<Step>, ColumnType)> {
+    let written = written_form(expr);
     let mutable = |cause: &str| {
-        let message = format!("{expr} is not immutable: it depends on {cause}");
+        let message = format!("{written} is not immutable: it depends on {cause}");
         Error::precise(Code::InvalidStatement, model::sqlstate::INVALID_OBJECT_DEFINITION, message)
     };
     let (mut steps, from) = sql::compile(expr, to, scope).map_err(|error| match scope.check_volatile() {
@@ -173,10 +178,10 @@ pub(super) fn compile_immutable_expression(
         _ => error,
     })?;
     let untyped =
-        || Error::new(Code::Unsupported, format!("{expr} has no type that a column can have")).with_hint("CAST it");
+        || Error::new(Code::Unsupported, format!("{written} has no type that a column can have")).with_hint("CAST it");
     let to = to.or(from).ok_or_else(untyped)?;
     if from != Some(to) {
-        check_conversion(expr, from.map_or(TypeClass::Null, type_class_of), to)
+        check_conversion(written, from.map_or(TypeClass::Null, type_class_of), to)
             .map_err(|error| error.with_hint("CAST it"))?;
     }
     let reads_zone = |step: &Step| matches!(step, Step::Sql(sql) if reads_time_zone(sql.text(), sql.inputs()));

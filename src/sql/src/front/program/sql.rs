@@ -3,6 +3,7 @@
 //! Columns and variables become inputs. So do random values, because a procedure's script may run twice and must
 //! compute the same both times.
 
+use super::user_calls::{column_inputs, inlined_form, written_form};
 use super::{ExprContext, Scope, check_size, variable_of_placeholder};
 use crate::expression;
 use crate::functions::is_callable_by_users;
@@ -28,20 +29,26 @@ pub(super) fn compile(
     target: Option<ColumnType>,
     scope: Scope<'_>,
 ) -> Result<(Vec<Step>, Option<ColumnType>)> {
+    let (written, inlined) = (written_form(expr), inlined_form(expr));
     let explained = |error: Error| match error.code {
         Code::Unsupported => {
-            let message = format!("\"{expr}\" is not supported {}: {}", scope.place(), error.message);
+            let message = format!("\"{written}\" is not supported {}: {}", scope.place(), error.message);
             Error { message, ..error }
         }
         _ => error,
     };
-    let (mut bound, mut binder) =
-        (expr.clone(), Binder { scope, inputs: Vec::new(), node_count: 0, target, named_types: Vec::new() });
-    // The calls of a procedure have been lowered with the help of the schema.
-    if scope.context != ExprContext::Procedure {
+    // The steps must read the columns in the order of the text, which a function's body need not follow.
+    let inputs = if inlined.is_some() { column_inputs(written, scope)? } else { Vec::new() };
+    let (written_count, is_expanded) = (inputs.len(), inlined.is_some() || scope.context == ExprContext::Procedure);
+    let mut bound = inlined.unwrap_or(expr).clone();
+    let mut binder = Binder { scope, is_expanded, inputs, node_count: 0, target, named_types: Vec::new() };
+    if !is_expanded {
         walk::change(&mut bound, &mut ExtensionLowering).map_err(explained)?;
     }
     walk::change(&mut bound, &mut binder).map_err(explained)?;
+    if inlined.is_some() && binder.inputs[written_count..].iter().any(|(step, _)| matches!(step, Step::Column(_))) {
+        return Err(explained(unsupported("a function reads a name that is not one of its parameters")));
+    }
     let (mut steps, mut types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
     if let (Expr::Identifier(_), [ty]) = (&bound, &types[..]) {
         return Ok((steps, Some(*ty)));
@@ -86,6 +93,8 @@ impl RewritingVisitor for ExtensionLowering {
 /// Replaces the inputs of an expression with their names, and rejects what a query needs a catalog for.
 struct Binder<'a> {
     scope: Scope<'a>,
+    /// Whether the calls of users' functions and of extensions have been expanded with the help of the schema.
+    is_expanded: bool,
     /// The step that pushes each input, and its type, in the order of their first occurrence.
     inputs: Vec<(Step, ColumnType)>,
     node_count: usize,
@@ -117,7 +126,7 @@ impl Binder<'_> {
                 return Err(unsupported("the version may differ between instances"));
             }
             // Inlining a user's function generates these calls.
-            AS_NUMERIC | TRIM_PADDING if self.scope.context == ExprContext::Procedure => return Ok(None),
+            AS_NUMERIC | TRIM_PADDING if self.is_expanded => return Ok(None),
             name if is_callable_by_users(name) || extension_calls::INTERNAL_FUNCTIONS.contains(&name) => {
                 return Ok(None);
             }
@@ -130,10 +139,14 @@ impl Binder<'_> {
         self.scope.column(&fold_case(name).text).map(|(position, ty)| (Step::Column(position), ty))
     }
 
-    /// Returns the type of format 11 that this node of an expression needs.
+    /// Returns the type of format 11 or later that this node of an expression needs.
     fn named_type(&self, expr: &Expr) -> Option<ColumnType> {
         if needs_jsonb(expr) {
             return Some(ColumnType::Jsonb);
+        }
+        if let Expr::Function(function) = expr {
+            let (name, _) = function_name_in_public_schema(&function.name)?;
+            return ["bit_count", "get_bit", "set_bit"].contains(&name.as_str()).then_some(model::bits::VARBIT);
         }
         let Expr::Cast { data_type, .. } = expr else { return None };
         let known =

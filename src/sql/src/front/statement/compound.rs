@@ -3,6 +3,7 @@
 //! Each part is an ordinary query, INSERT, UPDATE or DELETE without the outer WITH. `Definitions` gives it the WITH
 //! queries that it reads, so that it can be authorized, described, explained and planned as a statement by itself.
 
+use crate::front::statement::returning::with_extra_sources;
 use crate::front::statement::traversal::walk_whole_statement;
 use crate::front::statement::{Delete, Statement, Update};
 use crate::syntax::parts::{attach_with, select, table};
@@ -218,7 +219,8 @@ impl<'c> Definitions<'c> {
             (None, _) => {
                 let (changed, known_as, returning) = part.target()?;
                 let from = table(&[PUBLIC_SCHEMA, changed.text.as_str()], &known_as.text);
-                Box::new(select(returning?.to_vec(), vec![from], Some(literal::expression(&Value::Boolean(false)))))
+                let query = select(returning?.to_vec(), vec![from], Some(literal::expression(&Value::Boolean(false))));
+                Box::new(with_extra_sources(query, &part.statement, None, &known_as.text))
             }
         };
         let (alias, closing_paren_token) = (part.alias.clone()?, AttachedToken::empty());

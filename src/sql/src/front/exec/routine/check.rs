@@ -100,6 +100,7 @@ pub(super) fn sample_value(ty: ColumnType) -> Value {
         ColumnType::Varbinary => Value::Bytes(vec![1]),
         ColumnType::Interval => Value::Text("1 day".into()),
         ColumnType::Inet => Value::Text("::1".into()),
+        ColumnType::Bit { length, .. } => Value::Text("0".repeat(length.unwrap_or(1) as usize)),
         ColumnType::Enum(ty) => ty.labels.first().cloned().map_or(Value::Null, Value::Text),
         ColumnType::Array(_) => Value::Array(Vec::new()),
         ColumnType::Uuid => Value::Uuid([1; 16]),

@@ -44,6 +44,10 @@ pub(in crate::front) fn alter_table(source: &mut StatementParser) -> Result<Sche
 
 /// Parses one action of ALTER TABLE.
 fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Vec<TableAlterationDraft>> {
+    if source.is_word_at(1, "PARTITION") && (source.is_word("ATTACH") || source.is_word("DETACH")) {
+        let error = source.unsupported("partitioning", source.position());
+        return Err(error.with_hint("use one table: its rows are sharded already"));
+    }
     if source.parser.parse_keywords(&[Keyword::ALTER, Keyword::CONSTRAINT]) {
         let name = source.name()?;
         let Some(characteristics) = source.parse_with(Parser::parse_constraint_characteristics)? else {

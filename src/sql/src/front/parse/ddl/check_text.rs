@@ -3,6 +3,7 @@
 //! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
 //! It is shown to users and recompiled when a column changes its type, so it must follow renames.
 
+use crate::front::program::user_calls::{postponed, written_form};
 use crate::front::program::{self, AllowedSteps, ExprContext, Scope, compile_condition};
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
@@ -22,7 +23,18 @@ pub(in crate::front) fn compile(
 ) -> Result<CompiledExpression> {
     let program =
         compile_condition(expr, Scope { table, columns, variables: &[], context: ExprContext::Condition, form })?;
-    Ok(CompiledExpression { text: to_sql(expr.clone())?, ..program })
+    Ok(CompiledExpression { text: to_sql(written_form(expr).clone())?, ..program })
+}
+
+/// Like `compile`, for the parser, which must postpone a condition that calls users' functions.
+pub(super) fn compile_or_postpone(
+    expr: &Expr,
+    table: &str,
+    columns: &[(String, usize, ColumnType)],
+) -> Result<CompiledExpression> {
+    let form = AllowedSteps::Sql;
+    let scope = Scope { table, columns, variables: &[], context: ExprContext::Condition, form };
+    postponed(expr, scope)?.map_or_else(|| compile(expr, table, columns, form), Ok)
 }
 
 /// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if

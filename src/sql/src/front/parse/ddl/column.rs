@@ -3,6 +3,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
+use crate::front::program::user_calls::{inlined_form, postponed, written_form};
 use crate::front::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable, to_sql};
 use crate::front::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
 use crate::syntax::collation::check_collation;
@@ -78,8 +79,7 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
             }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                let default =
-                    compile_default(expr, ty, AllowedSteps::Sql).and_then(|default| default.rounded(draft.spelling));
+                let default = compile_or_postpone_default(expr, ty).and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
@@ -152,6 +152,20 @@ pub(in crate::front) fn hidden_key() -> ColumnDraft {
     }
 }
 
+fn default_scope(form: AllowedSteps) -> Scope<'static> {
+    Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form }
+}
+
+/// Like `compile_default`, for the parser, which must postpone a default that calls users' functions.
+fn compile_or_postpone_default(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
+    if nextval_of(expr).is_none()
+        && let Some(program) = postponed(expr, default_scope(AllowedSteps::Sql))?
+    {
+        return Ok(DefaultDraft::Generated(Generated::Computed(program)));
+    }
+    compile_default(expr, ty, AllowedSteps::Sql)
+}
+
 /// Compiles the DEFAULT expression of a column of this type.
 ///
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
@@ -165,16 +179,13 @@ pub(in crate::front) fn compile_default(expr: &Expr, ty: ColumnType, form: Allow
         }
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
-    let (program, class) = compile_for_column(
-        expr,
-        Some(ty),
-        Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form },
-    )?;
-    if program.is_constant() {
+    let (program, class) = compile_for_column(expr, Some(ty), default_scope(form))?;
+    // A call of a user's function keeps its text, which records the dependency.
+    if program.is_constant() && inlined_form(expr).is_none() {
         return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
     }
     if class != TypeClass::Null && !is_assignable(class, ty) {
-        return Err(Error::new(Code::WrongType, format!("DEFAULT {expr} does not fit the type {ty}")));
+        return Err(Error::new(Code::WrongType, format!("DEFAULT {} does not fit the type {ty}", written_form(expr))));
     }
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
 }

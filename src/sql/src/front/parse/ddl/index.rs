@@ -2,6 +2,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::{finish_statement, options};
+use crate::front::program::user_calls::qualify_user_calls;
 use crate::front::statement::{IndexDraft, SchemaAction, SchemaStatement};
 use crate::syntax::collation::check_collation;
 use crate::syntax::{Name, fold_case};
@@ -49,11 +50,15 @@ pub(super) fn create_index(source: &mut StatementParser, unique: bool) -> Result
 
 /// Parses what follows ON CONFLICT: `(key, ...) [WHERE predicate]`.
 pub(in crate::front) fn parse_conflict_target(source: &mut StatementParser) -> Result<IndexDraft> {
-    let keys = key_list(source)?;
+    let mut keys = key_list(source)?;
     source.reject_if(keys.iter().any(|(_, it)| it.is_descending || it.nulls_first), "an order in ON CONFLICT")?;
     source.reject_if(keys.iter().any(|(_, it)| it.operator_class.is_some()), "an operator class in ON CONFLICT")?;
-    let predicate = predicate(source)?;
+    let mut predicate = predicate(source)?;
     source.expect_word("DO")?;
+    // The stored text of an index has such calls qualified.
+    for expr in keys.iter_mut().map(|(key, _)| key).chain(&mut predicate) {
+        qualify_user_calls(expr);
+    }
     Ok(IndexDraft { method: IndexMethod::Btree, keys, included: Vec::new(), predicate })
 }
 

@@ -31,7 +31,6 @@ use crate::front::parse::ddl::routine::{ROUTINE_KEYWORDS, alter_routine, create_
 use crate::front::parse::ddl::sequence::{alter_sequence, create_sequence};
 use crate::front::parse::ddl::table_as::{create_table_as, is_table_as};
 use crate::front::parse::ddl::view::create_view;
-use crate::front::program::AllowedSteps;
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
     TableClauses, UNLOGGED,
@@ -432,7 +431,7 @@ impl CreateTableBuilder<'_, '_> {
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
-            let program = check_text::compile(expr, &self.name.text, &columns, AllowedSteps::Sql)?;
+            let program = check_text::compile_or_postpone(expr, &self.name.text, &columns)?;
             let name = match name {
                 Some(name) => name.text,
                 None => {

@@ -69,11 +69,12 @@ fn is_string(token: &TokenWithSpan) -> bool {
 }
 
 /// Spells a type of `pg_catalog` as the parser knows it without a schema. `pg_catalog.char` is the one-byte type
-/// `"char"`, and other quoted names, such as `pg_catalog."varchar"`, are the keywords.
+/// `"char"`, and `"bit"` has no default length. Other quoted names, such as `pg_catalog."varchar"`, are the keywords.
 fn spell_type(token: &mut Token) {
     let Token::Word(word) = token else { return };
     let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() };
     if name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_') {
-        *token = Token::make_word(&name, (name == "char").then_some('"'));
+        let needs_quotes = name == "char" || name == "bit" && word.quote_style.is_some();
+        *token = Token::make_word(&name, needs_quotes.then_some('"'));
     }
 }

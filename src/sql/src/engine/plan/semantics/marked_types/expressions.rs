@@ -7,7 +7,7 @@
 //! | CASE, `coalesce`                                 | the same, converted to the type                          |
 //! | `greatest`, `least`                              | the same of values that begin with their sort keys       |
 
-use super::{arrays, jsonb, mark_of};
+use super::{arrays, bits, jsonb, mark_of};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::dimensions_and_element_type;
 use crate::engine::functions::convert::convert_to;
@@ -27,6 +27,8 @@ use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, SortExpr, Subquery, lit,
 };
+use generics::Tree;
+use model::bits::VARBIT;
 use model::{Code, ColumnType, Error, Value, sqlstate, text};
 use std::mem::take;
 use std::sync::Arc;
@@ -44,6 +46,14 @@ pub(super) fn rewrite(mut expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
         }
         Expr::BinaryExpr(BinaryExpr { left, op: StringConcat, right }) if jsonb::are_jsonb(left, right, schema) => {
             return Ok(Operation::Concatenate.call(vec![take(&mut **left), take(&mut **right)]));
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: StringConcat, right })
+            if bits::are_bit_strings(left, right, schema) =>
+        {
+            for side in [left, right] {
+                **side = convert_to_marked_type(take(&mut **side), VARBIT, schema)?;
+            }
+            return Ok(convert_to(expr, VARBIT));
         }
         Expr::BinaryExpr(BinaryExpr { left, op: StringConcat, right }) => {
             for side in [left, right].into_iter().filter(|side| mark_of(side, schema) == Some(ColumnType::Inet)) {
@@ -65,7 +75,7 @@ pub(super) fn rewrite(mut expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
             }
         }
         Expr::ScalarFunction(call) => {
-            for rule in [jsonb::rewrite_call, arrays::rewrite_call, rewrite_call] {
+            for rule in [jsonb::rewrite_call, arrays::rewrite_call, bits::rewrite_call, rewrite_call] {
                 if let Some(other) = rule(call, schema)? {
                     return Ok(other);
                 }
@@ -184,10 +194,16 @@ fn cannot_cast(from: ColumnType) -> DataFusionError {
 }
 
 fn cast_from(from: ColumnType, cast: &Cast) -> DfResult<Expr> {
+    if from == VARBIT
+        && let Some(integer) = bits::cast_to_integer(cast)
+    {
+        return Ok(integer);
+    }
     let is_string = |to: &ColumnType| text::is_text(*to) || from.element().and(to.element()).is_some_and(text::is_text);
     let (to, value) =
         (stored_type(&cast.field).filter(is_string).ok_or_else(|| cannot_cast(from))?, cast.expr.as_ref().clone());
-    Ok(convert_to(if from == ColumnType::Inet { inet::cast_to_text().call(vec![value]) } else { value }, to))
+    let has_addresses = from == ColumnType::Inet || from == ColumnType::Inet.array() && to.element().is_some();
+    Ok(convert_to(if has_addresses { inet::cast_to_text().call(vec![value]) } else { value }, to))
 }
 
 /// Returns the replacement of a call; None if it stays.
@@ -197,7 +213,9 @@ fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option
     Ok(match (func.name(), &args[..]) {
         (CAST_TO_MARKED, [value, name]) => {
             match (mark_of(value, schema), name.as_literal().and_then(|it| parse_type(it.try_as_str()??))) {
-                (Some(from), to) if Some(from) != to => return Err(cannot_cast(from)),
+                (Some(from), to) if Some(from) != to.map(ColumnType::with_bits_as_varbit) => {
+                    return Err(cannot_cast(from));
+                }
                 (_, to) => to.map(|to| convert_to(value.clone(), to)),
             }
         }
@@ -213,6 +231,10 @@ fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option
             // multiply.
             if ty.is_canonical_text() {
                 return Ok(Some(convert_to(func.call(vec![left, right]), ty)));
+            }
+            // Builds before format 13 lack this function, so only nested calls get it.
+            if ty == ColumnType::Jsonb && value.exists(&mut |part| Ok(matches!(part, Expr::Case(_))))? {
+                return Ok(Some(Operation::NullIf.call(values.to_vec())));
             }
             let branch = (Box::new(left.eq(right)), Box::new(lit(ScalarValue::try_new_null(&arrow_type(ty))?)));
             Some(convert_to(Expr::Case(Case::new(None, vec![branch], Some(Box::new(value.clone())))), ty))

@@ -20,7 +20,7 @@ pub(super) fn no_such_operator(message: String) -> DataFusionError {
 }
 
 /// Whether a value takes its type from its context.
-fn is_untyped(value: &Expr) -> bool {
+pub(super) fn is_untyped(value: &Expr) -> bool {
     matches!(value, Expr::Literal(..) | Expr::Placeholder(_))
 }
 

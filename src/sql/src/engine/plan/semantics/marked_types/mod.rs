@@ -1,11 +1,12 @@
-//! Gives `jsonb`, `inet` and enums their meaning in a plan, where their values are strings with a type mark.
+//! Gives `jsonb`, `inet`, enums and bit strings their meaning in a plan, where they are strings with a type mark.
 //!
 //! The planner drops the mark in CASE, `coalesce` and `unnest`, and keeps it in a CAST to text. So this pass goes from
 //! the leaves up, corrects the marks, and replaces whatever would treat a marked value as text: `expressions` does so
 //! within a node, and `nodes` for the operators that compare rows. Intervals are grouped and joined by length here too.
-//! The pass runs before the other type rules, and only for a plan with a marked type or a stored interval.
+//! The pass runs before the other type rules, and only for a plan with a marked type, or stored or grouped intervals.
 
 mod arrays;
+mod bits;
 mod expressions;
 mod jsonb;
 mod nodes;
@@ -45,6 +46,12 @@ fn is_needed(plan: &LogicalPlan) -> DfResult<bool> {
         let is_interval = |field: &Field| stored_type(field).is_some_and(|ty| ty.scalar() == ColumnType::Interval);
         is_found = is_found
             || node.schema().fields().iter().any(|it| mark_of_field(it).is_some() || is_stored && is_interval(it));
+        let key_count = match node {
+            LogicalPlan::Distinct(_) => node.schema().fields().len(),
+            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.len(),
+            _ => 0,
+        };
+        is_found = is_found || node.schema().fields().iter().take(key_count).any(|it| is_interval(it));
         node.apply_exprs(&mut |expr| {
             is_found = is_found || expr.exists(&mut |part| Ok(is_source(part)))?;
             Ok(TreeNodeRecursion::Continue)

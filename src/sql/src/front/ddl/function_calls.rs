@@ -1,0 +1,159 @@
+//! Inlines users' SQL functions in constraints, defaults, generated columns and indexes, and keeps those functions from
+//! changing while a table uses them.
+//!
+//! The dependencies are read from the SQL text, which the catalog cannot do. A definition that wins a race with DROP
+//! FUNCTION does no harm: it is evaluated without the catalog.
+
+use crate::cluster::Schema;
+use crate::front::ddl::extensions::programs_of_table;
+use crate::front::ddl::time_zones::check_no_named_zones;
+use crate::front::expand::function::{self, ExpansionBudget};
+use crate::front::parse::ddl::check_text;
+use crate::front::parse::ddl::column::compile_default;
+use crate::front::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
+use crate::front::program::{AllowedSteps, columns_of};
+use crate::front::statement::DefaultDraft;
+use crate::syntax::call::FunctionCall;
+use crate::syntax::parts;
+use generics::walk::{self, RewritingVisitor};
+use model::routine::Volatility;
+use model::{
+    Code, Column, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights, Routine,
+    SchemaChange, Table, sqlstate,
+};
+use sqlparser::ast::{Expr, SelectItem};
+use std::sync::Arc;
+
+/// Returns an expression in the form that the compiler takes. It is unchanged unless it calls users' functions.
+///
+/// Errors: `Unsupported` for a function that is not one SQL expression; `AccessDenied`; those of the calls.
+pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
+    let mut written = expr.clone();
+    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
+    if called.is_empty() {
+        return Ok(expr.clone());
+    }
+    let unsupported = |reason: &str, hint: &str| {
+        let message = format!("\"{expr}\" is not supported in a table's definition: {reason}");
+        Error::new(Code::Unsupported, message).with_hint(hint)
+    };
+    if !schema.supports_format_13() {
+        return Err(unsupported("a call of a user's function needs cluster format 13", "upgrade all instances first"));
+    }
+    let not_inlined = || {
+        let hint = "define it in LANGUAGE sql as one SELECT without FROM or subqueries";
+        unsupported("it calls a function that cannot be inlined", hint)
+    };
+    for routine in &called {
+        let on = PrivilegeTarget::Routine(routine.name.clone());
+        schema.authorize(&[RequiredRights { on, rights: Rights::EXECUTE }])?;
+        if routine.is_interpreted {
+            return Err(not_inlined());
+        }
+    }
+    let mut inlined = written.clone();
+    function::expand(&mut inlined, schema, &mut ExpansionBudget::default())?;
+    function::inline(&mut inlined)
+        .map_err(|error| if error.code == Code::Unsupported { not_inlined() } else { error })?;
+    Ok(with_inlined_form(written, inlined))
+}
+
+/// Like `inline`, for an expression whose value is stored with each row.
+///
+/// Errors: also `InvalidStatement` for a function that is not declared IMMUTABLE.
+pub(super) fn inline_immutable(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
+    let mut written = expr.clone();
+    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
+    // Older functions have no declaration. The compiler checks the inlined expression in any case.
+    match called.iter().find(|routine| routine.volatility.is_some_and(|declared| declared != Volatility::Immutable)) {
+        Some(routine) => {
+            let message = format!("{expr} is not immutable: function \"{}\" is not marked so", routine.sql_name());
+            Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_OBJECT_DEFINITION, message)
+                .with_hint("declare it IMMUTABLE"))
+        }
+        None => inline(expr, schema),
+    }
+}
+
+/// The functions that an expression with qualified calls names itself.
+fn called_routines(expr: &Expr, schema: &dyn Schema) -> Result<Vec<Arc<Routine>>> {
+    let query = parts::select(vec![SelectItem::UnnamedExpr(expr.clone())], Vec::new(), None);
+    Ok(function::called_functions(&query, schema)?.iter().filter_map(|called| schema.routine(&called.name)).collect())
+}
+
+/// Compiles the constraints and defaults of a new table that the parser has postponed.
+pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Table> {
+    let (mut compiled, columns) = (table.clone(), columns_of(table));
+    for check in &mut compiled.checks {
+        if let Some(condition) = parse_if_calling(&check.program) {
+            let condition = inline(&condition, schema)?;
+            check_no_named_zones(table, &condition)?;
+            check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql)?;
+        }
+    }
+    compiled.columns.iter_mut().try_for_each(|column| compile_postponed_default(column, schema))?;
+    Ok(compiled)
+}
+
+/// Like `compile_postponed`, for the default of one column.
+pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
+    let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
+    let Some(value) = parse_if_calling(program) else { return Ok(()) };
+    let compiled = inline(&value, schema).and_then(|value| compile_default(&value, column.ty, AllowedSteps::Sql));
+    match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
+        DefaultDraft::Generated(generated) => column.generated = Some(generated),
+        DefaultDraft::Constant(_) => return Err(Error::internal("a default that calls a function has lost its text")),
+    }
+    Ok(())
+}
+
+/// Checks that a change leaves the functions that tables have inlined as they are.
+///
+/// Errors: `InUse`.
+pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
+    for part in change.parts() {
+        let (name, what) = match part {
+            SchemaChange::DropRoutine { name } => (name, "dropped"),
+            SchemaChange::RenameRoutine { name, .. } => (name, "renamed"),
+            SchemaChange::CreateRoutine { routine, replace: true }
+                if schema.routine(&routine.name).is_some_and(|known| !computes_same(routine, &known)) =>
+            {
+                (&routine.name, "changed")
+            }
+            _ => continue,
+        };
+        let mut tables = schema.table_names().into_iter().filter_map(|table| schema.table(&table));
+        let calls_it = |program: &CompiledExpression| inlined_functions(program, schema).contains(name);
+        if let Some(table) = tables.find(|table| programs_of_table(table).into_iter().any(calls_it)) {
+            let message = format!("function \"{name}\" cannot be {what}: table \"{}\" calls it", table.name);
+            return Err(Error::new(Code::InUse, message)
+                .with_hint("drop the index, the constraint, the default or the generated column first"));
+        }
+    }
+    Ok(())
+}
+
+fn computes_same(new: &Routine, old: &Routine) -> bool {
+    new.body == old.body
+        && new.parameters == old.parameters
+        && new.returns == old.returns
+        && new.is_strict == old.is_strict
+        && new.is_interpreted == old.is_interpreted
+}
+
+/// The catalog's names of the functions that a program calls, also through other functions.
+fn inlined_functions(program: &CompiledExpression, schema: &dyn Schema) -> Vec<String> {
+    struct Finder(Vec<String>);
+    impl RewritingVisitor for Finder {
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            self.0.extend(FunctionCall::take_from(expr).map(|call| call.name));
+            Ok(())
+        }
+    }
+    let Some(mut expr) = parse_if_calling(program) else { return Vec::new() };
+    // A function may be gone with its owner. The calls before that one are still found.
+    function::expand(&mut expr, schema, &mut ExpansionBudget::default()).unwrap_or_default();
+    let mut finder = Finder(Vec::new());
+    walk::change(&mut expr, &mut finder).unwrap_or_default();
+    finder.0
+}

@@ -35,7 +35,7 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
 
 /// Whether no statement can tell two stored values of one column apart. Their bytes may differ: a column reads the
 /// decimals 1.0 and 1.00 at its own scale. Equality is not enough: `1 mon` equals `30 days`, and JSONB 1.0 equals 1.00.
-pub(crate) fn is_same_value(ty: ColumnType, a: &[u8], b: &[u8]) -> bool {
+pub fn is_same_value(ty: ColumnType, a: &[u8], b: &[u8]) -> bool {
     // Both sides are normalized, so that a value is never found changed only because a statement has printed it again.
     let normal = |stored: &[u8]| Value::read_stored(&mut Reader::new(stored), ty).and_then(|it| it.coerce(ty)).ok();
     let has_equal_forms = matches!(ty, ColumnType::Interval | ColumnType::Jsonb);

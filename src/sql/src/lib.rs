@@ -31,9 +31,11 @@
 //! | `row_identity` | finds a row again after a statement has waited for it |
 //! | `expand` | replaces the names of views, functions, variables and sequences |
 //! | `submission` | recognises the INSERT of a task |
+//! | `triggered` | finds the triggers that a statement can fire |
 //! | `parse` | from text to a statement or a routine's body |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
+//! | `trigger_call` | the inputs of a call of a trigger |
 //! | `result_shape` | the columns that a function returns |
 //! | `names`, `params` | look up tables and columns; substitute parameters |
 //! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |

@@ -322,6 +322,11 @@ impl State {
         }
     }
 
+    /// The name of the role that owns a table.
+    pub fn owner_of_table(&self, table: TableId) -> &str {
+        self.access.name_of(self.access.owner(&Object::Table(table)))
+    }
+
     /// The name of the role that owns a routine.
     pub fn owner_of_routine(&self, name: &str) -> &str {
         let owner = self.schema.routines.get(name).map(|routine| self.access.owner(&Object::Routine(routine.id)));

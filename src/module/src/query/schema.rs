@@ -102,6 +102,10 @@ impl Schema for CatalogSchema {
         self.state.schema.operable_table(name)
     }
 
+    fn table_by_id(&self, id: TableId) -> Option<Arc<Table>> {
+        self.table(&self.state.schema.table_by_id(id)?.name)
+    }
+
     fn last_truncation(&self, table: TableId) -> Option<u64> {
         self.state.schema.truncated.get(&table).copied()
     }

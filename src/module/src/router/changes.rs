@@ -14,7 +14,7 @@ use crud::retry::{self, AttemptFailure, RequestKind, RetryDecision};
 use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, Table};
-use sql::cluster::{RowChange, TableChanges};
+use sql::cluster::{RowChange, TableChanges, check_fires_no_trigger};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -64,6 +64,7 @@ impl Router {
     ) -> Result<u64> {
         statement.check_writable()?;
         let route = self.route_of(table)?;
+        check_fires_no_trigger(table, &changes)?;
         let is_whole = |change: &RowChange| {
             matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
         };
@@ -125,6 +126,7 @@ impl Router {
         let command = statement.transaction.next_command();
         let stage = |(table, changes): TableChanges| -> Result<u64> {
             let route = self.route_of(&table)?;
+            check_fires_no_trigger(&table, &changes)?;
             statement.stage(&route.layout.table, encode_changes(&route, changes)?, deadline)
         };
         let counts: Result<Vec<u64>> = writes.into_iter().map(stage).collect();

@@ -10,6 +10,7 @@ mod routines;
 mod schema;
 mod sequence_calls;
 mod server_calls;
+mod write_groups;
 mod writer;
 
 pub use self::catalog::{CatalogWriter, PlacementStatement};
@@ -24,6 +25,9 @@ pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumn
 pub use sequence_calls::{SequenceCall, require_sequence};
 pub use server_calls::{AdvisoryLock, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};
+pub use write_groups::{
+    GroupWriter, ReferentialWrite, RowVersions, WriteGroup, check_fires_no_trigger, matching_triggers,
+};
 pub use writer::{DataWriter, LockRequest, Operation, RowLock, TableChanges, sequence_exhausted};
 
 /// The cluster, accessed as one user: everything that a statement may need.

@@ -54,6 +54,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn definitions_version(&self) -> u64;
     /// A table that is ready for reads and writes, by its exact name.
     fn table(&self, name: &str) -> Option<Arc<Table>>;
+    /// Like `table`, by its id.
+    fn table_by_id(&self, id: TableId) -> Option<Arc<Table>> {
+        self.table_names().iter().filter_map(|name| self.table(name)).find(|table| table.id == id)
+    }
     /// The id of the schema change that has last truncated a table.
     fn last_truncation(&self, _table: TableId) -> Option<u64> {
         None

@@ -1,5 +1,6 @@
 //! Writing rows and tasks, and generating the values that new rows need.
 
+use super::GroupWriter;
 use async_trait::async_trait;
 use crud::change::RowChange;
 use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, TransactionModes, Value, sqlstate};
@@ -8,13 +9,13 @@ use std::time::Instant;
 
 /// Writes rows as one user.
 #[async_trait]
-pub trait DataWriter: Send + Sync {
+pub trait DataWriter: GroupWriter {
     /// Applies changes to one table in their order, on any replicasets, all or nothing. Returns the number of changed
     /// rows. Unless `begin_transaction` or `lock_rows` was called, it may commit at once, and must be the call's only
     /// write.
     ///
     /// Errors: `Conflict` when rows lack their expected values; they all stay locked. Those of constraints, which are
-    /// checked at the end.
+    /// checked at the end. `SchemaChanged` if the changes would fire a trigger: see `GroupWriter`.
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
 
     /// Like several calls of `write` that take effect all or not at all, with the constraints checked after the last.

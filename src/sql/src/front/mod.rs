@@ -29,6 +29,8 @@ pub mod row_identity;
 pub mod statement;
 pub mod statistics;
 mod submission;
+mod trigger_call;
+mod triggered;
 
 pub use cache::StatementCache;
 pub use exec::{Executor, Limits, RetryCause, StatementContext, may_be_stale_catalog};

@@ -5,9 +5,9 @@ use super::light::MemoryHost;
 use super::schema::MemorySchema;
 use super::store::Store;
 use crate::cluster::{
-    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation, OwnedRange,
-    PlacementStatement, ReadView, RoutineRunner, RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput,
-    SequenceCall, TableChanges, TupleBatch, require_sequence,
+    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LockRequest, Operation,
+    OwnedRange, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
+    Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup, require_sequence,
 };
 use crate::front::routine::{Procedure, ScriptStorage};
 use crate::result::StatementResult;
@@ -301,7 +301,7 @@ fn take(
     expected: &[(usize, Value)],
 ) -> Result<Option<Vec<Value>>> {
     let Some(row) = store.get(table, bucket, key) else { return Ok(None) };
-    if expected.iter().any(|(at, value)| super::store::compare(&row[*at], value).is_ne()) {
+    if expected.iter().any(|(at, value)| row[*at] != *value && super::store::compare(&row[*at], value).is_ne()) {
         return Err(Error::new(Code::Conflict, "a row changed while the statement ran"));
     }
     Ok(store.remove(table, bucket, key))
@@ -467,6 +467,32 @@ pub(super) fn distinct_bytes() -> [u8; 16] {
     static LAST: AtomicUsize = AtomicUsize::new(0);
     let number = LAST.fetch_add(1, Ordering::Relaxed) as u128;
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes()
+}
+
+/// This cluster has neither foreign keys nor other transactions, so a group is only its writes.
+#[async_trait]
+impl GroupWriter for MemoryNode {
+    async fn begin_group(&self, _: Instant) -> Result<WriteGroup> {
+        Ok(WriteGroup(0))
+    }
+
+    async fn write_in_group(
+        &self,
+        _: WriteGroup,
+        table: &Arc<Table>,
+        changes: Vec<RowChange>,
+        _: Instant,
+    ) -> Result<u64> {
+        self.shared.write(table, changes)
+    }
+
+    async fn reserve_keys(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<()> {
+        Ok(())
+    }
+
+    async fn check_group(&self, _: WriteGroup, _: Instant) -> Result<Option<ReferentialWrite>> {
+        Ok(None)
+    }
 }
 
 #[async_trait]

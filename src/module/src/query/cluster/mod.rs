@@ -8,6 +8,7 @@ mod routines;
 mod sequences;
 mod server_calls;
 mod snapshots;
+mod write_groups;
 mod writer;
 
 use crate::access;

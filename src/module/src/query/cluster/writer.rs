@@ -135,7 +135,7 @@ impl DataWriter for ClusterAdapter {
 }
 
 /// Returns a deadline slightly before the statement's, so that a write's error says what it was waiting for.
-fn shortly_before(deadline: Instant) -> Deadline {
+pub(super) fn shortly_before(deadline: Instant) -> Deadline {
     let margin = (deadline.saturating_duration_since(Instant::now()) / 10).min(Duration::from_millis(100));
     Deadline::at(deadline - margin)
 }

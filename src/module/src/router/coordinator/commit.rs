@@ -25,7 +25,8 @@ impl StatementScope {
     }
 
     fn check_and_commit(&self, deadline: Deadline) -> Result<()> {
-        let checked = self.check_deferred_constraints(None, deadline).and_then(|()| self.lock_global_tables(deadline));
+        let checked = self.check_groups_ended().and_then(|()| self.check_deferred_constraints(None, deadline));
+        let checked = checked.and_then(|()| self.lock_global_tables(deadline));
         let transaction = &self.transaction;
         let cause = transaction.lost.borrow().clone().or_else(|| transaction.failure.borrow().clone());
         cause.map_or(checked, Err)?;

@@ -32,7 +32,7 @@ pub(in crate::front) fn version_checked_batch(changes: Vec<SchemaChange>, schema
 }
 
 pub(in crate::front) fn table_by_id(schema: &dyn Schema, id: TableId) -> Option<Arc<Table>> {
-    schema.table_names().iter().filter_map(|name| schema.table(name)).find(|table| table.id == id)
+    schema.table_by_id(id)
 }
 
 /// Replaces a request for a validation by its result, for a table that is known to be empty.
@@ -204,8 +204,8 @@ pub(super) fn add_global_unique(table: &Table, index: Index) -> Vec<SchemaChange
     ]
 }
 
-/// TRUNCATE ... CASCADE: truncates the table and all that reference it, directly or not.
-pub(super) fn truncate_with_children(table: Arc<Table>, schema: &dyn Schema) -> SchemaChange {
+/// Returns a table and all that reference it, directly or not.
+pub(in crate::front) fn table_with_children(table: Arc<Table>, schema: &dyn Schema) -> Vec<Arc<Table>> {
     let (mut tables, mut visited) = (vec![table], 0);
     while let Some(parent) = tables.get(visited).cloned() {
         for child in &parent.constraints.referenced_by {
@@ -215,6 +215,12 @@ pub(super) fn truncate_with_children(table: Arc<Table>, schema: &dyn Schema) -> 
         }
         visited += 1;
     }
+    tables
+}
+
+/// TRUNCATE ... CASCADE: truncates the table and all that reference it.
+pub(super) fn truncate_with_children(table: Arc<Table>, schema: &dyn Schema) -> SchemaChange {
+    let tables = table_with_children(table, schema);
     let truncate = |table: &Arc<Table>| SchemaChange::Truncate { table: table.name.clone() };
     match &tables[..] {
         [table] => truncate(table),

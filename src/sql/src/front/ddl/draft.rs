@@ -7,6 +7,7 @@ use crate::cluster::{
     PlacementStatement, QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
     Schema, ScriptInput, TableChanges, TupleBatch,
 };
+use crate::cluster::{GroupWriter, ReferentialWrite, WriteGroup};
 use crate::front::ddl::constraints;
 use crate::result::StatementResult;
 use async_trait::async_trait;
@@ -178,6 +179,25 @@ impl DataWriter for DdlRecorder {
 
     fn random(&self) -> Result<[u8; 16]> {
         self.cluster.random()
+    }
+}
+
+#[async_trait]
+impl GroupWriter for DdlRecorder {
+    async fn begin_group(&self, _: Instant) -> Result<WriteGroup> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn write_in_group(&self, _: WriteGroup, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn reserve_keys(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<()> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn check_group(&self, _: WriteGroup, _: Instant) -> Result<Option<ReferentialWrite>> {
+        Err(unsupported("write rows"))
     }
 }
 

@@ -32,7 +32,7 @@ pub(in crate::front) struct Arbiter {
 }
 
 impl Arbiter {
-    fn primary(table: &Table) -> Self {
+    pub fn primary(table: &Table) -> Self {
         Self { columns: table.primary_key.clone(), is_primary: true }
     }
 
@@ -137,14 +137,13 @@ pub(in crate::front) struct RepeatedKeys(HashSet<usize>);
 impl RepeatedKeys {
     /// Errors: `InvalidStatement` if the row at this position may neither be inserted nor update another.
     pub fn check_may_write(&self, at: usize) -> Result<()> {
-        if !self.0.contains(&at) {
-            return Ok(());
-        }
-        let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";
-        Err(Error::new(Code::InvalidStatement, message)
-            .with_sqlstate(sqlstate::CARDINALITY_VIOLATION)
-            .with_hint("insert each key once"))
+        if self.0.contains(&at) { Err(changed_twice_error()) } else { Ok(()) }
     }
+}
+
+pub(in crate::front) fn changed_twice_error() -> Error {
+    let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";
+    Error::precise(Code::InvalidStatement, sqlstate::CARDINALITY_VIOLATION, message).with_hint("insert each key once")
 }
 
 impl DmlExecution<'_> {

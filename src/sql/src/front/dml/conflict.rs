@@ -8,6 +8,7 @@ use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{columns_read, computed_defaults, query_of};
+use crate::front::dml::whole_rows::with_values;
 use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -131,18 +132,51 @@ impl DmlExecution<'_> {
             }
         }
         for chunk in pairs.chunks(CHUNK_ROWS) {
-            let mut new = self.new_values(table, qualifier, update, chunk).await?;
-            for &place in &update.defaults {
-                let defaults = self.defaults(table, update.set[place], new.len()).await?;
-                new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
-            }
-            for (at, new) in new {
-                let pair = chunk.get(at).ok_or_else(|| Error::internal("the query returned an unknown row number"))?;
+            for (pair, new) in self.assigned_values(table, qualifier, update, chunk).await? {
                 repeated.check_may_write(pair.position)?;
                 changed.push(conditional_update(table, &pair.old, &update.set, &update.read, new)?);
             }
         }
         Ok(changed)
+    }
+
+    /// Applies DO UPDATE to the existing row of each proposed one, and returns the results unchecked. Returns None
+    /// where there is no such row, or it does not satisfy the condition.
+    pub(in crate::front) async fn conflict_updates(
+        &self,
+        table: &Table,
+        qualifier: &str,
+        update: &ConflictUpdate,
+        existing: &[Option<Vec<Value>>],
+        proposed: &[Vec<Value>],
+    ) -> Result<Vec<Option<Vec<Value>>>> {
+        let (mut pairs, mut updated) = (Vec::new(), vec![None; proposed.len()]);
+        for (position, (old, excluded)) in existing.iter().zip(proposed).enumerate() {
+            pairs.extend(old.clone().map(|old| Pair { position, old, excluded: excluded.clone() }));
+        }
+        for chunk in pairs.chunks(CHUNK_ROWS) {
+            for (pair, values) in self.assigned_values(table, qualifier, update, chunk).await? {
+                updated[pair.position] = Some(with_values(table, &pair.old, &update.set, &values)?);
+            }
+        }
+        Ok(updated)
+    }
+
+    /// Returns each pair that satisfies the condition, with the values of the assignments.
+    async fn assigned_values<'p>(
+        &self,
+        table: &Table,
+        qualifier: &str,
+        update: &ConflictUpdate,
+        pairs: &'p [Pair],
+    ) -> Result<Vec<(&'p Pair, Vec<Value>)>> {
+        let mut new = self.new_values(table, qualifier, update, pairs).await?;
+        for &place in &update.defaults {
+            let defaults = self.defaults(table, update.set[place], new.len()).await?;
+            new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
+        }
+        let unknown = || Error::internal("the query returned an unknown row number");
+        new.into_iter().map(|(at, values)| Ok((pairs.get(at).ok_or_else(unknown)?, values))).collect()
     }
 
     /// Returns the index and the new values of each pair that satisfies the condition.

@@ -3,6 +3,7 @@
 //! This thread decodes and encodes the next batch while the masters take the previous one. Foreign keys and global
 //! unique indexes are checked when the statement ends, so a row may reference a later one.
 
+use crate::cluster::{RowChange, check_fires_no_trigger};
 use crate::front::dml::DmlExecution;
 use crate::front::dml::defaults::check_complete_row;
 use crate::front::names::NameResolver;
@@ -14,9 +15,10 @@ use crud::change::{coerce_to_column, encode_insert};
 use crud::{Layout, RowWriter};
 use futures::FutureExt;
 use model::computed::CompleteRow;
-use model::{BucketId, Code, CompiledExpression, Distribution, Error, Result, Value};
+use model::{BucketId, Code, CompiledExpression, Distribution, Error, Result, Table, Value};
 use postgres::copy::{CopyRows, CopySource, line_context};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec::IntoIter;
 
@@ -57,6 +59,31 @@ struct UnreadRows {
     generated: Vec<(usize, IntoIter<Value>)>,
 }
 
+/// The data of a COPY that fires triggers, which takes its rows one by one.
+pub(in crate::front) struct CopyInput {
+    target: Target,
+    source: Box<dyn CopySource>,
+    unread: UnreadRows,
+}
+
+impl CopyInput {
+    pub fn table(&self) -> &Arc<Table> {
+        &self.target.layout.table
+    }
+}
+
+impl Target {
+    /// Whether a row satisfies the condition.
+    fn accepts(&self, row: &[Value]) -> Result<bool> {
+        let Some(condition) = &self.condition else { return Ok(true) };
+        Ok(condition.evaluate(&CompleteRow(row))? == Value::Boolean(true))
+    }
+
+    fn constant_defaults(&self) -> Vec<Value> {
+        self.layout.table.columns.iter().map(|column| column.default.clone().unwrap_or(Value::Null)).collect()
+    }
+}
+
 impl UnreadRows {
     /// Moves the next row's values into a row that has the constant defaults.
     fn fill(&mut self, target: &Target, row: &mut [Value]) -> Result<()> {
@@ -73,9 +100,7 @@ impl UnreadRows {
 impl Batch {
     /// Checks and adds a complete row, unless the condition leaves it out.
     fn add(&mut self, target: &Target, row: &mut [Value], line: u64) -> Result<()> {
-        if let Some(condition) = &target.condition
-            && condition.evaluate(&CompleteRow(row))? != Value::Boolean(true)
-        {
+        if !target.accepts(row)? {
             return Ok(());
         }
         check_complete_row(&target.layout.table, row)?;
@@ -91,18 +116,49 @@ impl DmlExecution<'_> {
     ///
     /// Errors: those of INSERT and of the data; `Unsupported` unless a PostgreSQL client has offered data.
     pub(in crate::front) async fn copy(&self, copy: &CopyFrom, began_writing: &AtomicBool) -> Result<u64> {
-        let client = self.cluster.client_session().ok_or_else(needs_postgres_client_error)?;
         let target = self.copy_target(copy)?;
+        check_fires_no_trigger(&target.layout.table, &[RowChange::Insert { row: Vec::new() }])?;
         // This opens the transaction, and fails if it is read only, before the client sends anything.
         self.stage_rows(&target, &Batch::default(), 0..0).await?;
-        let mut source = client.take_copy_source().ok_or_else(needs_postgres_client_error)?;
-        began_writing.store(true, Ordering::Relaxed);
-        let columns = target.columns.iter().map(|at| &target.layout.table.columns[*at]);
-        source.begin(columns.map(|column| (column.name.clone(), column.ty)).collect())?;
+        let mut source = self.request_data(&target, began_writing)?;
         self.load(&target, &mut *source).await
     }
 
+    /// Asks the client for the rows of a COPY that fires triggers. Errors: as `copy`.
+    pub(in crate::front) fn open_copy(&self, copy: &CopyFrom, began_writing: &AtomicBool) -> Result<CopyInput> {
+        let target = self.copy_target(copy)?;
+        let source = self.request_data(&target, began_writing)?;
+        Ok(CopyInput { target, source, unread: UnreadRows::default() })
+    }
+
+    /// Returns the next row that satisfies the condition, unchecked, with its line. Returns None after the last.
+    pub(in crate::front) async fn next_copied_row(&self, input: &mut CopyInput) -> Result<Option<(u64, Vec<Value>)>> {
+        let CopyInput { target, source, unread } = input;
+        loop {
+            while let Some(line) = unread.lines.next() {
+                let mut row = target.constant_defaults();
+                let is_accepted = unread.fill(target, &mut row).and_then(|()| target.accepts(&row));
+                if is_accepted.map_err(|error| error.with_context(line_context(&target.layout.table.name, line)))? {
+                    return Ok(Some((line, row)));
+                }
+            }
+            tokio::task::yield_now().await;
+            let Some(rows) = source.read().await? else { return Ok(None) };
+            *unread = self.with_generated_values(target, rows).await?;
+        }
+    }
+
+    fn request_data(&self, target: &Target, began_writing: &AtomicBool) -> Result<Box<dyn CopySource>> {
+        let source = self.cluster.client_session().and_then(|client| client.take_copy_source());
+        let mut source = source.ok_or_else(needs_postgres_client_error)?;
+        began_writing.store(true, Ordering::Relaxed);
+        let columns = target.columns.iter().map(|at| &target.layout.table.columns[*at]);
+        source.begin(columns.map(|column| (column.name.clone(), column.ty)).collect())?;
+        Ok(source)
+    }
+
     fn copy_target(&self, copy: &CopyFrom) -> Result<Target> {
+        self.cluster.client_session().ok_or_else(needs_postgres_client_error)?;
         let schema = self.cluster.schema();
         let names = NameResolver { schema: &*schema, text: self.text };
         let table = names.table(&copy.table)?;
@@ -141,7 +197,7 @@ impl DmlExecution<'_> {
 
     async fn next_batch(&self, target: &Target, source: &mut dyn CopySource, unread: &mut UnreadRows) -> Result<Batch> {
         let (table, mut batch) = (&target.layout.table, Batch::default());
-        let mut row: Vec<Value> = table.columns.iter().map(|it| it.default.clone().unwrap_or(Value::Null)).collect();
+        let mut row = target.constant_defaults();
         while batch.rows.len() < BATCH_ROWS && batch.bytes.len() < BATCH_BYTES && !batch.is_last {
             if let Some(line) = unread.lines.next() {
                 let added = unread.fill(target, &mut row).and_then(|()| batch.add(target, &mut row, line));

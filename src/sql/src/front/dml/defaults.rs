@@ -206,7 +206,7 @@ pub(super) fn assign_given_values(
 /// Checks a row, and fills in its computed columns.
 ///
 /// Errors: `NullViolation`, `CheckViolation`.
-pub(super) fn check_complete_row(table: &Table, row: &mut [Value]) -> Result<()> {
+pub(in crate::front) fn check_complete_row(table: &Table, row: &mut [Value]) -> Result<()> {
     let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.accepts_null());
     if let Some(column) = broken {
         return Err(null_violation(table, column));

@@ -13,6 +13,8 @@
 //!
 //! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
 //! computed before the write, so an error in it changes nothing.
+//!
+//! `exec::triggers` runs the statements that fire triggers, with the rows that `whole_rows` computes.
 
 mod arbiter;
 mod attempts;
@@ -30,17 +32,21 @@ mod retries;
 mod returning;
 mod select;
 mod values;
+mod whole_rows;
 
-pub(super) use arbiter::Arbiter;
+pub(super) use arbiter::{Arbiter, changed_twice_error};
 pub use attempts::Attempts;
 pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
-pub(super) use defaults::{DefaultInputs, apply_time_zone, complete_rows, missing_defaults, sequence_of};
+pub(super) use defaults::{
+    DefaultInputs, apply_time_zone, check_complete_row, complete_rows, missing_defaults, sequence_of,
+};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};
-pub(super) use parts::PendingWrites;
+pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
+pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, change_between};
 
 use crate::cluster::{Cluster, RowChange};
 use crate::front::expand::{nextval, views};

@@ -5,7 +5,7 @@ use model::{Error, Result, Table, Value};
 
 /// Converts an `Update`, which must carry the old value of every column, to a `Rekey`, if its key does change.
 pub(super) fn rekey_if_key_changed(table: &Table, change: RowChange) -> Result<RowChange> {
-    let mut row = change.known_values(table);
+    let row = change.known_values(table);
     let RowChange::Update { key, expected, mut set } = change else {
         return Err(Error::internal("only an UPDATE can change the key of a row"));
     };
@@ -13,11 +13,15 @@ pub(super) fn rekey_if_key_changed(table: &Table, change: RowChange) -> Result<R
         set.retain(|(column, _)| !table.primary_key.contains(column));
         return Ok(RowChange::Update { key, expected, set });
     }
-    // The values of dropped columns are not written again.
+    Ok(RowChange::Rekey { key, expected, row: row_to_reinsert(table, row)? })
+}
+
+/// Returns a row without the values of its dropped columns, which are not written again.
+pub(super) fn row_to_reinsert(table: &Table, mut row: Vec<Value>) -> Result<Vec<Value>> {
     let is_dropped = |at: &usize| table.columns[*at].hidden && !table.primary_key.contains(at);
     (0..row.len()).filter(is_dropped).for_each(|at| row[at] = Value::Null);
     if table.has_computed_columns() {
         table.complete_row(&mut row)?;
     }
-    Ok(RowChange::Rekey { key, expected, row })
+    Ok(row)
 }

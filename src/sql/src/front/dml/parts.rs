@@ -17,10 +17,16 @@ pub(in crate::front) struct PendingWrites {
     writes: Vec<TableChanges>,
     /// The position of the main statement's write.
     main: Option<usize>,
-    /// The encoded primary keys of the existing rows that are changed.
-    changed: HashSet<(TableId, Vec<u8>)>,
+    pub changed: ChangedKeys,
     /// Whether the keys of new rows were looked up in secondary unique indexes.
     has_looked_up_keys: bool,
+}
+
+/// The rows that a statement has changed so far.
+#[derive(Clone, Default)]
+pub(in crate::front) struct ChangedKeys {
+    /// Their encoded primary keys.
+    keys: HashSet<(TableId, Vec<u8>)>,
     /// Whether the part that is being computed is an action of a MERGE.
     pub is_merging: bool,
 }
@@ -31,7 +37,16 @@ fn encode_key<'v>(table: &Table, key: impl Iterator<Item = &'v Value>) -> (Table
     (table.id, bytes)
 }
 
-impl PendingWrites {
+impl ChangedKeys {
+    /// Adds a row that has all stored columns.
+    pub fn add_row(&mut self, table: &Table, row: &[Value]) {
+        self.keys.insert(encode_key(table, table.primary_key.iter().map(|at| &row[*at])));
+    }
+
+    pub fn has_row(&self, table: &Table, row: &[Value]) -> bool {
+        self.keys.contains(&encode_key(table, table.primary_key.iter().map(|at| &row[*at])))
+    }
+
     /// Drops the rows that are changed already. Each row begins with its primary key, as a query has returned it.
     ///
     /// Errors: `InvalidStatement` if a MERGE meets a row twice; those of `coerce_to_column`.
@@ -40,7 +55,7 @@ impl PendingWrites {
         for row in rows {
             let key = table.primary_key.iter().zip(&row).map(|(at, value)| coerce_to_column(table, *at, value.clone()));
             let key = encode_key(table, key.collect::<Result<Vec<_>>>()?.iter());
-            let is_changed = self.changed.contains(&key);
+            let is_changed = self.keys.contains(&key);
             if self.is_merging && (is_changed || !seen.insert(key)) {
                 let message = "MERGE cannot change a row twice";
                 return Err(Error::precise(Code::InvalidStatement, sqlstate::CARDINALITY_VIOLATION, message)
@@ -52,12 +67,14 @@ impl PendingWrites {
         }
         Ok(unchanged)
     }
+}
 
+impl PendingWrites {
     fn add(&mut self, table: Arc<Table>, changes: Vec<RowChange>, is_main: bool) {
         for change in &changes {
             if let RowChange::Update { key, .. } | RowChange::Delete { key, .. } | RowChange::Rekey { key, .. } = change
             {
-                self.changed.insert(encode_key(&table, key.iter()));
+                self.changed.keys.insert(encode_key(&table, key.iter()));
             }
         }
         if is_main {
@@ -115,7 +132,7 @@ impl DmlExecution<'_> {
                 }
                 self.plan_insert(insert).await?
             }
-            _ => self.plan_update_or_delete(statement, &mut Attempts::default(), Some(&*pending)).await?,
+            _ => self.plan_update_or_delete(statement, &mut Attempts::default(), Some(&pending.changed)).await?,
         };
         pending.has_looked_up_keys |= plan.has_looked_up_keys;
         pending.add(plan.table, plan.changes, is_main);

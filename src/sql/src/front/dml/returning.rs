@@ -164,7 +164,11 @@ impl DmlExecution<'_> {
     /// Computes the RETURNING result for these complete rows of the table.
     ///
     /// Errors: name, type and evaluation errors in the list.
-    pub(super) async fn compute_returning(&self, returning: &Returning, rows: &[Vec<Value>]) -> Result<RowSet> {
+    pub(in crate::front) async fn compute_returning(
+        &self,
+        returning: &Returning,
+        rows: &[Vec<Value>],
+    ) -> Result<RowSet> {
         if let Some(columns) = returning.plain_columns() {
             let mut set = RowSet { columns, rows: Vec::new(), count: rows.len() };
             rows.iter().for_each(|row| returning.write_plain(row, &mut set.rows));

@@ -5,7 +5,7 @@ use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::rekey_if_key_changed;
 use crate::front::dml::returning::Returning;
 use crate::front::dml::{
-    Attempts, DmlExecution, PendingWrites, TargetTypes, WritePlan, coerce_to_column, default_expression, target_types,
+    Attempts, ChangedKeys, DmlExecution, TargetTypes, WritePlan, coerce_to_column, default_expression, target_types,
 };
 use crate::front::expand::views;
 use crate::front::locking::table_references;
@@ -90,12 +90,12 @@ impl<'s> DmlClauses<'s> {
 }
 
 impl DmlExecution<'_> {
-    /// `earlier` has the changes of the earlier parts, if the statement is a part of another.
+    /// `earlier` has the rows that the earlier parts change, if the statement is a part of another.
     pub(super) async fn plan_update_or_delete(
         &self,
         statement: &Statement,
         attempts: &mut Attempts,
-        earlier: Option<&PendingWrites>,
+        earlier: Option<&ChangedKeys>,
     ) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let selected = self.target_rows_query(statement, &*schema)?;
@@ -109,7 +109,7 @@ impl DmlExecution<'_> {
         &self,
         selected: &TargetRowsQuery,
         query: Box<Query>,
-        earlier: Option<&PendingWrites>,
+        earlier: Option<&ChangedKeys>,
     ) -> Result<Vec<Vec<Value>>> {
         self.catch_up(&selected.table).await?;
         let mut rows = self.rows(query, &selected.target_types()).await?;

@@ -12,6 +12,7 @@ use crate::front::queries::QueryRequest;
 use crate::front::rights::required_rights;
 use crate::front::statement::compound::Definitions;
 use crate::front::statement::{Compound, Statement};
+use crate::front::triggered::fires_triggers;
 use crate::result::{RowSet, StatementResult};
 use model::{Code, Error, PrivilegeTarget, Result, TableId};
 use postgres::types::Type;
@@ -20,7 +21,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 /// The maximum number of retries. It is higher than that of an UPDATE, because each retry may choose other rows.
-const RETRIES_MAX: u32 = 100;
+pub(super) const RETRIES_MAX: u32 = 100;
 
 impl Execution<'_> {
     /// Executes `statement`, which is this compound one. `check` may reject its rows before anything is written.
@@ -32,6 +33,9 @@ impl Execution<'_> {
     ) -> Result<StatementResult> {
         let order = compound.order();
         self.check_unused_queries(compound, &order)?;
+        if fires_triggers(statement, &*self.cluster.schema()) {
+            return self.run_compound_with_triggers(statement, compound, &order, check).await;
+        }
         let tables = tables_of(statement, &*self.cluster.schema())?;
         let mut retries = Retries::new(RETRIES_MAX);
         loop {
@@ -86,21 +90,12 @@ impl Execution<'_> {
             let (is_main, read_count) = (compound.parts[at].alias.is_none(), compound.read_count(at));
             let statement = definitions.statement(at)?;
             match &statement {
-                Statement::Query(query) if is_main => {
-                    let query = self.bind_query(query).await?;
-                    let StatementResult::Rows(set) = self.execute_query(query).await? else {
-                        return Err(Error::internal("a query returned no rows"));
-                    };
-                    result = Some(set);
+                Statement::Query(query) => {
+                    let rows = self.compute_query_part(compound, at, query, &mut definitions, &mut bytes).await?;
+                    result = rows.or(result);
                 }
-                // Only a nondeterministic query is materialized: any other gives each of its readers the same rows.
-                Statement::Query(query) if read_count > 1 && self.is_nondeterministic(query)? => {
-                    let rows = self.materialize(query, None, &mut bytes).await?;
-                    definitions.set_rows(at, rows);
-                }
-                Statement::Query(_) => {}
                 change => {
-                    pending.is_merging = is_main && compound.is_merge;
+                    pending.changed.is_merging = is_main && compound.is_merge;
                     let returned = self.dml_execution(change).plan_part(change, is_main, pending).await?;
                     if is_main {
                         result = returned;
@@ -112,6 +107,31 @@ impl Execution<'_> {
             }
         }
         Ok(result)
+    }
+
+    /// Runs the part at this position, which is `query`, if it has to run by itself. Returns its rows if it is the main
+    /// statement.
+    pub(super) async fn compute_query_part(
+        &self,
+        compound: &Compound,
+        at: usize,
+        query: &Query,
+        definitions: &mut Definitions<'_>,
+        bytes: &mut usize,
+    ) -> Result<Option<RowSet>> {
+        if compound.parts[at].alias.is_none() {
+            let query = self.bind_query(query).await?;
+            let StatementResult::Rows(set) = self.execute_query(query).await? else {
+                return Err(Error::internal("a query returned no rows"));
+            };
+            return Ok(Some(set));
+        }
+        // Only a nondeterministic query is materialized: any other gives each of its readers the same rows.
+        if compound.read_count(at) > 1 && self.is_nondeterministic(query)? {
+            let rows = self.materialize(query, None, bytes).await?;
+            definitions.set_rows(at, rows);
+        }
+        Ok(None)
     }
 
     pub(super) fn is_nondeterministic(&self, query: &Query) -> Result<bool> {

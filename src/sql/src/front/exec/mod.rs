@@ -20,6 +20,7 @@ mod table_locks;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
+mod triggers;
 mod validation;
 
 use crate::cluster::{Cluster, Schema};
@@ -338,7 +339,7 @@ impl Execution<'_> {
             Statement::Copy(copy) => {
                 check_condition_zone(copy, NameResolver { schema: &*self.cluster.schema(), text: self.text })?;
                 let began_writing = &self.context.began_writing;
-                match self.dml_execution(statement).copy(copy, began_writing).await {
+                match self.run_copy(statement, copy).await {
                     // The data cannot be read again, so only the client can retry the statement.
                     Err(error) if is_transient(error.code) && began_writing.load(Ordering::Relaxed) => {
                         Err(Error { code: Code::Conflict, ..error }.with_hint("run the transaction again"))
@@ -507,6 +508,7 @@ impl Execution<'_> {
                 Some(selected.query)
             }
         };
+        lines.extend(triggers::describe_triggers(statement, &*schema));
         if let Some(mut query) = query {
             views::expand(&mut query, &*schema)?;
             nextval::stub_nextval(&mut query, &*schema)?;

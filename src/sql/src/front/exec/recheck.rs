@@ -13,9 +13,10 @@ use super::Execution;
 use super::compound::tables_of;
 use super::row_arrays::RowArrays;
 use crate::cluster::Schema;
-use crate::front::dml::{DmlResult, Retries, RowCheck, TargetRowsQuery};
+use crate::front::dml::{DmlExecution, DmlResult, Retries, RowCheck, TargetRowsQuery};
 use crate::front::names::Relation;
 use crate::front::statement::Statement;
+use crate::front::triggered::fires_triggers;
 use crate::syntax::{fold_case, parts};
 use futures::future::BoxFuture;
 use generics::walk::{self, RewritingVisitor};
@@ -51,6 +52,9 @@ impl Execution<'_> {
 
     /// Executes an INSERT, UPDATE or DELETE.
     pub(super) async fn run_change(&self, statement: &Statement, check: RowCheck<'_>) -> Result<DmlResult> {
+        if fires_triggers(statement, &*self.cluster.schema()) {
+            return self.run_change_with_triggers(statement, check).await;
+        }
         let (dml, began_writing) = (self.dml_execution(statement), &self.context.began_writing);
         if !matches!(statement, Statement::Insert(_)) {
             let target = dml.target_rows_query(statement, &*self.cluster.schema())?;
@@ -83,15 +87,7 @@ impl Execution<'_> {
                 return Ok(result);
             }
             let changed = dml.take_changed_rows(&target, &mut rows).await?;
-            for chunk in changed.chunks(CHUNK_ROWS) {
-                let mut query = target.query.clone();
-                replace_table(
-                    &mut query,
-                    &target.qualifier,
-                    literal_table(&target.table, &target.columns.read, chunk)?,
-                )?;
-                rows.extend(dml.target_rows(&target, query, None).await?);
-            }
+            rows.extend(recheck_rows(&dml, &target, &changed).await?);
         }
     }
 
@@ -130,6 +126,21 @@ impl Execution<'_> {
         }
         Ok(())
     }
+}
+
+/// Runs the query of an UPDATE or DELETE with the newest versions of some rows in place of its table.
+pub(super) async fn recheck_rows(
+    dml: &DmlExecution<'_>,
+    target: &TargetRowsQuery,
+    newest: &[Vec<Value>],
+) -> Result<Vec<Vec<Value>>> {
+    let mut rows = Vec::new();
+    for chunk in newest.chunks(CHUNK_ROWS) {
+        let mut query = target.query.clone();
+        replace_table(&mut query, &target.qualifier, literal_table(&target.table, &target.columns.read, chunk)?)?;
+        rows.extend(dml.target_rows(target, query, None).await?);
+    }
+    Ok(rows)
 }
 
 /// Rewrites a view in FROM as `(SELECT * FROM view) AS view`, so that it is treated as any subquery.

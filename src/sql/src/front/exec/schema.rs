@@ -5,6 +5,7 @@ use crate::front::ddl::constraints::drop_references;
 use crate::front::ddl::draft::DdlRecorder;
 use crate::front::ddl::format_10;
 use crate::front::ddl::schema_change::{self, Context};
+use crate::front::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
@@ -46,6 +47,9 @@ impl Execution<'_> {
 
     async fn apply_actions(&self, schema: &SchemaStatement, deadline: Instant) -> Result<StatementResult> {
         match &schema.actions[..] {
+            actions if is_truncation_with_triggers(actions, &*self.cluster.schema()) => {
+                self.truncate_with_triggers(actions, deadline).await?
+            }
             [action] if may_request_validation(action) => {
                 self.context.began_writing.store(true, Ordering::Relaxed);
                 if let Some(change) =
@@ -72,7 +76,7 @@ impl Execution<'_> {
     }
 
     /// Applies actions as one batch.
-    async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
+    pub(super) async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
         let (Some(batch), after) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
         self.check_rows_early(&batch, &*after, deadline).await?;
         self.context.began_writing.store(true, Ordering::Relaxed);
@@ -153,6 +157,7 @@ impl Execution<'_> {
 
     /// Executes one action; returns the number of rows written.
     async fn action(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+        check_truncation_fires_none(action, &*self.cluster.schema())?;
         match action {
             SchemaAction::CreateTableAs { .. } => self.create_table_as(action, deadline).await,
             SchemaAction::SetConstraints(setting) => {

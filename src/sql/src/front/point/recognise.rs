@@ -9,6 +9,7 @@ use crate::front::point::{
     Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, encode_if_lossless,
 };
 use crate::front::statement::{Delete, Insert, InsertSource, OnConflict, Statement, Update};
+use crate::front::triggered::fires_triggers;
 use crate::result::{ResultColumn, ResultColumns};
 use crate::syntax::literal;
 use crate::syntax::{Name, fold_case, plain_select};
@@ -22,7 +23,7 @@ use std::sync::Arc;
 
 /// Returns the plan of a point statement; None for any other statement.
 pub fn recognise(parsed: &Parsed, schema: &dyn Schema) -> Option<PointPlan> {
-    if parsed.uses_current_user {
+    if parsed.uses_current_user || fires_triggers(&parsed.statement, schema) {
         return None;
     }
     let (table, action) = match &parsed.statement {

@@ -17,6 +17,7 @@ use crate::front::parse::shadowing;
 use crate::front::rights::required_rights;
 use crate::front::statement::{Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
+use crate::front::triggered::fires_triggers;
 use crate::result::ResultColumn;
 use crate::syntax::literal;
 use crate::syntax::locks::reject_locks;
@@ -108,6 +109,7 @@ fn check_target(table: &Table) -> Result<()> {
 impl Compiler<'_> {
     fn action(&self, statement: &Statement) -> Result<Action> {
         match statement {
+            _ if fires_triggers(statement, &**self.schema) => Err(unsupported("it fires triggers")),
             Statement::Query(query) => {
                 let mut query = query.clone();
                 substitute(&mut query, self.dml.params);

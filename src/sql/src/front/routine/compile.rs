@@ -19,6 +19,7 @@ use crate::front::routine::script::{
 use crate::front::routine::{column_count_error, find_procedure, read};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
+use crate::front::triggered::fires_triggers;
 use crate::result::ResultColumns;
 use crate::syntax::jsonb::spell_as_json;
 use crate::syntax::nextval::nextval_of;
@@ -317,6 +318,7 @@ impl<'a> Compiler<'a> {
                 return self.select(query, taken, frame);
             }
             Statement::Call(call) => return self.call(call, frame),
+            _ if fires_triggers(statement, self.schema) => return Err(not_on_keys("a script cannot fire triggers")),
             _ if into.is_some() => {
                 return Err(not_on_keys("RETURNING ... INTO is not supported in a script"));
             }

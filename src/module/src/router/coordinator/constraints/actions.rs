@@ -1,5 +1,6 @@
 //! Runs the referential actions of a foreign key on the children of parents that have lost their keys.
 
+use super::triggered::TriggeredAction;
 use super::{ROWS_PER_CHUNK, ROWS_PER_YIELD, Relation, is_complete, transitions};
 use crate::host::{Deadline, fiber};
 use crate::router;
@@ -8,18 +9,27 @@ use crate::router::coordinator::StatementScope;
 use crate::router::coordinator::locking::yield_between_chunks;
 use crud::change::{RowChange, coerce_to_column};
 use model::{Code, Error, LockMode, ReferentialAction, Result, TableId, Value};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use transactions::cascade::convert_exactly;
 use transactions::protocol::ChangedRow;
 
 /// The most children of deleted parents that are fetched from a replicaset at a time.
 const CHILDREN_MAX: usize = 65_536;
 
-struct LostKey {
-    old: Vec<Value>,
+pub(super) struct LostKey {
+    pub old: Vec<Value>,
     /// None if the parent is deleted.
-    new: Option<Vec<Value>>,
-    action: ReferentialAction,
+    pub new: Option<Vec<Value>>,
+    pub action: ReferentialAction,
+}
+
+/// The state of one statement's actions.
+#[derive(Default)]
+pub(super) struct Actions {
+    pub followed: FollowedUpdates,
+    /// Whether the statement has a write group, so that the front end takes the actions in `triggered`.
+    pub can_fire_triggers: bool,
+    pub triggered: VecDeque<TriggeredAction>,
 }
 
 /// The updates of keys that a statement has passed on to children, by foreign key. If one comes again, the actions form
@@ -38,7 +48,7 @@ impl FollowedUpdates {
     /// Records a cascaded update of a key, so that a cycle of cascades is detected.
     ///
     /// Errors: `ForeignKeyViolation` for an update that was followed before.
-    fn add(&mut self, relation: &Relation<'_>, lost: &LostKey) -> Result<()> {
+    pub(super) fn add(&mut self, relation: &Relation<'_>, lost: &LostKey) -> Result<()> {
         let (child, name) = (&relation.child.table, &relation.key.name);
         let Some(new) = &lost.new else { return Ok(()) };
         if self.0.entry((child.id, name.clone())).or_default().insert(hash_of(lost.old.iter().chain(new))) {
@@ -58,11 +68,11 @@ impl StatementScope {
         &self,
         relation: &Relation<'_>,
         rows: &[ChangedRow],
-        followed: &mut FollowedUpdates,
+        actions: &mut Actions,
         deadline: Deadline,
     ) -> Result<Vec<Vec<Value>>> {
         let (key, mut unsettled, mut updates) = (relation.key, Vec::new(), Vec::new());
-        let mut updated_keys = BTreeSet::new();
+        let (mut updated_keys, mut triggered) = (BTreeSet::new(), Vec::<LostKey>::new());
         for chunk in rows.chunks(ROWS_PER_CHUNK.get()) {
             let (mut restricted, mut deleted, mut updated) = (Vec::new(), Vec::new(), Vec::new());
             let lost = transitions(relation.parent, chunk, &key.parent_columns)?.into_iter();
@@ -89,13 +99,24 @@ impl StatementScope {
             if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
                 return Err(relation.violation(values, true));
             }
+            if actions.can_fire_triggers {
+                for parents in [&mut deleted, &mut updated] {
+                    triggered.extend(parents.extract_if(.., |lost| relation.first_trigger(lost).is_some()));
+                }
+            }
             // Keys that are updated may change places, so their children must all be found before any is changed.
             let (changes, counts) = self.follow_parents(relation, &updated, usize::MAX, deadline)?;
             updates.extend(changes);
             let mut with_children = updated.iter().zip(counts).filter(|(_, count)| *count > 0);
-            with_children.try_for_each(|(lost, _)| followed.add(relation, lost))?;
+            with_children.try_for_each(|(lost, _)| actions.followed.add(relation, lost))?;
             self.follow_deletions(relation, deleted, deadline)?;
             yield_between_chunks(chunk, rows);
+        }
+        // Check these keys again later: a trigger may keep a child, or its reference.
+        unsettled.extend(triggered.iter().map(|lost| lost.old.clone()));
+        let (deleted, updated): (Vec<_>, Vec<_>) = triggered.into_iter().partition(|lost| lost.new.is_none());
+        for parents in [deleted, updated].into_iter().filter(|parents| !parents.is_empty()) {
+            actions.triggered.push_back(relation.triggered_action(parents));
         }
         self.change_children(relation, updates, deadline).map(|()| unsettled)
     }
@@ -123,6 +144,7 @@ impl StatementScope {
         let (found, mut changes) =
             (self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?, Vec::new());
         for (parent, children) in parents.iter().zip(&found).filter(|(_, children)| !children.is_empty()) {
+            relation.check_fires_no_trigger(parent)?;
             let assignments = relation.assignments(parent)?;
             for tuple in children {
                 changes.push(relation.change_of_child(relation.child.values_of_stored(tuple)?, assignments.clone()));
@@ -150,11 +172,12 @@ impl StatementScope {
 
 impl Relation<'_> {
     /// Returns the values that an action assigns to the children of a parent; None if it deletes them.
-    fn assignments(&self, LostKey { old, new, action }: &LostKey) -> Result<Option<Vec<(usize, Value)>>> {
+    pub(super) fn assignments(&self, lost: &LostKey) -> Result<Option<Vec<(usize, Value)>>> {
+        let LostKey { old, new, action } = lost;
         if *action == ReferentialAction::Cascade && new.is_none() {
             return Ok(None);
         }
-        let (table, only) = (&self.child.table, &self.key.delete_set_parts);
+        let table = &self.child.table;
         let assignment = |(part, at): (usize, &usize)| {
             let (column, assign) = (&table.columns[*at], |value| coerce_to_column(table, *at, value));
             let value = match (action, new) {
@@ -168,8 +191,14 @@ impl Relation<'_> {
             };
             Ok((*at, value))
         };
-        let is_set = |(part, _): &(usize, &usize)| new.is_some() || only.is_empty() || only.contains(part);
-        self.key.columns.iter().enumerate().filter(is_set).map(assignment).collect::<Result<_>>().map(Some)
+        self.assigned_parts(lost).into_iter().map(assignment).collect::<Result<_>>().map(Some)
+    }
+
+    /// Returns the columns that the action for a parent assigns, each after its position in the foreign key.
+    pub(super) fn assigned_parts(&self, lost: &LostKey) -> Vec<(usize, &usize)> {
+        let only = &self.key.delete_set_parts;
+        let is_set = |(part, _): &(usize, &usize)| lost.new.is_some() || only.is_empty() || only.contains(part);
+        self.key.columns.iter().enumerate().filter(is_set).collect()
     }
 
     fn change_of_child(&self, mut row: Vec<Value>, assignments: Option<Vec<(usize, Value)>>) -> RowChange {

@@ -8,6 +8,8 @@
 //! - A value of a unique index is locked on one master that its hash selects, and then looked for on all.
 
 mod actions;
+mod groups;
+mod triggered;
 
 use super::StatementScope;
 use super::locking::yield_between_chunks;
@@ -15,7 +17,7 @@ use super::probes::Search;
 use crate::host::Deadline;
 use crate::host::failpoint::BatchSize;
 use crate::router::{self, RoutingSnapshot};
-use actions::FollowedUpdates;
+use actions::Actions;
 use crud::Layout;
 use crud::ordered_key::KeyFormat;
 use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
@@ -41,6 +43,7 @@ pub(super) struct ConstraintChecks {
     changed: RefCell<std::collections::VecDeque<(u32, ChangedRow)>>,
     deferred: RefCell<Vec<(u32, Reference)>>,
     settings: RefCell<Vec<Setting>>,
+    groups: groups::WriteGroups,
 }
 
 /// A SET CONSTRAINTS: its command, the names or None for all, and whether they are deferred.
@@ -72,7 +75,7 @@ enum Cause {
 struct Rounds {
     /// The references to check after the last action.
     references: Vec<Reference>,
-    followed: FollowedUpdates,
+    actions: Actions,
 }
 
 /// A foreign key with the layouts of both its tables.
@@ -90,6 +93,7 @@ impl ConstraintChecks {
         self.changed.borrow_mut().retain(|(of, _)| *of < command);
         self.deferred.borrow_mut().retain(|(of, _)| *of < command);
         self.settings.borrow_mut().retain(|(of, ..)| *of < command);
+        self.groups.rollback_to(command);
     }
 
     /// Turns the deletions of rows whose primary key a command has changed into updates, so that ON UPDATE applies to
@@ -255,7 +259,11 @@ impl StatementScope {
         let (node, mut rounds) = (crate::node::get()?, Rounds::default());
         node.raft.wait_written(crate::host::logical_clock::now().index, deadline);
         for (number, (table, rows)) in std::iter::from_fn(|| checks.next_round()).enumerate() {
-            self.handle_rows(&router::get()?.routes(), table, rows, &mut rounds, deadline)?;
+            let routes = router::get()?.routes();
+            let layout = &routes.table_by_id(table)?.layout;
+            let rows = net_changes(layout, rows);
+            self.check_unique_indexes(layout, &rows, deadline)?;
+            self.follow_references(&routes, table, &rows, &mut rounds, deadline)?;
             if (number + 1).is_multiple_of(ROUNDS_PER_YIELD.get()) {
                 crate::host::fiber::sleep_zero();
                 self.check()?;
@@ -264,24 +272,28 @@ impl StatementScope {
         self.check_references(rounds.references, deadline)
     }
 
-    fn handle_rows(
-        &self,
-        routes: &RoutingSnapshot,
-        table: TableId,
-        rows: Vec<ChangedRow>,
-        rounds: &mut Rounds,
-        deadline: Deadline,
-    ) -> Result<()> {
-        let layout = &routes.table_by_id(table)?.layout;
-        let rows = &net_changes(layout, rows)[..];
-        let (constraints, layout_of) =
-            (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
+    fn check_unique_indexes(&self, layout: &Layout, rows: &[ChangedRow], deadline: Deadline) -> Result<()> {
         for index in layout.table.indexes.iter().filter(|index| layout.table.global_unique(index).is_some()) {
             for chunk in rows.chunks(ROWS_PER_CHUNK.get()) {
                 self.check_unique(layout, index, chunk, deadline)?;
                 yield_between_chunks(chunk, rows);
             }
         }
+        Ok(())
+    }
+
+    /// Runs the referential actions for the net changes of a round, and notes the references to check.
+    fn follow_references(
+        &self,
+        routes: &RoutingSnapshot,
+        table: TableId,
+        rows: &[ChangedRow],
+        rounds: &mut Rounds,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let layout = &routes.table_by_id(table)?.layout;
+        let (constraints, layout_of) =
+            (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
         let mut refer = |relation: &Relation<'_>, values, cause| {
             let (child, name) = (&relation.child.table, relation.key.name.clone());
             let key_added_at = child.constraints.key_added_at;
@@ -304,7 +316,7 @@ impl StatementScope {
         for child in constraints.referenced_by.iter().filter_map(|child| layout_of(*child)) {
             for key in child.table.constraints.foreign_keys.iter().filter(|key| key.parent == table) {
                 let relation = Relation { key, child, parent: layout };
-                let unsettled = self.run_actions(&relation, rows, &mut rounds.followed, deadline)?;
+                let unsettled = self.run_actions(&relation, rows, &mut rounds.actions, deadline)?;
                 unsettled.into_iter().for_each(|values| refer(&relation, values, Cause::LostParent));
             }
         }

@@ -1,0 +1,153 @@
+"""Triggers fire once for each changed row, in the transaction of the write. Their SQL is tested in test/sql."""
+
+import psycopg
+import pytest
+
+from harness import pg
+from harness.errors import expect_error
+from harness.transactions import run_together, wait_blocked
+
+AUDIT = """CREATE FUNCTION audit_row() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+    IF NEW.v < 0 THEN RAISE EXCEPTION 'negative'; END IF;
+    INSERT INTO audit (op, was, became) VALUES (TG_OP, OLD.v, NEW.v);
+    IF TG_OP = 'DELETE' THEN RETURN OLD; END IF;
+    RETURN NEW;
+END $$"""
+AUDITED = "SELECT op, was, became FROM audit ORDER BY op, was, became"
+ROWS = "SELECT v FROM t ORDER BY id"
+
+
+@pytest.fixture(scope="module")
+def cluster(shared_factory):
+    """Two replicasets with the PostgreSQL port, a table t, and a trigger function that fills the table audit."""
+    cluster = pg.start(shared_factory.cluster(2)).wait_balanced()
+    cluster[0].call("set_setting", "balance", False)
+    cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    cluster[0].sql("CREATE TABLE audit (id BIGSERIAL PRIMARY KEY, op TEXT, was INT, became INT)")
+    cluster[0].sql(AUDIT)
+    return cluster
+
+
+@pytest.fixture
+def watch(db):
+    """Returns a function that audits a table from now on."""
+    tables = []
+
+    def watch(table, timing="AFTER"):
+        events = "INSERT OR UPDATE OR DELETE"
+        db.sql(f"CREATE TRIGGER audited {timing} {events} ON {table} FOR EACH ROW EXECUTE FUNCTION audit_row()")
+        db.sql("DELETE FROM audit")
+        tables.append(table)
+
+    yield watch
+    for table in tables:
+        db.sql(f"DROP TRIGGER audited ON {table}")
+
+
+@pytest.mark.parametrize("timing", ["BEFORE", "AFTER"])
+@pytest.mark.parametrize("condition", ["true", "id IN (SELECT id FROM t)"])
+def test_a_trigger_fires_once_with_the_row_that_was_waited_for(db, keys, watch, connect, timing, condition):
+    watch("t", timing)
+    holder, waiter = connect().begin(), connect()
+    holder.sql("UPDATE t SET v = 100 WHERE id = ?", keys[1])
+    updated = waiter.start(waiter.sql, f"UPDATE t SET v = v + 1 WHERE {condition}")
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert updated() == 2
+    assert db.sql(AUDITED) == [["UPDATE", 10, 11], ["UPDATE", 20, 100], ["UPDATE", 100, 101]]
+
+
+def test_concurrent_increments_are_audited_once_each(db, keys, watch, connect):
+    watch("t")
+    sessions = [connect() for _ in range(3)]
+    run_together([lambda _, session=session: session.sql("UPDATE t SET v = v + 1") for session in sessions], 10)
+    [[total]] = db.sql("SELECT sum(v) - 30 FROM t")
+    assert db.sql("SELECT count(*), sum(became - was) FROM audit") == [[total, total]]
+
+
+@pytest.mark.parametrize("key", ["id", "code"])
+def test_an_upsert_that_loses_its_insertion_fires_as_an_update(db, watch, connect, key):
+    table = f"by_{key}"
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, code INT UNIQUE, v INT)")
+    watch(table)
+    holder, waiter = connect().begin(), connect()
+    holder.sql(f"INSERT INTO {table} VALUES (1, 1, 5)")
+    row = "(1, 2, 0)" if key == "id" else "(2, 1, 0)"
+    text = f"INSERT INTO {table} VALUES {row} ON CONFLICT ({key}) DO UPDATE SET v = {table}.v + 1"
+    upserted = waiter.start(waiter.sql, text)
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert upserted() == 1
+    assert db.sql(AUDITED) == [["INSERT", None, 5], ["UPDATE", 5, 6]]
+
+
+def test_a_rollback_or_an_error_undoes_the_rows_and_the_triggers(db, keys, watch, connect):
+    watch("t")
+    session = connect().begin()
+    session.sql("DELETE FROM t")
+    assert session.sql(AUDITED) == [["DELETE", 10, None], ["DELETE", 20, None]]
+    assert db.sql(AUDITED) == []
+    session.sql("ROLLBACK")
+    expect_error("PROCEDURE", db.sql, "UPDATE t SET v = 15 - v")
+    assert (db.sql(ROWS), db.sql(AUDITED)) == ([[10], [20]], [])
+
+
+@pytest.mark.parametrize(("table", "clause"), [("everywhere", "DISTRIBUTED GLOBALLY"), ("on_disk", "USING vinyl")])
+def test_global_and_vinyl_tables_fire_triggers(db, watch, table, clause):
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, v INT) {clause}")
+    watch(table, "BEFORE")
+    assert db.sql(f"INSERT INTO {table} VALUES (1, 1), (2, 2)") == 2
+    assert db.sql(f"UPDATE {table} SET id = 3, v = 3 WHERE id = 2") == 1
+    assert db.sql(f"DELETE FROM {table} WHERE id = 1") == 1
+    assert db.sql(f"SELECT * FROM {table}") == [[3, 3]]
+    assert db.sql(AUDITED) == [["DELETE", 1, None], ["INSERT", None, 1], ["INSERT", None, 2], ["UPDATE", 2, 3]]
+
+
+def test_an_action_fires_for_sql_without_privileges_and_is_refused_for_crud(db, watch, connect):
+    db.sql("CREATE TABLE parent (id INT PRIMARY KEY)")
+    db.sql("CREATE TABLE child (id INT PRIMARY KEY, v INT REFERENCES parent ON DELETE CASCADE)")
+    db.sql("INSERT INTO parent VALUES (1), (2)")
+    db.sql("INSERT INTO child VALUES (1, 1)")
+    watch("child", "BEFORE")
+    session = connect(db)
+    assert "audited" in expect_error("UNSUPPORTED", session.crud, "delete", "parent", 1)
+    session.crud("delete", "parent", 2)
+    db.sql("CREATE USER cleaner PASSWORD 'long enough'")
+    db.sql("GRANT DELETE ON parent TO cleaner")
+    assert connect(db, "cleaner", "long enough").sql("DELETE FROM parent") == 1
+    assert db.sql(AUDITED) == [["DELETE", 1, None]]
+
+
+def test_a_writer_needs_no_other_privilege(db, keys, watch, connect):
+    watch("t")
+    db.sql("CREATE USER resetter PASSWORD 'long enough'")
+    db.sql("GRANT UPDATE ON t TO resetter")
+    db.sql("REVOKE EXECUTE ON FUNCTION audit_row FROM PUBLIC")
+    assert connect(db, "resetter", "long enough").sql("UPDATE t SET v = 0") == 2
+    assert db.sql(AUDITED) == [["UPDATE", 10, 0], ["UPDATE", 20, 0]]
+
+
+def test_copy_fires_triggers(db, keys, watch):
+    def copy(connection, data):
+        with connection.cursor().copy("COPY t FROM STDIN WHERE v <> 0") as stream:
+            stream.write(data)
+
+    watch("t", "BEFORE")
+    with pg.connect(db) as connection:
+        copy(connection, "-1\t1\n-2\t0\n-3\t3\n")
+        with pytest.raises(psycopg.errors.RaiseException):
+            copy(connection, "-4\t4\n-5\t-5\n")
+    assert db.sql(AUDITED) == [["INSERT", None, 1], ["INSERT", None, 3]]
+    assert db.sql(ROWS) == [[3], [1], [10], [20]]
+
+
+def test_cached_plans_notice_a_trigger_and_explain_lists_it(db, keys, watch):
+    text = "UPDATE t SET v = 7 WHERE id = ?"
+    for _ in range(3):
+        db.sql(text, keys[0])
+    watch("t")
+    db.sql(text, keys[0])
+    assert db.sql(AUDITED) == [["UPDATE", 7, 7]]
+    plan = [line for [line] in db.sql(f"EXPLAIN {text}", keys[0])]
+    assert plan[0] == "executor: DataFusion, because it fires triggers"
+    assert '  trigger "audited" on "t": AFTER UPDATE FOR EACH ROW' in plan

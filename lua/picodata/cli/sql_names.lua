@@ -37,6 +37,16 @@ function sql_names.resolve_table(connection, word)
     end)
 end
 
+--- Returns the stored name of a new table as SQL, with its schema if it begins with the name of one.
+function sql_names.quote_new_table(connection, name)
+    local schema, rest = name:match('^([^.]+)%.(.+)$')
+    local query = "SELECT 1 FROM information_schema.schemata WHERE schema_name = $1 AND schema_name <> 'public'"
+    if schema and #connection:call('picodata.sql', {query, {schema}}).rows > 0 then
+        return sql_names.quote(schema) .. '.' .. sql_names.quote(rest)
+    end
+    return sql_names.quote(name)
+end
+
 --- Splits `NAME,...` into words, without the spaces around them.
 function sql_names.split(list)
     local words = list:split(',')

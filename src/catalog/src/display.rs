@@ -1,6 +1,7 @@
 //! Human-readable descriptions of operations, for logs and tests.
 
 use crate::op::Op;
+use model::namespace::NamespaceChange;
 use model::sequence_change::{IdentityChange, SequenceChange};
 use model::{Alteration, SchemaChange};
 use std::collections::BTreeSet;
@@ -85,6 +86,9 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Type(change) => format!("change type {}", change.name()),
+        SchemaChange::Namespace(NamespaceChange::Create { name, .. }) => format!("create schema {name}"),
+        SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => format!("rename schema {name} to {to}"),
+        SchemaChange::Namespace(NamespaceChange::Drop { name }) => format!("drop schema {name}"),
         SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),
         SchemaChange::DropExtension { extension } => format!("drop extension {}", extension.name()),
         SchemaChange::Comment { on, .. } => format!("comment on {}", on.object_name()),

@@ -2,6 +2,7 @@
 
 use crate::statements::LocatedStatement;
 use model::access::AccessChange;
+use model::namespace::NamespaceChange;
 use model::sequence_change::SequenceChange;
 use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result};
@@ -185,6 +186,9 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         AlterSequence { .. } | RestartSequences { .. } | SetConstraints(_) => return None,
         AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),
         CreateTableAs { name, .. } => Action::Creates(ObjectName::Table(name.text.clone())),
+        // The objects that it drops or renames are not known here.
+        Namespace { cascade: true, .. } | Namespace { change: NamespaceChange::Rename { .. }, .. } => Action::Unknown,
+        Namespace { .. } => return None,
         CreateExtension { .. } | DropExtension { .. } | Type { .. } | Comment { .. } => return None,
     })
 }

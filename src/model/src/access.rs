@@ -3,6 +3,7 @@
 //! As in PostgreSQL, a user is a role that can log in.
 
 use crate::default_privileges::DefaultPrivilegesChange;
+use crate::namespace::PUBLIC_SCHEMA;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -50,7 +51,7 @@ impl Rights {
     pub const DELETE: Rights = Rights(1 << 3);
     pub const TRUNCATE: Rights = Rights(1 << 4);
     pub const USAGE: Rights = Rights(1 << 5);
-    /// To create objects in a schema.
+    /// To create objects in a schema, or schemas in the database.
     pub const CREATE: Rights = Rights(1 << 6);
     /// To log in to the database.
     pub const CONNECT: Rights = Rights(1 << 7);
@@ -135,7 +136,7 @@ pub enum PrivilegeTarget {
     Sequence(String),
     /// A procedure or a function.
     Routine(String),
-    /// All existing tables and views.
+    /// All existing tables and views of `public`, as are the objects of the next four.
     AllTables,
     /// All existing sequences.
     AllSequences,
@@ -147,13 +148,50 @@ pub enum PrivilegeTarget {
     AllProcedures,
     /// All functions and tasks of a deployed role, including those of its later versions.
     AllOfRole(String),
-    /// The schema `public`, the only one.
+    /// The schema `public`.
     Schema,
     /// The database, which is the cluster.
     Database,
+    /// Another schema than `public`. From format 13 on, as is the next.
+    NamedSchema(String),
+    /// All existing objects of one kind in another schema than `public`.
+    AllInSchema(SchemaContents, String),
+}
+
+/// The objects that `ON ALL ... IN SCHEMA` names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SchemaContents {
+    Tables,
+    Sequences,
+    Routines,
+    Functions,
+    Procedures,
+}
+
+impl SchemaContents {
+    /// The target for these objects of a schema.
+    pub fn in_schema(self, schema: &str) -> PrivilegeTarget {
+        match self {
+            _ if schema != PUBLIC_SCHEMA => PrivilegeTarget::AllInSchema(self, schema.to_owned()),
+            Self::Tables => PrivilegeTarget::AllTables,
+            Self::Sequences => PrivilegeTarget::AllSequences,
+            Self::Routines => PrivilegeTarget::AllRoutines,
+            Self::Functions => PrivilegeTarget::AllFunctions,
+            Self::Procedures => PrivilegeTarget::AllProcedures,
+        }
+    }
 }
 
 impl PrivilegeTarget {
+    /// The target for a schema itself.
+    pub fn of_schema(name: &str) -> Self {
+        if name == PUBLIC_SCHEMA { Self::Schema } else { Self::NamedSchema(name.to_owned()) }
+    }
+
+    pub fn needs_format_13(&self) -> bool {
+        matches!(self, Self::NamedSchema(_) | Self::AllInSchema(..))
+    }
+
     /// Returns the privileges that apply to this kind of object.
     pub fn rights(&self) -> Rights {
         match self {
@@ -168,7 +206,8 @@ impl PrivilegeTarget {
             | PrivilegeTarget::AllFunctions
             | PrivilegeTarget::AllProcedures
             | PrivilegeTarget::AllOfRole(_) => Rights::EXECUTE,
-            PrivilegeTarget::Schema => Rights::CREATE.with(Rights::USAGE),
+            PrivilegeTarget::AllInSchema(contents, _) => contents.in_schema(PUBLIC_SCHEMA).rights(),
+            PrivilegeTarget::Schema | PrivilegeTarget::NamedSchema(_) => Rights::CREATE.with(Rights::USAGE),
             PrivilegeTarget::Database => Rights::CONNECT,
         }
     }
@@ -187,6 +226,10 @@ impl fmt::Display for PrivilegeTarget {
             PrivilegeTarget::AllProcedures => f.write_str("all procedures"),
             PrivilegeTarget::AllOfRole(role) => write!(f, "all functions in role \"{role}\""),
             PrivilegeTarget::Schema => f.write_str("schema public"),
+            PrivilegeTarget::NamedSchema(name) => write!(f, "schema \"{name}\""),
+            PrivilegeTarget::AllInSchema(contents, schema) => {
+                write!(f, "{} in schema \"{schema}\"", contents.in_schema(PUBLIC_SCHEMA))
+            }
             PrivilegeTarget::Database => f.write_str("the database"),
         }
     }
@@ -343,6 +386,17 @@ impl AccessChange {
         on.iter().any(|on| {
             matches!(on, PrivilegeTarget::AllFunctions | PrivilegeTarget::AllProcedures | PrivilegeTarget::AllOfRole(_))
         })
+    }
+
+    /// Whether the change names another schema than `public`.
+    pub fn needs_format_13(&self) -> bool {
+        match self {
+            Self::Grant { on, .. } | Self::Revoke { on, .. } => on.iter().any(PrivilegeTarget::needs_format_13),
+            Self::SetOwner { of, .. } => of.needs_format_13(),
+            Self::AlterDefaultPrivileges(change) => !change.other_schemas.is_empty(),
+            Self::Batch(changes) => changes.iter().any(Self::needs_format_13),
+            _ => false,
+        }
     }
 
     /// Describes the change, omitting secrets.

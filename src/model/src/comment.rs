@@ -22,10 +22,10 @@ pub enum ObjectPart {
 
 impl CommentTarget {
     pub fn object_name(&self) -> &str {
-        use PrivilegeTarget::{Routine, Sequence, Table};
+        use PrivilegeTarget::{NamedSchema, Routine, Sequence, Table};
         match self {
             CommentTarget::Extension(extension) => extension.name(),
-            CommentTarget::Object(Table(name) | Sequence(name) | Routine(name), _) => name,
+            CommentTarget::Object(Table(name) | Sequence(name) | Routine(name) | NamedSchema(name), _) => name,
             CommentTarget::Object(..) => "public",
         }
     }

@@ -52,11 +52,16 @@ pub struct DefaultPrivilegesChange {
     pub rights: Rights,
     pub kind: ObjectKind,
     pub grantees: Vec<String>,
+    /// The other schemas after IN SCHEMA. Since format 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_schemas: Vec<String>,
 }
 
 impl fmt::Display for DefaultPrivilegesChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let schema = if self.is_in_schema { " in schema public" } else { "" };
+        let others = self.other_schemas.iter().map(String::as_str);
+        let schemas: Vec<&str> = self.is_in_schema.then_some("public").into_iter().chain(others).collect();
+        let schema = if schemas.is_empty() { String::new() } else { format!(" in schema {}", schemas.join(", ")) };
         write!(f, "alter default privileges for role {}{schema} ", self.creators.join(", "))?;
         let (what, grantees) = (format!("{} on {}", self.rights, self.kind), self.grantees.join(", "));
         match self.action {

@@ -17,6 +17,9 @@ pub struct ErrorDetails {
     pub detail: Option<String>,
     /// The activity that failed, such as the line of a COPY.
     pub context: Option<String>,
+    /// The schema of `table`, which the PostgreSQL port splits off its stored name. It is not sent between instances.
+    #[serde(skip)]
+    pub schema: Option<String>,
     pub table: Option<String>,
     pub column: Option<String>,
     pub constraint: Option<String>,

@@ -30,6 +30,7 @@ pub mod json;
 pub mod jsonb;
 pub mod location;
 pub mod msgpack;
+pub mod namespace;
 pub mod nested;
 pub mod options;
 pub mod precision;

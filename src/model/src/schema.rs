@@ -5,6 +5,7 @@ use crate::constraints::{ForeignKey, GlobalUnique};
 use crate::domain::Domain;
 use crate::error::{Code, Error, Result};
 use crate::extension::Extension;
+use crate::namespace::NamespaceChange;
 use crate::primary_key;
 use crate::program::CompiledExpression;
 use crate::routine::Routine;
@@ -97,6 +98,8 @@ pub enum SchemaChange {
     },
     Sequence(SequenceChange),
     Type(TypeChange),
+    /// Creates, renames or drops an SQL schema. Since format 13.
+    Namespace(NamespaceChange),
 }
 
 /// One change of a table's definition.
@@ -244,6 +247,7 @@ impl SchemaChange {
             SchemaChange::DropView { view, .. } => view,
             SchemaChange::Sequence(change) => change.object_name(),
             SchemaChange::Type(change) => change.name(),
+            SchemaChange::Namespace(change) => change.name(),
             SchemaChange::CreateRoutine { routine, .. } => &routine.name,
             SchemaChange::CreateSequence { name, .. }
             | SchemaChange::DropSequence { name }
@@ -348,6 +352,7 @@ impl SchemaChange {
             | SchemaChange::DropView { .. }
             | SchemaChange::CreateSequence { .. }
             | SchemaChange::Sequence(_)
+            | SchemaChange::Namespace(_)
             | SchemaChange::DropSequence { .. } => true,
             SchemaChange::AlterTable { alteration, .. } => matches!(
                 alteration,

@@ -1,5 +1,6 @@
 //! Finds the schema changes that builds before the formats 11 and 13 cannot read or enforce.
 
+use crate::comment::CommentTarget;
 use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
@@ -16,6 +17,8 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 13.
     pub fn needs_format_13(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            SchemaChange::Namespace(_) => true,
+            SchemaChange::Comment { on: CommentTarget::Object(target, _), .. } => target.needs_format_13(),
             SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
             SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
             _ => false,

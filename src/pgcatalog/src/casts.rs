@@ -105,10 +105,10 @@ impl Catalog {
         };
         Ok(match (ty, schema) {
             (Type::REGCLASS, None) => self.visible_class(name).map(|class| class.oid),
-            (Type::REGCLASS, Some(schema)) => relations::schema_oid(schema)
-                .and_then(|oid| self.objects().class_named(oid, name))
-                .map(|class| class.oid),
-            (Type::REGNAMESPACE, None) => relations::schema_oid(name),
+            (Type::REGCLASS, Some(schema)) => {
+                self.schema_oid(schema).and_then(|oid| self.objects().class_named(oid, name)).map(|class| class.oid)
+            }
+            (Type::REGNAMESPACE, None) => self.schema_oid(name),
             (Type::REGROLE, None) => self.roles().find(|role| role.name == *name).map(|role| oids::of_role(role.id)),
             (Type::REGPROC, _) => self.procedures_named(schema, name).next(),
             _ => None,
@@ -164,7 +164,7 @@ impl Catalog {
     /// The SQL name of a type, with its modifier if it has one.
     pub(crate) fn type_name(&self, oid: u32, modifier: Option<i32>) -> Option<String> {
         match self.class_of_row_type(oid) {
-            Some((class, is_array)) => Some(identifier(&class.name) + if is_array { "[]" } else { "" }),
+            Some((class, is_array)) => Some(self.class_name(class) + if is_array { "[]" } else { "" }),
             None if self.user_type_name(Type(oid)).is_some() => Some(self.sql_name(Type(oid))),
             None => {
                 Type(oid).info().map(|info| modifier.map_or_else(|| info.sql_name.to_owned(), |of| info.ty.format(of)))
@@ -176,13 +176,9 @@ impl Catalog {
     pub(crate) fn print_oid(&self, oid: u32, ty: Type) -> String {
         let name = match ty {
             _ if oid == 0 => Some("-".to_owned()),
-            Type::REGCLASS => self.class(oid).map(|class| match self.is_visible(class) {
-                true if class.namespace == oids::PUBLIC => self.public_name(&class.name),
-                true => identifier(&class.name),
-                false => format!("{}.{}", class.schema(), identifier(&class.name)),
-            }),
+            Type::REGCLASS => self.class(oid).map(|class| self.class_name(class)),
             Type::REGTYPE => self.type_name(oid, None),
-            Type::REGNAMESPACE => relations::schema_name(oid).map(str::to_owned),
+            Type::REGNAMESPACE => self.schema_name(oid).map(identifier),
             Type::REGROLE => self.role(oid).map(|role| identifier(&role.name)),
             Type::REGPROC => self.signature(oid).map(|(name, _)| identifier(name)),
             _ => self.signature(oid).map(|(name, types)| {

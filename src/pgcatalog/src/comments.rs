@@ -16,7 +16,7 @@ impl Catalog {
             "pg_class" => self.objects().classes.keys().copied().collect(),
             "pg_constraint" => self.objects().constraints.keys().copied().collect(),
             "pg_proc" => self.objects().routines.keys().copied().collect(),
-            "pg_namespace" => vec![oids::PUBLIC],
+            "pg_namespace" => self.schemas().map(|(_, oid)| oid).collect(),
             _ => Extension::ALL.map(oids::of_extension).into(),
         }
     }
@@ -39,7 +39,7 @@ impl Catalog {
                 (Object::Table(constraint.table.id), ObjectPart::Constraint(constraint.name.clone()))
             }
             "pg_proc" => (Object::Routine(self.objects().routines.get(&oid)?.id), ObjectPart::Whole),
-            "pg_namespace" if oid == oids::PUBLIC => (Object::Schema, ObjectPart::Whole),
+            "pg_namespace" => (self.schema_object(oid)?, ObjectPart::Whole),
             "pg_extension" => {
                 let mut installed = self.state.schema.extensions.installed.iter();
                 return installed.find(|(extension, _)| oids::of_extension(**extension) == oid)?.1.comment.as_deref();

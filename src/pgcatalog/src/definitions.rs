@@ -108,11 +108,6 @@ impl Catalog {
         }
     }
 
-    /// Prints the name of an object of `public`.
-    pub(crate) fn public_name(&self, name: &str) -> String {
-        format!("{}{}", if self.qualifies_names { "public." } else { "" }, identifier(name))
-    }
-
     pub(crate) fn expression_text(&self, table: &Table, program: &CompiledExpression, form: TextForm) -> String {
         self.sql.print_expression(&program.text, table, form == TextForm::Pretty, self.qualifies_names)
     }
@@ -128,7 +123,7 @@ impl Catalog {
             Some(Generated::Computed(program)) => Some(self.expression_text(table, program, form)),
             Some(Generated::NextOf { name, .. }) => Some(next_of(name)),
             Some(Generated::Identity { sequence, .. }) => {
-                Some(next_of(&self.class(oids::of_sequence(sequence.id))?.name))
+                Some(next_of(&self.class(oids::of_sequence(sequence.id))?.stored_name()))
             }
         }
     }

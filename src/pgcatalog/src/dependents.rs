@@ -3,6 +3,7 @@
 
 use crate::definitions::foreign_key_text;
 use crate::names::identifier;
+use crate::relations::PUBLIC;
 use catalog::State;
 use catalog::access::Object;
 use model::Table;
@@ -12,8 +13,16 @@ pub fn dependent_statements(state: &State, table: &Table) -> Vec<String> {
     [privileges(state, table), foreign_keys(state, table), views(state, table)].concat()
 }
 
+/// Prints a stored name for a caller whose search path is `public`.
+fn relation_name(state: &State, stored: &str) -> String {
+    match state.schema.namespaces.split_name(stored) {
+        (PUBLIC, name) => identifier(name),
+        (schema, name) => format!("{}.{}", identifier(schema), identifier(name)),
+    }
+}
+
 fn privileges(state: &State, table: &Table) -> Vec<String> {
-    let (object, name, mut statements) = (Object::Table(table.id), identifier(&table.name), Vec::new());
+    let (object, name, mut statements) = (Object::Table(table.id), relation_name(state, &table.name), Vec::new());
     let owner = state.access.owner(&object);
     if owner != ADMIN {
         statements.push(format!("ALTER TABLE {name} OWNER TO {}", identifier(state.access.name_of(owner))));
@@ -37,10 +46,10 @@ fn foreign_keys(state: &State, table: &Table) -> Vec<String> {
     keys.filter(|(child, key)| child.id == table.id || key.parent == table.id)
         .filter_map(|(child, key)| {
             let parent = state.schema.table_by_id(key.parent)?;
-            let definition = foreign_key_text(child, key, parent, &identifier(&parent.name));
+            let definition = foreign_key_text(child, key, parent, &relation_name(state, &parent.name));
             Some(format!(
                 "ALTER TABLE {} ADD CONSTRAINT {} {definition}",
-                identifier(&child.name),
+                relation_name(state, &child.name),
                 identifier(&key.name)
             ))
         })
@@ -52,7 +61,7 @@ fn views(state: &State, table: &Table) -> Vec<String> {
     views
         .map(|view| {
             let columns: Vec<_> = view.columns.iter().map(|(_, name)| identifier(name)).collect();
-            format!("CREATE VIEW {} ({}) AS {}", identifier(&view.name), columns.join(", "), view.text)
+            format!("CREATE VIEW {} ({}) AS {}", relation_name(state, &view.name), columns.join(", "), view.text)
         })
         .collect()
 }

@@ -117,13 +117,12 @@ impl Catalog {
     }
 
     pub(crate) fn index_text(&self, name: &str, key: &Key, form: TextForm) -> String {
-        let (unique, schema) =
-            (if key.is_unique { "UNIQUE " } else { "" }, if form == TextForm::Pretty { "" } else { "public." });
-        let (name, table, definition) = (identifier(name), identifier(&key.table.name), &key.definition);
+        let unique = if key.is_unique { "UNIQUE " } else { "" };
+        let (name, table, definition) = (identifier(name), self.relation_text(&key.table.name, form), &key.definition);
         let keys = self.index_columns(key, form).into_iter().zip(&definition.keys);
         let keys: Vec<String> = keys.map(|(text, part)| text + &options_text(&part.options)).collect();
         let (method, keys) = (definition.method.name(), keys.join(", "));
-        let mut text = format!("CREATE {unique}INDEX {name} ON {schema}{table} USING {method} ({keys})");
+        let mut text = format!("CREATE {unique}INDEX {name} ON {table} USING {method} ({keys})");
         if !definition.included.is_empty() {
             text += &format!(" INCLUDE ({})", column_list(&key.table, &definition.included));
         }

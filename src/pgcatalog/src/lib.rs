@@ -15,6 +15,7 @@
 //! | `comments` | the comments on objects, by their OIDs |
 //! | `privileges` | rights in PostgreSQL's terms |
 //! | `sequences` | the position of a sequence, which a query reads like a table |
+//! | `schemas` | schemas, and the names of objects in a search path |
 //! | `objects` | tables, indexes, views, sequences and constraints, with their OIDs |
 //! | `builtins` | the objects that every database has |
 //! | `names` | keywords, and the quoting of names and strings |
@@ -31,6 +32,7 @@ mod objects;
 mod privileges;
 pub mod relations;
 mod rows;
+mod schemas;
 pub mod sequences;
 mod snapshot;
 mod user_types;

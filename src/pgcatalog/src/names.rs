@@ -41,7 +41,7 @@ pub fn quote_literal(text: &str) -> String {
 /// Splits a name such as `public."Orders"` into its parts, and folds those without quotes to lower case.
 ///
 /// Errors: `InvalidStatement`.
-pub(crate) fn parse_qualified(text: &str) -> Result<Vec<String>> {
+pub fn parse_qualified(text: &str) -> Result<Vec<String>> {
     let invalid = || Error::precise(Code::InvalidStatement, "42602", "invalid name syntax");
     let (mut parts, mut rest) = (Vec::new(), text.trim_start());
     loop {

@@ -7,6 +7,7 @@ use crate::relations::{self, Relation, RelationKind};
 use catalog::State;
 use catalog::access::Object;
 use model::index::IndexDefinition;
+use model::namespace::{Namespaces, stored_name};
 use model::sequence::column_sequence_name;
 use model::types::TypeSpelling;
 use model::{Column, ForeignKey, Generated, Index, Routine, Sequence, Table, TableId, TableState, View};
@@ -21,6 +22,7 @@ pub struct Class {
     pub oid: u32,
     pub name: String,
     pub namespace: u32,
+    schema: String,
     /// The object whose owner and privileges apply; None for a system relation.
     pub guarded_by: Option<Object>,
     pub kind: ClassKind,
@@ -81,6 +83,7 @@ pub struct Objects {
     pub user_types: BTreeMap<u32, String>,
     /// The OIDs of classes by namespace and name. Indexes of different tables may have one name: the first is found.
     names: HashMap<(u32, String), u32>,
+    namespaces: Namespaces,
 }
 
 impl Class {
@@ -95,8 +98,13 @@ impl Class {
         }
     }
 
-    pub fn schema(&self) -> &'static str {
-        relations::schema_name(self.namespace).unwrap_or(relations::PUBLIC)
+    pub fn schema(&self) -> &str {
+        &self.schema
+    }
+
+    /// The name with its schema, as the replicated catalog stores those of tables, views and sequences.
+    pub fn stored_name(&self) -> String {
+        stored_name(&self.schema, &self.name)
     }
 
     /// The OIDs of its row type and of that type's array, if it has them.
@@ -122,11 +130,12 @@ impl Constraint {
 impl Objects {
     pub fn of(state: &State) -> Self {
         let user_types = state.schema.types.keys().map(|name| (Type::of_user_type(name).0, name.clone())).collect();
-        let mut objects = Self { user_types, ..Self::default() };
+        let mut objects = Self { user_types, namespaces: state.schema.namespaces.clone(), ..Self::default() };
         for relation in relations::all().iter().filter(|relation| relation.kind != RelationKind::Function) {
             let (oid, name) = (relation.oid, relation.name.to_owned());
             let namespace = relations::schema_oid(relation.schema).unwrap_or(oids::PG_CATALOG);
-            objects.insert(Class { oid, name, namespace, guarded_by: None, kind: ClassKind::System(relation) });
+            let (schema, kind) = (relation.schema.to_owned(), ClassKind::System(relation));
+            objects.insert(Class { oid, name, namespace, schema, guarded_by: None, kind });
         }
         let tables = state.schema.tables.values().filter(|t| t.state == TableState::Operable && !t.is_internal());
         let tables: BTreeMap<TableId, Arc<Table>> = tables.map(|table| (table.id, table.arc())).collect();
@@ -166,8 +175,15 @@ impl Objects {
         self.classes.insert(class.oid, class);
     }
 
-    fn add(&mut self, oid: u32, name: &str, object: Object, kind: ClassKind) {
-        self.insert(Class { oid, name: name.to_owned(), namespace: oids::PUBLIC, guarded_by: Some(object), kind });
+    fn add(&mut self, oid: u32, stored: &str, object: Object, kind: ClassKind) {
+        let (schema, name) = self.namespaces.split_name(stored);
+        self.add_in_schema(oid, schema, name, object, kind);
+    }
+
+    fn add_in_schema(&mut self, oid: u32, schema: &str, name: &str, object: Object, kind: ClassKind) {
+        let namespace = schema_oid_in(&self.namespaces, schema).unwrap_or(oids::PUBLIC);
+        let (schema, name) = (schema.to_owned(), name.to_owned());
+        self.insert(Class { oid, name, namespace, schema, guarded_by: Some(object), kind });
     }
 
     fn add_constraint(&mut self, table: &Arc<Table>, name: &str, index: u32, kind: ConstraintKind) {
@@ -188,12 +204,13 @@ impl Objects {
             is_primary: true,
             is_valid: true,
         };
+        let (schema, _) = self.namespaces.split_name(&table.name);
         let mut add = |id: u32, name: &str, key: Key, is_constraint: bool| {
             let oid = oids::of_index(table, id);
             if is_constraint {
                 self.add_constraint(table, name, oid, ConstraintKind::Key(key.clone()));
             }
-            self.add(oid, name, Object::Table(table.id), ClassKind::Index(key));
+            self.add_in_schema(oid, schema, name, Object::Table(table.id), ClassKind::Index(key));
         };
         if let Some(name) = table.key_name() {
             add(0, &name, key(&table.primary_key, IndexDefinition::on_columns(&table.primary_key)), true);
@@ -243,6 +260,11 @@ impl Objects {
             }
         }
     }
+}
+
+pub(crate) fn schema_oid_in(namespaces: &Namespaces, name: &str) -> Option<u32> {
+    let of_new_cluster = || relations::schema_oid(name).filter(|oid| *oid != oids::PUBLIC || namespaces.contains(name));
+    namespaces.named.get(name).map(|id| oids::of_schema(*id)).or_else(of_new_cluster)
 }
 
 /// Returns the OID for the hash of a name, or the next one that is not taken.

@@ -35,7 +35,7 @@ fn applicable(object: &Object) -> Rights {
         Object::Table(_) | Object::View(_) => PrivilegeTarget::AllTables,
         Object::Sequence(_) => PrivilegeTarget::AllSequences,
         Object::Routine(_) | Object::Program(_) | Object::AllOfRole(_) => PrivilegeTarget::AllRoutines,
-        Object::Schema => PrivilegeTarget::Schema,
+        Object::Schema | Object::NamedSchema(_) => PrivilegeTarget::Schema,
         Object::Database => PrivilegeTarget::Database,
     }
     .rights()

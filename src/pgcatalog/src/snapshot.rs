@@ -4,12 +4,16 @@ use crate::objects::{Class, ClassKind, Objects};
 use crate::relations::{self, Relation};
 use crate::rows::{self, CacheScope};
 use catalog::{Identity, State};
+use model::namespace::SearchPath;
 use model::{Column, Result, Table, TableId, Value, View};
 use postgres::oids;
 use postgres::types::Type;
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// The large relations whose rows are the same in every search path.
+const WITHOUT_SQL_TEXT: [&str; 5] = ["pg_attribute", "pg_class", "pg_depend", "pg_description", "pg_namespace"];
 
 /// The estimated number of rows of each table in the whole cluster.
 pub type RowEstimates = Arc<HashMap<TableId, u64>>;
@@ -80,6 +84,7 @@ pub struct Catalog {
     pub(crate) sql: Box<dyn SqlFrontEnd>,
     /// Whether definitions name the objects of `public` with their schema.
     pub(crate) qualifies_names: bool,
+    pub(crate) path: SearchPath,
     version: Arc<Version>,
 }
 
@@ -104,17 +109,18 @@ impl Catalog {
         by: Identity,
         sql: Box<dyn SqlFrontEnd>,
     ) -> Self {
-        Self { state: state.clone(), by, sql, qualifies_names: false, version: cache.version(state, estimates) }
+        let (path, version) = (SearchPath::public(), cache.version(state, estimates));
+        Self { state: state.clone(), by, sql, qualifies_names: false, path, version }
     }
 
-    /// Chooses whether definitions name the objects of `public` with their schema. A session whose `search_path` lacks
-    /// `public` needs that: the definitions that it reads must be valid under that path in PostgreSQL too.
-    pub fn with_qualified_names(self, qualifies_names: bool) -> Self {
-        Self { qualifies_names, ..self }
+    /// Chooses the search path, in which names are looked up, and in which the printed ones must mean their objects.
+    pub fn with_search_path(self, path: SearchPath) -> Self {
+        let qualifies_names = path.existing().all(|schema| schema != relations::PUBLIC);
+        Self { qualifies_names, path, ..self }
     }
 
     /// Builds the rows of a relation and converts them. The result is reused while the schema stays the same, unless
-    /// it depends on the role.
+    /// it depends on the role or the search path.
     ///
     /// Errors: those of `convert`.
     pub fn converted_rows<T: Clone + Send + Sync + 'static>(
@@ -124,6 +130,8 @@ impl Catalog {
     ) -> Result<T> {
         let (fill, audience) = rows::row_source(relation);
         let is_shared = audience == CacheScope::Everybody || audience == CacheScope::Role && self.by.is_admin();
+        // Rows with SQL text depend on the search path, and there are too many paths to keep those of each.
+        let is_shared = is_shared && (self.path.is_only_public() || WITHOUT_SQL_TEXT.contains(&relation.name));
         let key = (relation.oid, self.qualifies_names);
         let cached = || self.version.converted.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = cached().get(&key).filter(|_| is_shared).and_then(|known| known.downcast_ref::<T>()) {
@@ -156,16 +164,6 @@ impl Catalog {
             ClassKind::Table(table) => Some((class, &**table)),
             _ => None,
         })
-    }
-
-    /// Looks up a name without a schema, as queries do.
-    pub(crate) fn visible_class(&self, name: &str) -> Option<&Class> {
-        [oids::PUBLIC, oids::PG_CATALOG].into_iter().find_map(|namespace| self.objects().class_named(namespace, name))
-    }
-
-    /// Whether a class can be named without its schema.
-    pub(crate) fn is_visible(&self, class: &Class) -> bool {
-        class.namespace == oids::PUBLIC || self.visible_class(&class.name).is_some_and(|found| found.oid == class.oid)
     }
 
     pub(crate) fn database(&self) -> &str {

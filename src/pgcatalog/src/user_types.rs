@@ -1,7 +1,6 @@
 //! The names of enums and domains, and the texts of their parts.
 
 use crate::names::parse_qualified;
-use crate::relations::PUBLIC;
 use crate::snapshot::Catalog;
 use model::domain::Domain;
 use model::{Check, Generated};
@@ -26,8 +25,8 @@ impl Catalog {
         let element = text.trim_end().strip_suffix("[]");
         let parts = parse_qualified(element.unwrap_or(text)).ok()?;
         let (name, schema) = parts.split_last()?;
-        let exists = (schema.is_empty() || schema == [PUBLIC]) && self.state.schema.types.contains_key(name);
-        let ty = exists.then(|| Type::of_user_type(name))?;
+        let candidates = self.candidates(schema.last().map(String::as_str), name);
+        let ty = Type::of_user_type(candidates.iter().find(|stored| self.state.schema.types.contains_key(*stored))?);
         if element.is_some() { ty.array() } else { Some(ty) }
     }
 

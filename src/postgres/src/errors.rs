@@ -2,10 +2,8 @@
 
 use crate::excerpt::without_location;
 use model::Error;
+use model::namespace::PUBLIC_SCHEMA;
 pub use model::sqlstate;
-
-/// The schema that errors name, because all tables are in it.
-const SCHEMA: &str = "public";
 
 /// The effect of an error on the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +28,7 @@ pub fn error_fields(error: &Error, severity: ErrorSeverity) -> Vec<(u8, String)>
         (b'H', error.hint.as_deref().filter(|hint| Some(*hint) != details.detail.as_deref())),
         (b'P', position.as_deref()),
         (b'W', details.context.as_deref()),
-        (b's', details.table.as_ref().map(|_| SCHEMA)),
+        (b's', details.schema.as_deref().or(details.table.as_ref().map(|_| PUBLIC_SCHEMA))),
         (b't', details.table.as_deref()),
         (b'c', details.column.as_deref()),
         (b'n', details.constraint.as_deref()),

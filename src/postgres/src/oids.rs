@@ -5,6 +5,7 @@
 //! clients read an OID as a signed integer.
 
 use model::access::{ADMIN, MONITOR, READ_ALL, WRITE_ALL};
+use model::namespace::NamespaceId;
 use model::table::ROW_ID;
 use model::{Extension, RoleId, RoutineId, SequenceId, Table};
 
@@ -20,6 +21,7 @@ const TABLES: u32 = DATABASE + TABLE_BLOCK;
 /// Each enum and domain has two OIDs, for itself and its array type.
 pub const USER_TYPES: std::ops::Range<u32> = SEQUENCES - 2 * model::user_type::OID_NUMBER_COUNT..SEQUENCES;
 const SEQUENCES: u32 = 0x4000_0000;
+const SCHEMAS: u32 = 0x4f00_0000;
 /// Each view has a block of OIDs, for itself, its row type and its rule.
 pub const VIEW_BLOCK: u32 = 4;
 const VIEWS: u32 = 0x5000_0000;
@@ -52,7 +54,12 @@ pub fn of_rule(view: u32) -> u32 {
 }
 
 pub fn of_sequence(id: SequenceId) -> u32 {
-    block(id, 1, SEQUENCES..VIEWS)
+    block(id, 1, SEQUENCES..SCHEMAS)
+}
+
+/// The OID of a schema other than `public`.
+pub fn of_schema(id: NamespaceId) -> u32 {
+    block(id.into(), 1, SCHEMAS..VIEWS)
 }
 
 /// The OID of a view, unless another view's name has the same hash.

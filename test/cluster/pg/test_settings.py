@@ -172,7 +172,7 @@ def test_now_is_constant_in_a_transaction(conn, executor):
         "array_nulls = off",
         "lc_time = 'de_DE.UTF-8'",
         "session_replication_role = replica",
-        "search_path = tenant",
+        "search_path = information_schema",
         "role = guest",
     ],
 )

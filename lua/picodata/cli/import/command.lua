@@ -159,7 +159,8 @@ local function create_table(args, connection, input)
         for i, name in ipairs(names) do names[i] = sql_names.quote(renamed[name] or sql_names.parse(name)) end
         table.insert(parts, ('PRIMARY KEY (%s)'):format(table.concat(names, ', ')))
     end
-    local statement = ('CREATE TABLE %s (%s)'):format(sql_names.quote(args.table), table.concat(parts, ', '))
+    local name = sql_names.quote_new_table(connection, args.table)
+    local statement = ('CREATE TABLE %s (%s)'):format(name, table.concat(parts, ', '))
     note(statement)
     for _, line in ipairs(inferred.notes) do note(line) end
     connection:call('picodata.sql', {statement})

@@ -4,6 +4,7 @@
 use super::{Identity, Object, quoted};
 use crate::state::State;
 use model::access::ADMIN;
+use model::namespace::{PUBLIC_SCHEMA, missing_error};
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +65,14 @@ impl Authorization<'_> {
             (_, false) if owner.is_admin() || owner.has_role(roles.acting.role) => roles,
             (_, false) => EffectiveRoles { acting: roles.caller, ..roles },
         };
-        let checked = needs.iter().try_for_each(|need| self.check(inner, need));
+        let checked = needs.iter().try_for_each(|need| {
+            // A view is bound to its objects, but a function looks its own up in each call.
+            let schema = state.schema_to_use(need).filter(|schema| *schema != PUBLIC_SCHEMA);
+            if let (Object::Routine(_), Some(schema)) = (&object, schema) {
+                state.check_usage(inner.acting, schema)?;
+            }
+            self.check(inner, need)
+        });
         checked.map_err(|error| match is_as_owner {
             true => {
                 let what = state.describe(&object);
@@ -90,20 +98,34 @@ impl State {
     pub fn authorize(&self, by: &Identity, needs: &[RequiredRights]) -> Result<AuthorizedTables> {
         let mut authorization =
             Authorization { state: self, permits: AuthorizedTables::default(), seen: BTreeSet::new() };
-        let is_in_schema =
-            |need: &RequiredRights| !matches!(&need.on, PrivilegeTarget::Routine(name) if self.programs.exports(name));
-        if needs.iter().any(is_in_schema) {
-            self.check_usage(by)?;
-        }
+        let schemas: BTreeSet<&str> = needs.iter().filter_map(|need| self.schema_to_use(need)).collect();
+        schemas.into_iter().try_for_each(|schema| self.check_usage(by, schema))?;
         needs.iter().try_for_each(|need| authorization.check(EffectiveRoles { acting: by, caller: by }, need))?;
         Ok(authorization.permits)
     }
 
+    /// The schema in which the object of a privilege is looked up.
+    fn schema_to_use<'n>(&self, need: &'n RequiredRights) -> Option<&'n str> {
+        match &need.on {
+            PrivilegeTarget::Routine(name) if self.programs.exports(name) => None,
+            PrivilegeTarget::Table(name) | PrivilegeTarget::Sequence(name) | PrivilegeTarget::Routine(name) => {
+                Some(self.schema_of(name))
+            }
+            PrivilegeTarget::NamedSchema(_) | PrivilegeTarget::Database => None,
+            _ => Some(PUBLIC_SCHEMA),
+        }
+    }
+
     /// Errors: `AccessDenied` without USAGE on the schema.
-    pub(super) fn check_usage(&self, by: &Identity) -> Result<()> {
-        match self.access.rights(by, &Object::Schema).has(Rights::USAGE) {
+    pub(crate) fn check_usage(&self, by: &Identity, schema: &str) -> Result<()> {
+        let object = match schema {
+            // The system's own view of tasks is in `public` even after that was dropped.
+            PUBLIC_SCHEMA => Object::Schema,
+            _ => self.schema_object(schema).ok_or_else(|| missing_error(schema))?,
+        };
+        match self.access.rights(by, &object).has(Rights::USAGE) {
             true => Ok(()),
-            false => Err(self.access_denied(by, Rights::USAGE, &PrivilegeTarget::Schema)),
+            false => Err(self.access_denied(by, Rights::USAGE, &PrivilegeTarget::of_schema(schema))),
         }
     }
 
@@ -130,7 +152,7 @@ impl State {
     /// Errors: `AccessDenied`.
     pub fn check_table_privileges(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
         table.check_public()?;
-        self.check_usage(by)?;
+        self.check_usage(by, self.schema_of(&table.name))?;
         let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
         if lacking.is_empty() {
             Ok(())
@@ -142,13 +164,21 @@ impl State {
     fn access_denied(&self, by: &Identity, lacking: Rights, on: &PrivilegeTarget) -> Error {
         let name = self.access.name_of(by.role);
         let message = format!("user \"{name}\" has no right to {lacking} on {on}");
+        let qualified = |stored: &str| match self.schema.namespaces.split_name(stored) {
+            (PUBLIC_SCHEMA, name) => quoted(name),
+            (schema, name) => format!("{}.{}", quoted(schema), quoted(name)),
+        };
         let on = match on {
-            PrivilegeTarget::Table(name) => quoted(name),
-            PrivilegeTarget::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
+            PrivilegeTarget::Table(name) => qualified(name),
+            PrivilegeTarget::Sequence(name) => format!("SEQUENCE {}", qualified(name)),
+            PrivilegeTarget::NamedSchema(name) => format!("SCHEMA {}", quoted(name)),
+            PrivilegeTarget::Database => {
+                format!("DATABASE {}", quoted(self.cluster.as_ref().map_or("", |it| &it.name)))
+            }
             PrivilegeTarget::Routine(name) if self.programs.exports(name) => {
                 format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
             }
-            PrivilegeTarget::Routine(name) => format!("ROUTINE {}", quoted(name)),
+            PrivilegeTarget::Routine(name) => format!("ROUTINE {}", qualified(name)),
             other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
         };
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))

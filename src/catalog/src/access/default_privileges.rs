@@ -9,6 +9,7 @@ use crate::shared::Shared;
 use crate::state::State;
 use model::access::PUBLIC;
 use model::default_privileges::{DefaultAction, DefaultPrivilegesChange, ObjectKind};
+use model::namespace::{NamespaceId, PUBLIC_SCHEMA, missing_error};
 use model::{Code, Error, Result, Rights, RoleId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -23,6 +24,22 @@ pub struct DefaultScope {
     pub kind: ObjectKind,
     /// As in PostgreSQL, the list of the schema adds to that of the database, and each is revoked by itself.
     pub is_in_schema: bool,
+    /// The schema, unless it is `public`. Since format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<NamespaceId>,
+}
+
+impl DefaultScope {
+    /// `schema` is None for the whole database.
+    fn new(creator: RoleId, kind: ObjectKind, schema: Option<&Object>) -> Self {
+        let namespace = if let Some(Object::NamedSchema(id)) = schema { Some(*id) } else { None };
+        Self { creator, kind, is_in_schema: schema.is_some(), namespace }
+    }
+
+    /// The schema of the scope; None for the whole database.
+    pub fn schema(self) -> Option<Object> {
+        self.is_in_schema.then(|| self.namespace.map_or(Object::Schema, Object::NamedSchema))
+    }
 }
 
 /// The privileges of each grantee in each scope. Nothing in it is empty.
@@ -32,21 +49,20 @@ pub(super) fn is_empty(defaults: &Shared<DefaultPrivileges>) -> bool {
     defaults.is_empty()
 }
 
-/// Applies ALTER DEFAULT PRIVILEGES. Errors: `AccessDenied`, `NoSuchRole`, `InvalidStatement`, `Unsupported`,
-/// `LimitExceeded`.
-pub(super) fn alter(access: &mut Access, by: &Identity, change: &DefaultPrivilegesChange) -> Result<()> {
-    let DefaultPrivilegesChange { is_in_schema, action, kind, .. } = *change;
+/// Changes the default privileges in one schema, or in the whole database.
+fn alter(access: &mut Access, by: &Identity, change: &DefaultPrivilegesChange, schema: Option<&Object>) -> Result<()> {
+    let DefaultPrivilegesChange { action, kind, .. } = *change;
     check_count(change.creators.len().saturating_mul(change.grantees.len()))?;
     let rights = applicable_rights(change.rights, kind.rights(), &kind)?;
     let grantees = resolve_role_ids(access, &change.grantees)?;
     check_grant_option(action == DefaultAction::Grant { grantable: true }, &grantees)?;
     for creator in resolve_role_ids(access, &change.creators)? {
         check_creator(access, by, creator)?;
-        let list = access.defaults.make_mut().entry(DefaultScope { creator, kind, is_in_schema }).or_default();
+        let list = access.defaults.make_mut().entry(DefaultScope::new(creator, kind, schema)).or_default();
         for grantee in &grantees {
             let held = list.entry(*grantee).or_default();
             // The list of the database implies all privileges of the owner, without their grant options.
-            let is_implied = *grantee == creator && !is_in_schema;
+            let is_implied = *grantee == creator && schema.is_none();
             match action {
                 DefaultAction::Grant { grantable } => {
                     held.add(GrantedRights { rights, grantable: if grantable { rights } else { Rights::NONE } })
@@ -98,8 +114,29 @@ fn retain(access: &mut Access, keeps: impl Fn(RoleId, RoleId, GrantedRights) -> 
 }
 
 impl State {
-    /// Gives a new object the default privileges of its owner.
-    pub(crate) fn grant_default_privileges(&mut self, object: &Object) {
+    /// Applies ALTER DEFAULT PRIVILEGES. Errors: `AccessDenied`, `NoSuchRole`, `NoSuchTable`, `InvalidStatement`,
+    /// `Unsupported`, `LimitExceeded`.
+    pub(super) fn alter_default_privileges(
+        &self,
+        access: &mut Access,
+        by: &Identity,
+        change: &DefaultPrivilegesChange,
+    ) -> Result<()> {
+        if !change.is_in_schema && change.other_schemas.is_empty() {
+            return alter(access, by, change, None);
+        }
+        let pairs = change.creators.len().saturating_mul(change.grantees.len());
+        check_count(pairs.saturating_mul(change.other_schemas.len()))?;
+        let others = change.other_schemas.iter().map(String::as_str);
+        for name in change.is_in_schema.then_some(PUBLIC_SCHEMA).into_iter().chain(others) {
+            let schema = self.schema_object(name).ok_or_else(|| missing_error(name))?;
+            alter(access, by, change, Some(&schema))?;
+        }
+        Ok(())
+    }
+
+    /// Gives a new object, which has this stored name, the default privileges of its owner.
+    pub(crate) fn grant_default_privileges(&mut self, object: &Object, name: &str) {
         let kind = match object {
             Object::Table(_) | Object::View(_) => ObjectKind::Tables,
             Object::Sequence(_) => ObjectKind::Sequences,
@@ -107,7 +144,8 @@ impl State {
             _ => return,
         };
         let (creator, defaults) = (self.access.owner(object), self.access.defaults.arc());
-        let lists = [false, true].map(|is_in_schema| defaults.get(&DefaultScope { creator, kind, is_in_schema }));
+        let schema = self.schema_object(self.schema_of(name));
+        let lists = [None, schema.as_ref()].map(|schema| defaults.get(&DefaultScope::new(creator, kind, schema)));
         // A grant to the owner adds nothing, and would outlast a change of owner.
         for (grantee, held) in lists.into_iter().flatten().flatten().filter(|(grantee, _)| **grantee != creator) {
             if let Some(role) = self.access.make_mut().roles.get_mut(grantee) {

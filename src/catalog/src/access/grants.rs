@@ -1,10 +1,11 @@
 //! GRANT and REVOKE of privileges on objects, and changes of ownership.
 
 use super::{Access, GrantedRights, Identity, Object, Role, check_may_own, default_privileges, granted_by_another};
-use crate::op::FORMAT_7;
+use crate::op::{FORMAT_7, FORMAT_WITH_TRIGGERS};
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC};
+use model::namespace::{PUBLIC_SCHEMA, missing_error};
 use model::routine::RoutineKind;
 use model::{Code, Error, PrivilegeTarget, Result, Rights, RoleId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,13 +84,40 @@ impl State {
     ) -> Result<Vec<GrantItem>> {
         let mut resolved = Vec::new();
         for target in on {
-            let rights = applicable_rights(named, target.rights(), target)?;
+            let creates_schemas = *target == PrivilegeTarget::Database && self.format >= FORMAT_WITH_TRIGGERS;
+            let valid = target.rights().with(if creates_schemas { Rights::CREATE } else { Rights::NONE });
+            let rights = applicable_rights(named, valid, target)?;
             let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
-            for target in self.single_targets(by, target, action)? {
+            for target in self.targets_in_schema(by, target, action)? {
                 resolved.push(GrantItem { object: self.object(&target)?, rights, target, is_partial });
             }
         }
         Ok(resolved)
+    }
+
+    /// Like `single_targets`, but ALL stands for the objects of one schema only.
+    fn targets_in_schema(
+        &self,
+        by: &Identity,
+        target: &PrivilegeTarget,
+        action: GrantAction,
+    ) -> Result<Vec<PrivilegeTarget>> {
+        use PrivilegeTarget as T;
+        let (of_all_schemas, schema) = match target {
+            T::AllInSchema(contents, schema) => (contents.in_schema(PUBLIC_SCHEMA), schema.as_str()),
+            T::AllTables | T::AllSequences | T::AllRoutines | T::AllFunctions | T::AllProcedures => {
+                (target.clone(), PUBLIC_SCHEMA)
+            }
+            _ => return self.single_targets(by, target, action),
+        };
+        self.schema_object(schema).ok_or_else(|| missing_error(schema))?;
+        let mut targets = self.single_targets(by, &of_all_schemas, action)?;
+        targets.retain(|target| match target {
+            T::Routine(name) if self.programs.exports(name) => schema == PUBLIC_SCHEMA,
+            T::Table(name) | T::Sequence(name) | T::Routine(name) => self.schema_of(name) == schema,
+            _ => schema == PUBLIC_SCHEMA,
+        });
+        Ok(targets)
     }
 
     /// Expands a target into single objects. Grants on a deployed role and on its functions overlap, so revoking all of
@@ -285,6 +313,9 @@ impl State {
             Object::Program(name) => format!("function \"{name}\""),
             Object::AllOfRole(role) => PrivilegeTarget::AllOfRole(role.clone()).to_string(),
             Object::Schema => "schema public".into(),
+            Object::NamedSchema(id) => {
+                format!("schema \"{}\"", self.schema.namespaces.name_of(*id).unwrap_or_default())
+            }
             Object::Database => "the database".into(),
         }
     }
@@ -299,6 +330,7 @@ impl State {
             Object::Routine(id) => {
                 self.schema.routine_by_id(*id).map(|routine| PrivilegeTarget::Routine(routine.name.clone()))
             }
+            Object::NamedSchema(id) => self.schema.namespaces.name_of(*id).map(PrivilegeTarget::of_schema),
             Object::Schema | Object::Database | Object::Program(_) | Object::AllOfRole(_) => None,
         };
         self.access

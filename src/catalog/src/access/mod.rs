@@ -16,6 +16,7 @@ use crate::shared::Shared;
 use crate::state::State;
 use grants::RevokeOptions;
 use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, READ_ALL, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
+use model::namespace::{NamespaceId, PUBLIC_SCHEMA, missing_error};
 use model::routine::Language;
 use model::{
     AccessChange, Alteration, AuditScope, Code, CommentTarget, Error, Generated, PasswordVerifier, PrivilegeTarget,
@@ -35,6 +36,7 @@ pub enum Object {
     /// A view, identified by its name: views have no id and cannot be renamed.
     View(String),
     Sequence(SequenceId),
+    /// The schema `public`.
     Schema,
     Routine(RoutineId),
     /// A function or task of a role, such as `shop.total`.
@@ -43,6 +45,8 @@ pub enum Object {
     AllOfRole(String),
     /// The database itself, for the CONNECT privilege. Requires cluster format 7.
     Database,
+    /// Another schema than `public`. From format 13 on.
+    NamedSchema(NamespaceId),
 }
 
 impl Object {
@@ -220,7 +224,14 @@ impl Access {
         }
     }
 
-    fn set_owner(&mut self, object: Object, owner: RoleId) {
+    /// Removes all that refers to a dropped schema. A `public` that is created again begins like any other schema.
+    pub(crate) fn remove_schema(&mut self, schema: &Object) {
+        self.remove_object(schema);
+        self.withheld = self.withheld.with(schema.default_rights());
+        self.defaults.make_mut().retain(|scope, _| scope.schema().as_ref() != Some(schema));
+    }
+
+    pub(crate) fn set_owner(&mut self, object: Object, owner: RoleId) {
         if self.owner(&object) != owner {
             let owners = self.owners.make_mut();
             match owner {
@@ -253,13 +264,13 @@ impl Access {
 
 /// The privileges that the predefined roles give on all existing and future objects.
 fn predefined_role_rights(by: &Identity, object: &Object) -> Rights {
-    let mut rights = Rights::NONE;
+    let (mut rights, is_schema) = (Rights::NONE, matches!(object, Object::Schema | Object::NamedSchema(_)));
     if by.has_role(READ_ALL) {
-        rights = rights.with(if *object == Object::Schema { Rights::USAGE } else { Rights::SELECT });
+        rights = rights.with(if is_schema { Rights::USAGE } else { Rights::SELECT });
     }
     if by.has_role(WRITE_ALL) {
         rights = rights.with(match object {
-            Object::Schema | Object::Sequence(_) => Rights::USAGE,
+            Object::Schema | Object::NamedSchema(_) | Object::Sequence(_) => Rights::USAGE,
             _ => Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE),
         });
     }
@@ -316,7 +327,8 @@ impl State {
             PrivilegeTarget::Routine(name) if self.programs.exports(name) => Ok(Object::Program(name.clone())),
             PrivilegeTarget::Routine(name) => self.schema.routine(name).map(|routine| Object::Routine(routine.id)),
             PrivilegeTarget::AllOfRole(role) => self.programs.role(role).map(|_| Object::AllOfRole(role.clone())),
-            PrivilegeTarget::Schema => Ok(Object::Schema),
+            PrivilegeTarget::Schema => self.schema_object(PUBLIC_SCHEMA).ok_or_else(|| missing_error(PUBLIC_SCHEMA)),
+            PrivilegeTarget::NamedSchema(name) => self.schema_object(name).ok_or_else(|| missing_error(name)),
             PrivilegeTarget::Database => Ok(Object::Database),
             other => Err(Error::internal(format!("{other} is not a single object"))),
         }
@@ -348,7 +360,9 @@ impl State {
             return Ok(());
         }
         let by = self.caller_identity(by)?;
-        self.check_usage(&by)?;
+        if self.authorize_in_schemas(&by, change)? {
+            return Ok(());
+        }
         let takes_from =
             |name: &String| RequiredRights { on: PrivilegeTarget::Sequence(name.clone()), rights: Rights::USAGE };
         self.check_privileges(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
@@ -378,10 +392,7 @@ impl State {
             | SchemaChange::CreateExtension { .. }
             | SchemaChange::CreateView { .. }
             | SchemaChange::CreateRoutine { .. }
-            | SchemaChange::CreateSequence { .. } => {
-                return self
-                    .check_privileges(&by, &[RequiredRights { on: PrivilegeTarget::Schema, rights: Rights::CREATE }]);
-            }
+            | SchemaChange::CreateSequence { .. } => return self.require_create(&by, change.object_name()),
             SchemaChange::DropTable { table: name, .. }
             | SchemaChange::CreateIndex { table: name, .. }
             | SchemaChange::DropIndex { table: name, .. }
@@ -389,6 +400,7 @@ impl State {
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),
+            SchemaChange::Namespace(change) => PrivilegeTarget::of_schema(change.name()),
             SchemaChange::Sequence(change) => return self.authorize_sequence_change(&by, change),
             SchemaChange::Type(change) => return self.authorize_type_change(&by, change),
             SchemaChange::DropSequence { name } => PrivilegeTarget::Sequence(name.clone()),
@@ -442,7 +454,7 @@ impl State {
         if by != ADMIN {
             self.access.make_mut().set_owner(object.clone(), by);
         }
-        self.grant_default_privileges(&object);
+        self.grant_default_privileges(&object, change.object_name());
     }
 
     /// Makes the owner of a table the owner of a sequence.
@@ -551,7 +563,7 @@ impl State {
             }
             AccessChange::ReassignOwned { from, to } => self.reassign(access, by, from, to),
             AccessChange::RevokeAll { from } => grants::revoke_all(access, by, from),
-            AccessChange::AlterDefaultPrivileges(change) => default_privileges::alter(access, by, change),
+            AccessChange::AlterDefaultPrivileges(change) => self.alter_default_privileges(access, by, change),
             AccessChange::Batch(changes) => self.access_after_batch(by.role, changes).map(|after| *access = after),
         }
     }

@@ -278,6 +278,8 @@ impl State {
             "has or had sequences"
         } else if !schema.views.is_empty() || !schema.routines.is_empty() {
             "has views or routines"
+        } else if !schema.namespaces.has_only_public() {
+            "has other schemas than public"
         } else if self.access.roles.len() > Access::default().roles.len() {
             "has users"
         } else if !programs.roles.is_empty() || !programs.schedules.is_empty() {
@@ -340,6 +342,7 @@ impl State {
         (schema.comments, schema.index_id_last) = (saved.comments.clone(), saved.index_id_last.clone());
         (schema.object_comments, schema.extensions) = (saved.object_comments.clone(), saved.extensions.clone());
         (schema.table_id_last, schema.routine_id_last) = (saved.table_id_last, saved.routine_id_last);
+        schema.namespaces = saved.namespaces.clone();
         self.sequences = backup.sequences.clone();
         self.name_all_column_sequences();
         self.supersede_cancelled_restores(version);

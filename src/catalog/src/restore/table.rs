@@ -41,7 +41,14 @@ impl State {
         let saved = backup.schema.public_tables().find(|table| table.name == name);
         let saved = saved.ok_or_else(|| unknown_name_error(Code::NoSuchTable, "table in the backup", name, names()))?;
         let mut definition = TierMapping::new(backup, self, tiers)?.place(saved)?;
+        let schema = backup.schema_of(new_name);
+        if !self.schema.namespaces.contains(schema) {
+            return Err(model::namespace::missing_error(schema).with_hint("create it first, or choose another name"));
+        }
         definition.name = new_name.to_owned();
+        if definition.primary_key_name.is_none() && !definition.has_hidden_key() && new_name.contains('.') {
+            definition.primary_key_name = self.numbered_primary_key_name(new_name);
+        }
         definition.rewrites.version_min = 0;
         definition.location.original_id = None;
         let global_unique = std::mem::take(&mut definition.constraints.global_unique);

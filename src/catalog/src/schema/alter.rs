@@ -38,7 +38,7 @@ impl State {
                 table.require_column(from)?;
                 check_new_column(table, to)?;
             }
-            Alteration::RenameTable { to } => self.check_new_name(to)?,
+            Alteration::RenameTable { to } => self.check_new_table_name(table, to)?,
             Alteration::SetDefault { column, generated, .. } => {
                 table.require_column(column)?;
                 if let Some(default) = generated {

@@ -169,9 +169,9 @@ impl State {
             (IdentityChange::Add { always, name, options }, None) => {
                 let name = name.clone().unwrap_or_else(|| self.free_sequence_name(table, column));
                 let sequence = SequenceOptions { ty: Some(column.ty), ..options.clone() }.create()?;
-                let sequence = self.add_sequence(name, sequence)?;
+                let sequence = self.add_sequence(name.clone(), sequence)?;
                 self.attach_sequence(sequence.id, table, at);
-                self.grant_default_privileges(&Object::Sequence(sequence.id));
+                self.grant_default_privileges(&Object::Sequence(sequence.id), &name);
                 self.set_generated(table, at, Some(Generated::Identity { sequence, always: *always }), version);
                 Ok(())
             }

@@ -43,6 +43,7 @@ impl State {
         let table = || self.schema.changeable_table(on.object_name());
         match (self.object(target)?, part) {
             (Object::Schema | Object::View(_) | Object::Sequence(_) | Object::Routine(_), ObjectPart::Whole) => Ok(()),
+            (Object::NamedSchema(_), ObjectPart::Whole) => Ok(()),
             (Object::View(view), ObjectPart::Column(name)) => {
                 let columns = self.schema.views.get(&view).map(|view| &view.columns);
                 let exists = columns.is_some_and(|columns| columns.iter().any(|(_, known)| known == name));

@@ -30,13 +30,17 @@ impl Schema {
 }
 
 impl State {
-    /// Returns a numbered name for a new unnamed primary key, if the key of another table has the default name.
-    pub(super) fn numbered_primary_key_name(&self, table: &str) -> Option<String> {
-        let is_taken =
-            |name: &String| self.schema.tables.values().any(|other| other.primary_key_name.as_ref() == Some(name));
-        let default = format!("{table}_pkey");
+    /// Returns the name to store for a new unnamed primary key: a numbered one if the key of another table has the
+    /// default name, and any in a schema other than `public`, because `Table::key_name` would put the schema into it.
+    pub(crate) fn numbered_primary_key_name(&self, table: &str) -> Option<String> {
+        let (schema, bare) = self.schema.namespaces.split_name(table);
+        let is_taken = |name: &String| {
+            let mut tables = self.schema.tables.values();
+            tables.any(|other| other.primary_key_name.as_ref() == Some(name) && self.schema_of(&other.name) == schema)
+        };
+        let default = format!("{bare}_pkey");
         if self.format < FORMAT_WITH_POSTGRES || !is_taken(&default) {
-            return None;
+            return (bare != table).then_some(default);
         }
         (1..=self.schema.tables.len()).map(|number| format!("{default}{number}")).find(|name| !is_taken(name))
     }

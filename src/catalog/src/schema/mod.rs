@@ -11,6 +11,7 @@ pub(crate) mod comments;
 mod constraint_names;
 pub mod extensions;
 pub(crate) mod foreign_keys;
+mod namespaces;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
@@ -28,6 +29,7 @@ use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
 use model::error::unknown_name_error;
+use model::namespace::Namespaces;
 use model::{
     Alteration, Code, ColumnRewrites, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId,
     SchemaChange, SequenceId, Table, TableId, TableState, View,
@@ -83,6 +85,8 @@ pub struct Schema {
     pub extensions: Extensions,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub types: BTreeMap<String, Shared<types::OwnedType>>,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub namespaces: Namespaces,
     pub pending: Option<PendingChange>,
     /// The last finished changes: the reason of the abort, or None if committed.
     pub finished: BTreeMap<SchemaChangeId, Option<String>>,
@@ -114,6 +118,7 @@ impl Default for Schema {
             object_comments: BTreeMap::new(),
             extensions: Extensions::default(),
             types: BTreeMap::new(),
+            namespaces: Namespaces::default(),
             pending: None,
             finished: BTreeMap::new(),
             prepared: BTreeMap::new(),
@@ -326,6 +331,7 @@ impl State {
     pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
+        self.check_schema_of_new_name(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_type_copies(change)?;
         if self.format >= crate::op::FORMAT_7 {
@@ -412,6 +418,7 @@ impl State {
                 };
                 self.check_sequence_unused(sequence.id, |_, _| false).map(|()| (change.clone(), 0))
             }
+            SchemaChange::Namespace(part) => self.clone().change_namespace(part, version).map(|()| (change.clone(), 0)),
             SchemaChange::Type(part) => self.validate_type_change(part).map(|()| (change.clone(), 0)),
             SchemaChange::Sequence(part) => self.clone().change_sequence(part, version).map(|()| (change.clone(), 0)),
         }
@@ -508,14 +515,13 @@ impl State {
 
     /// Applies the effects that a pending change has at commit, and returns the change.
     pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
-        if let SchemaChange::Sequence(change) = &pending.change {
-            // Cannot fail: `validate_change` has already tried it.
-            let _ = self.change_sequence(change, version);
-        }
-        if let SchemaChange::Type(change) = &pending.change {
-            // Cannot fail: `validate_change` has already tried it.
-            let _ = self.change_type(change, version);
-        }
+        // These cannot fail: `validate_change` has already tried them.
+        let _ = match &pending.change {
+            SchemaChange::Sequence(change) => self.change_sequence(change, version),
+            SchemaChange::Type(change) => self.change_type(change, version),
+            SchemaChange::Namespace(change) => self.change_namespace(change, version),
+            change => self.move_owned_sequences(change, version),
+        };
         if let SchemaChange::Comment { on, comment } = &pending.change {
             self.set_object_comment(on, comment.as_ref());
         }
@@ -584,6 +590,7 @@ impl State {
             SchemaChange::CreateExtension { .. }
             | SchemaChange::Comment { .. }
             | SchemaChange::Batch { .. }
+            | SchemaChange::Namespace(_)
             | SchemaChange::Type(_)
             | SchemaChange::Sequence(_) => {}
         }

@@ -7,6 +7,7 @@ use crate::access::Object;
 use crate::op::FORMAT_WITH_POSTGRES;
 use crate::schema::{owned_sequence, sequences_of};
 use crate::state::State;
+use model::namespace::stored_name;
 use model::sequence::column_sequence_name;
 use model::{Alteration, Code, Column, Error, Generated, Result, SchemaChange, SequenceId, Table, TableId, TableState};
 use serde::{Deserialize, Serialize};
@@ -67,7 +68,9 @@ impl State {
     }
 
     pub(super) fn free_sequence_name(&self, table: &Table, column: &Column) -> String {
-        let mut names = (0..u32::MAX).map(|number| column_sequence_name(&table.name, &column.name, number));
+        let (schema, table) = self.schema.namespaces.split_name(&table.name);
+        let mut names =
+            (0..u32::MAX).map(|number| stored_name(schema, &column_sequence_name(table, &column.name, number)));
         names.find(|name| self.check_new_name(name).is_ok()).unwrap_or_default()
     }
 
@@ -160,7 +163,7 @@ impl State {
         self.name_column_sequences(&after);
         for id in created {
             if self.sequences.owners.contains_key(&id) {
-                self.grant_default_privileges(&Object::Sequence(id));
+                self.grant_default_privileges(&Object::Sequence(id), &after.name);
             }
         }
         if let SchemaChange::AlterTable { alteration: Alteration::SetType { column, ty, .. }, .. } = change

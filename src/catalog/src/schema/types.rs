@@ -13,9 +13,7 @@ use model::enums::EnumType;
 use model::user_type::{
     HasTypes, TypeAlteration, TypeChange, UserType, changed_error, missing_error, oid_number, wrong_kind_error,
 };
-use model::{
-    Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, SchemaChange, Table, sqlstate,
-};
+use model::{Code, Column, Error, Result, RoleId, SchemaChange, Table, sqlstate};
 use serde::{Deserialize, Serialize};
 
 const TYPES_MAX: usize = 1_000;
@@ -164,9 +162,7 @@ impl State {
             if by.is_admin() || by.has_role(role) { Ok(()) } else { Err(Error::new(Code::AccessDenied, message)) }
         };
         match change {
-            TypeChange::Create(_) => {
-                self.check_privileges(by, &[RequiredRights { on: PrivilegeTarget::Schema, rights: Rights::CREATE }])
-            }
+            TypeChange::Create(_) => self.require_create(by, name),
             _ if !self.schema.types.contains_key(name) => Ok(()),
             TypeChange::SetOwner { to, .. } => {
                 require(self.owner_of_type(name)).and_then(|()| require(self.access.role(to)?.id))

@@ -1,9 +1,10 @@
 //! System tables for keys and constraints, our own and those of `information_schema`.
 
-use super::information::{catalog_name, row_in_public, standard_table, yes_or_no};
+use super::information::{catalog_name, row_of_object, standard_table, yes_or_no};
 use super::objects::{column_names, tables};
 use super::{BOOLEAN, NUMBER, Rows, SystemTable, TEXT, list, number, optional, text};
 use crate::state::State;
+use model::namespace::stored_name;
 use model::{Deferral, ForeignKey, ReferentialAction, Table, Value};
 use std::collections::BTreeSet;
 
@@ -65,7 +66,9 @@ pub const TABLES: &[SystemTable] = &[
                 rows.extend(immediate.chain(foreign).map(|(name, kind, deferral)| {
                     let deferrable = yes_or_no(deferral != Deferral::NotDeferrable);
                     let deferred = yes_or_no(deferral == Deferral::InitiallyDeferred);
-                    row_in_public(state, &name, [text("public"), text(&table.name), text(kind), deferrable, deferred])
+                    let (schema, bare) = state.schema.namespaces.split_name(&table.name);
+                    let values = [text(schema), text(bare), text(kind), deferrable, deferred];
+                    row_of_object(state, &stored_name(schema, &name), values)
                 }));
             }
             rows
@@ -99,16 +102,16 @@ pub const TABLES: &[SystemTable] = &[
             ("delete_rule", TEXT),
         ],
         |state, _| {
-            let row = |(key, _, parent): (&ForeignKey, &Table, &Table)| {
+            let row = |(key, child, parent): (&ForeignKey, &Table, &Table)| {
                 let values = [
                     catalog_name(state),
-                    text("public"),
+                    text(state.schema_of(&parent.name)),
                     optional(parent.unique_key_name(&key.parent_columns), text),
                     text(if key.is_match_full { "FULL" } else { "NONE" }),
                     action(key.on_update),
                     action(key.on_delete),
                 ];
-                row_in_public(state, &key.name, values)
+                row_of_object(state, &stored_name(state.schema_of(&child.name), &key.name), values)
             };
             foreign_keys(state).map(row).collect()
         },
@@ -149,7 +152,9 @@ fn key_column_usage(state: &State) -> Rows {
     let mut add = |table: &Table, name: &str, columns: &[usize], place: &dyn Fn(usize) -> Option<usize>| {
         rows.extend(column_names(table, columns).enumerate().map(|(at, column)| {
             let place = optional(place(at), |place| number(place + 1));
-            row_in_public(state, name, [text("public"), text(&table.name), text(column), number(at + 1), place])
+            let (schema, bare) = state.schema.namespaces.split_name(&table.name);
+            let values = [text(schema), text(bare), text(column), number(at + 1), place];
+            row_of_object(state, &stored_name(schema, name), values)
         }));
     };
     for table in tables(state) {
@@ -167,18 +172,19 @@ fn key_column_usage(state: &State) -> Rows {
 /// For a foreign key, the standard lists the referenced columns.
 fn constraint_column_usage(state: &State) -> Rows {
     let mut rows = Vec::new();
-    let mut add = |table: &Table, name: &str, columns: &[usize]| {
+    let mut add = |constrained: &Table, name: &str, table: &Table, columns: &[usize]| {
+        let schema = state.schema_of(&constrained.name);
         let row =
-            |column| row_in_public(state, &table.name, [text(column), catalog_name(state), text("public"), text(name)]);
+            |column| row_of_object(state, &table.name, [text(column), catalog_name(state), text(schema), text(name)]);
         rows.extend(column_names(table, columns).map(row));
     };
     for table in tables(state) {
-        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, columns));
+        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, table, columns));
         for check in &table.checks {
-            add(table, &check.name, &Vec::from_iter(check.program.columns().collect::<BTreeSet<_>>()));
+            add(table, &check.name, table, &Vec::from_iter(check.program.columns().collect::<BTreeSet<_>>()));
         }
     }
-    foreign_keys(state).for_each(|(key, _, parent)| add(parent, &key.name, &key.parent_columns));
+    foreign_keys(state).for_each(|(key, child, parent)| add(child, &key.name, parent, &key.parent_columns));
     rows
 }
 

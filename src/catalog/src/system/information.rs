@@ -19,8 +19,11 @@ pub(super) const fn standard_table(
 
 pub const TABLES: &[SystemTable] = &[
     standard_table("schemata", &[("catalog_name", TEXT), ("schema_name", TEXT), ("schema_owner", TEXT)], |state, _| {
-        let schemas = ["public", INFORMATION_SCHEMA];
-        schemas.map(|schema| vec![catalog_name(state), text(schema), text("admin")]).into()
+        let row = |schema: &str| {
+            let owner = state.schema_object(schema).map(|object| state.access.owner(&object));
+            vec![catalog_name(state), text(schema), text(owner.map_or("admin", |id| state.access.name_of(id)))]
+        };
+        state.schema.namespaces.names().chain([INFORMATION_SCHEMA]).map(row).collect()
     }),
     standard_table(
         "tables",
@@ -28,7 +31,7 @@ pub const TABLES: &[SystemTable] = &[
         |state, _| {
             let tables = tables(state).map(|table| (&table.name, "BASE TABLE"));
             let views = state.schema.views.keys().map(|name| (name, "VIEW"));
-            tables.chain(views).map(|(name, kind)| row_in_public(state, name, [text(kind)])).collect()
+            tables.chain(views).map(|(name, kind)| row_of_object(state, name, [text(kind)])).collect()
         },
     ),
     standard_table(
@@ -54,7 +57,7 @@ pub const TABLES: &[SystemTable] = &[
         "views",
         &[("table_catalog", TEXT), ("table_schema", TEXT), ("table_name", TEXT), ("view_definition", TEXT)],
         |state, _| {
-            state.schema.views.values().map(|view| row_in_public(state, &view.name, [text(&view.text)])).collect()
+            state.schema.views.values().map(|view| row_of_object(state, &view.name, [text(&view.text)])).collect()
         },
     ),
     standard_table(
@@ -62,7 +65,7 @@ pub const TABLES: &[SystemTable] = &[
         &[("constraint_catalog", TEXT), ("constraint_schema", TEXT), ("constraint_name", TEXT), ("check_clause", TEXT)],
         |state, _| {
             let checks = tables(state).flat_map(|table| &table.checks);
-            checks.map(|check| row_in_public(state, &check.name, [text(&check.program.text)])).collect()
+            checks.map(|check| row_of_object(state, &check.name, [text(&check.program.text)])).collect()
         },
     ),
     standard_table(
@@ -82,7 +85,7 @@ pub const TABLES: &[SystemTable] = &[
                 state.standalone_sequences().filter_map(|(name, _)| Some((name, state.sequences.by_name(name)?)));
             let row = |(name, sequence): (&String, &model::Sequence)| {
                 let numbers = [sequence.start, sequence.min, sequence.max, sequence.increment].map(text);
-                row_in_public(
+                row_of_object(
                     state,
                     name,
                     [text(standard_type(sequence.ty.unwrap_or(ColumnType::BigInt)))].into_iter().chain(numbers),
@@ -111,16 +114,17 @@ pub const TABLES: &[SystemTable] = &[
                     RoutineKind::Procedure => "PROCEDURE",
                     RoutineKind::Function => "FUNCTION",
                 };
+                let (schema, name) = state.schema.namespaces.split_name(&routine.name);
                 let values = [
-                    text("public"),
-                    text(&routine.name),
+                    text(schema),
+                    text(name),
                     text(kind),
                     optional(return_type_text(routine), text),
                     text(routine.language.name().to_uppercase()),
                     text(if routine.as_owner { "DEFINER" } else { "INVOKER" }),
                     routine_body_if_callable(state, by, routine),
                 ];
-                row_in_public(state, &routine.name, values)
+                row_of_object(state, &routine.name, values)
             };
             state.schema.routines.values().map(|routine| row(routine)).collect()
         },
@@ -149,7 +153,7 @@ pub const TABLES: &[SystemTable] = &[
                 rows.extend(all.enumerate().map(|(at, (mode, name, ty, default))| {
                     let values =
                         [number(at + 1), text(mode), text(name), text(standard_type(ty)), optional(default, text)];
-                    row_in_public(state, &routine.name, values)
+                    row_of_object(state, &routine.name, values)
                 }));
             }
             rows
@@ -170,7 +174,7 @@ pub const TABLES: &[SystemTable] = &[
             let role = |id| text(if id == PUBLIC { "PUBLIC" } else { state.access.name_of(id) });
             let mut rows = Vec::new();
             for (by, to, table, right, is_grantable) in table_privileges(state) {
-                let table = row_in_public(state, &table, [text(right), yes_or_no(is_grantable)]);
+                let table = row_of_object(state, &table, [text(right), yes_or_no(is_grantable)]);
                 rows.push([role(by), role(to)].into_iter().chain(table).collect());
             }
             rows
@@ -195,9 +199,10 @@ pub(super) fn catalog_name(state: &State) -> Value {
     optional(state.cluster.as_ref(), |cluster| text(&cluster.name))
 }
 
-/// Builds an `information_schema` row: the database name, `public`, the object's name, then `values`.
-pub(super) fn row_in_public(state: &State, name: &str, values: impl IntoIterator<Item = Value>) -> Vec<Value> {
-    [catalog_name(state), text("public"), text(name)].into_iter().chain(values).collect()
+/// Builds an `information_schema` row: the database name, the object's schema and name, then `values`.
+pub(super) fn row_of_object(state: &State, name: &str, values: impl IntoIterator<Item = Value>) -> Vec<Value> {
+    let (schema, name) = state.schema.namespaces.split_name(name);
+    [catalog_name(state), text(schema), text(name)].into_iter().chain(values).collect()
 }
 
 pub(super) fn yes_or_no(is_true: bool) -> Value {
@@ -233,7 +238,7 @@ fn columns_of(state: &State, table: &Table) -> Rows {
             yes_or_no(generation.is_some()),
             optional(generation, text),
         ];
-        row_in_public(state, &table.name, values)
+        row_of_object(state, &table.name, values)
     };
     columns(table).enumerate().map(row).collect()
 }

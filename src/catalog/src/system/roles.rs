@@ -109,6 +109,7 @@ pub(super) struct ObjectNames<'a> {
     tables: HashMap<TableId, &'a str>,
     sequences: HashMap<SequenceId, &'a str>,
     routines: HashMap<RoutineId, &'a str>,
+    namespaces: &'a model::namespace::Namespaces,
     cluster: &'a str,
 }
 
@@ -118,6 +119,7 @@ impl<'a> ObjectNames<'a> {
             tables: state.schema.tables.values().map(|table| (table.id, table.name.as_str())).collect(),
             sequences: state.sequences.named.iter().map(|(name, id)| (*id, name.as_str())).collect(),
             routines: state.schema.routines.values().map(|routine| (routine.id, routine.name.as_str())).collect(),
+            namespaces: &state.schema.namespaces,
             cluster: state.cluster.as_ref().map_or("", |cluster| &cluster.name),
         }
     }
@@ -132,6 +134,7 @@ impl<'a> ObjectNames<'a> {
             Object::Program(name) => ("routine", name),
             Object::AllOfRole(role) => ("role", role),
             Object::Schema => ("schema", "public"),
+            Object::NamedSchema(id) => ("schema", self.namespaces.name_of(*id).unwrap_or_default()),
             Object::Database => ("database", self.cluster),
         }
     }

@@ -12,11 +12,23 @@ use postgres::values::{Style, write_value};
 
 /// Moves the violated key of an error into its DETAIL. Runs on a fiber, and may yield.
 pub fn with_key_as_detail(error: Error, session: &Session, style: &Style) -> Error {
+    let error = with_schema_of_table(error);
     let key = error.details.as_ref().and_then(|details| details.key.as_ref());
     match key.and_then(|key| detail(key, session, style)) {
         Some(detail) => error.with_detail(detail),
         None => error,
     }
+}
+
+/// Splits the stored name of the error's table, which clients expect in two fields.
+fn with_schema_of_table(mut error: Error) -> Error {
+    if let Some(details) = error.details.as_mut().filter(|details| details.schema.is_none())
+        && let Some((current, stored)) = schema::current().zip(details.table.take())
+    {
+        let (schema, table) = current.state.schema.namespaces.split_name(&stored);
+        (details.schema, details.table) = (Some(schema.to_owned()), Some(table.to_owned()));
+    }
+    error
 }
 
 /// Returns the text of the DETAIL; None if there is nothing to say, or if a table has been dropped meanwhile.
@@ -31,7 +43,8 @@ fn detail(key: &ViolatedKey, session: &Session, style: &Style) -> Option<String>
         KeyFault::ReferencedFrom(child) => ("is still referenced from", child),
     };
     let subject = shown.map_or_else(|| "Key".to_owned(), |shown| format!("Key {shown}"));
-    Some(format!("{subject} {fault} table \"{}\".", schema.table_by_id(other)?.name))
+    let (_, other) = schema.namespaces.split_name(&schema.table_by_id(other)?.name);
+    Some(format!("{subject} {fault} table \"{other}\"."))
 }
 
 /// Returns `(a, b)=(1, 2)`; None for a hidden key.

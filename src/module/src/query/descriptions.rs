@@ -2,7 +2,7 @@
 //!
 //! Simple queries are described too, so texts that differ only in the values of their literals share an entry.
 
-use super::{ClusterAdapter, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, deadline_of, schema};
+use super::{ClusterAdapter, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, deadline_of, schema, search_path};
 use crate::bridge;
 use crate::host::Session;
 use model::Result;
@@ -54,6 +54,7 @@ fn key(session: &Session, access_version: u64, given: &[Type], kind: impl Iterat
     let mut key = String::with_capacity(text.len() + 32);
     _ = write!(key, "{access_version},");
     std::iter::once(session.user()).chain(given.iter().map(|ty| ty.0)).for_each(|id| _ = write!(key, "{id},"));
+    key.push_str(&search_path::path_key(session).unwrap_or_default());
     key.extend(kind);
     key + text
 }

@@ -6,8 +6,8 @@
 
 use super::prepared::{self, Attempt};
 use super::recheck::KeptSnapshot;
-use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema};
-use crate::host::Deadline;
+use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema, search_path};
+use crate::host::{Deadline, Session};
 use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
@@ -47,7 +47,7 @@ pub fn execute(
     {
         return Ok(None);
     }
-    let rewritten = rewrite(sql, text, deadline)?;
+    let rewritten = rewrite(sql, session, text, deadline)?;
     let Some(query) = &*rewritten else { return Ok(None) };
     if query.targets.iter().any(|target| access::check(session, &target.table, target.rights()).is_err()) {
         return Ok(None);
@@ -126,14 +126,22 @@ fn run_with_rechecks(execution: Execution<'_>, query: &LockingText, params: &[&[
     }
 }
 
-fn rewrite(sql: &'static SqlRuntime, text: &str, deadline: Deadline) -> Result<Arc<Option<LockingText>>> {
-    let Some(schema) = schema::current() else { return Ok(Arc::new(None)) };
+fn rewrite(
+    sql: &'static SqlRuntime,
+    session: &Session,
+    text: &str,
+    deadline: Deadline,
+) -> Result<Arc<Option<LockingText>>> {
+    let path_key = search_path::path_key(session);
+    let key = search_path::text_key(path_key.as_deref(), text);
+    let schema = if path_key.is_some() { Some(search_path::schema_of(session)?) } else { schema::current() };
+    let Some(schema) = schema else { return Ok(Arc::new(None)) };
     let version = schema.state.schema.version;
-    if let Some(known) = REWRITTEN.with_borrow_mut(|cache| cache.get(text, version).cloned()) {
+    if let Some(known) = REWRITTEN.with_borrow_mut(|cache| cache.get(&key, version).cloned()) {
         return Ok(known);
     }
     let owned = text.to_owned();
     let rewritten = Arc::new(bridge::run(deadline, async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) })?);
-    REWRITTEN.with_borrow_mut(|cache| cache.insert(text, version, Arc::clone(&rewritten)));
+    REWRITTEN.with_borrow_mut(|cache| cache.insert(&key, version, Arc::clone(&rewritten)));
     Ok(rewritten)
 }

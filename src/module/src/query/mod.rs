@@ -32,6 +32,7 @@ mod scans;
 mod schedules_table;
 pub mod schema;
 pub mod scripts;
+mod search_path;
 pub mod splitting;
 pub mod statistics;
 mod transaction_tables;
@@ -59,11 +60,9 @@ use sql::cluster::Cluster;
 use sql::engine::Engine;
 use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::locking::may_have_locks;
-use sql::front::parse::secrets;
+use sql::front::parse::{parse_with_names, secrets};
 use sql::front::prepared::{NormalizedText, is_dml_or_query, light_refusal_error};
-use sql::front::{
-    Executor, Limits, PointPlan, RetryCause, StatementCache, StatementContext, can_parse_on_small_stack, parse,
-};
+use sql::front::{Executor, Limits, PointPlan, RetryCause, StatementCache, StatementContext, can_parse_on_small_stack};
 use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
 use std::cell::RefCell;
@@ -335,7 +334,7 @@ fn deadline_of(session: &Session) -> Deadline {
 fn run_as_point(execution: Execution<'_>, text: &str, params: &[u8]) -> Result<Option<StatementResult>> {
     let Execution { session, statement, deadline, .. } = execution;
     let snapshot = router::get()?.routes();
-    let Some(plan) = point_plan(text, snapshot.schema_version) else { return Ok(None) };
+    let Some(plan) = point_plan(session, text, snapshot.schema_version) else { return Ok(None) };
     let zone = session.client_session().map(|client| client.variables().current().time_zone).unwrap_or_default();
     match &*plan {
         Some(plan) if plan.is_valid_in_zone(zone) => {
@@ -352,21 +351,24 @@ fn run_as_point(execution: Execution<'_>, text: &str, params: &[u8]) -> Result<O
 
 /// Returns the cached or newly compiled point plan of a statement; None when it is too deeply nested to parse on this
 /// stack.
-fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
-    if let Some(known) = STATEMENTS.with_borrow_mut(|statements| statements.get(text, version).cloned()) {
+fn point_plan(session: &Session, text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
+    let path_key = search_path::path_key(session);
+    let key = search_path::text_key(path_key.as_deref(), text);
+    if let Some(known) = STATEMENTS.with_borrow_mut(|statements| statements.get(&key, version).cloned()) {
         return Some(known);
     }
     if !can_parse_on_small_stack(text) {
         return None;
     }
-    let schema = schema::current().filter(|schema| schema.state.schema.version == version)?;
+    let schema = if path_key.is_some() { search_path::schema_of(session).ok() } else { schema::current() };
+    let schema = schema.filter(|schema| schema.state.schema.version == version)?;
     // Syntax errors are reported by the worker thread.
-    let plan = parse(text).ok().and_then(|parsed| sql::front::point::recognise(&parsed, &*schema));
+    let plan = parse_with_names(text, &*schema).ok().and_then(|parsed| sql::front::point::recognise(&parsed, &*schema));
     let plan = Arc::new(plan);
     if secrets::has_secret(text) {
         return Some(plan);
     }
-    STATEMENTS.with_borrow_mut(|statements| statements.insert(text, version, Arc::clone(&plan)));
+    STATEMENTS.with_borrow_mut(|statements| statements.insert(&key, version, Arc::clone(&plan)));
     Some(plan)
 }
 

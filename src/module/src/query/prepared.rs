@@ -6,7 +6,7 @@
 
 use super::admission::StatementAuthorization;
 use super::recheck::KeptSnapshot;
-use super::{ClusterAdapter, Execution, SqlRuntime, read_params};
+use super::{ClusterAdapter, Execution, SqlRuntime, read_params, search_path};
 use crate::access::{self, latest};
 use crate::host::{Deadline, Session, clock, logical_clock, session};
 use crate::router::coordinator::StatementScope;
@@ -124,14 +124,16 @@ impl Invocation<'_> {
     fn attempt(&self, snapshot: &RoutingSnapshot) -> Result<Attempt, AttemptFailure> {
         let refused = |error| AttemptFailure::Refused(error, 0);
         let version = snapshot.schema_version;
-        let lookup = PLANS
-            .with_borrow_mut(|plans| plans.get(self.text, self.dialect, &self.arguments, version, !self.is_forced));
+        let in_path = search_path::path_key(self.session).map(|path| self.text.in_search_path(&path));
+        let text = in_path.as_ref().unwrap_or(self.text);
+        let lookup =
+            PLANS.with_borrow_mut(|plans| plans.get(text, self.dialect, &self.arguments, version, !self.is_forced));
         let prepared = match lookup {
             Lookup::Hit(prepared) => Ok(prepared),
             // The reason may quote the text of another user. It is reported only if the executor is forced.
             Lookup::Refused(reason) if !self.is_forced => Err(reason),
             Lookup::Skipped => Err(unsupported("it was refused for other values")),
-            Lookup::Refused(_) | Lookup::Miss => self.compile(version),
+            Lookup::Refused(_) | Lookup::Miss => self.compile(text, version),
         };
         let prepared = prepared.and_then(|prepared| self.authorize(&prepared).map(|()| prepared));
         let prepared = match prepared {
@@ -235,8 +237,8 @@ impl Invocation<'_> {
         }
     }
 
-    /// Compiles the statement on a worker thread, and caches the outcome.
-    fn compile(&self, version: u64) -> Result<Arc<Prepared>> {
+    /// Compiles the statement on a worker thread, and caches the outcome under the key of `keyed`.
+    fn compile(&self, keyed: &NormalizedText<'_>, version: u64) -> Result<Arc<Prepared>> {
         let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session, self.statement)?);
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());
@@ -253,7 +255,7 @@ impl Invocation<'_> {
             return Err(Error::new(Code::SchemaChanged, "the schema was changed while the statement was planned"));
         }
         let statement = compiled.statement.clone();
-        PLANS.with_borrow_mut(|plans| plans.insert(self.text, self.dialect, &self.arguments, compiled));
+        PLANS.with_borrow_mut(|plans| plans.insert(keyed, self.dialect, &self.arguments, compiled));
         statement
     }
 

@@ -8,6 +8,7 @@ use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL
 use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
 use model::domain::Domain;
+use model::namespace::{Namespaces, SearchPath};
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::user_type::UserType;
 use model::{
@@ -17,6 +18,7 @@ use model::{
 use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
 use postgres::session::ClientSession;
+use postgres::variables::split_names;
 use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
 use sql::front::definitions::Definitions;
 use std::collections::HashMap;
@@ -131,6 +133,30 @@ impl Schema for CatalogSchema {
         self.state.schema.user_type(name).cloned()
     }
 
+    fn user_type_names(&self) -> Vec<String> {
+        self.state.schema.types.keys().cloned().collect()
+    }
+
+    fn namespaces(&self) -> &Namespaces {
+        &self.state.schema.namespaces
+    }
+
+    fn search_path_of(&self, value: &str) -> SearchPath {
+        // An administrator has no identity here, but its session knows its name.
+        let user = match (&self.by, &self.client) {
+            (None, Some(client)) => client.identity.user.clone(),
+            _ => self.user_name(),
+        };
+        self.state.search_path(&split_names(value).unwrap_or_default(), &self.caller(), &user)
+    }
+
+    fn database_name(&self) -> &str {
+        match &self.client {
+            Some(client) => &client.identity.database,
+            None => self.state.cluster.as_ref().map_or("", |cluster| &cluster.name),
+        }
+    }
+
     fn has_extension(&self, extension: Extension) -> bool {
         self.state.schema.extensions.has(extension)
     }
@@ -156,11 +182,10 @@ impl Schema for CatalogSchema {
     fn catalog(&self) -> Option<Catalog> {
         static CACHE: Cache = Cache::new();
         // All callers share the descriptions of views, so these must not depend on the role or the protocol.
-        let definitions = Definitions::new(Arc::new(self.visible_to(None, None)));
+        let path = self.search_path();
+        let definitions = Definitions::new(Arc::new(self.visible_to(None, None))).with_search_path(path.clone());
         let catalog = Catalog::new(&CACHE, &self.state, &self.rows, self.caller(), Box::new(definitions));
-        let lacks_public =
-            |client: &Arc<ClientSession>| !client.variables().current_schemas(false).contains(&relations::PUBLIC);
-        Some(catalog.with_qualified_names(self.client.as_ref().is_some_and(lacks_public)))
+        Some(catalog.with_search_path(path))
     }
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {

@@ -4,7 +4,6 @@
 use super::{Call, found};
 use crate::comments::COMMENTED_CATALOGS;
 use crate::definitions::{Defaults, TextForm};
-use crate::names::identifier;
 use crate::objects::{Class, ClassKind};
 use crate::{builtins, definitions};
 use model::{Code, Error, Generated, Result, Rights, Table, Value};
@@ -121,11 +120,10 @@ pub fn rule_definition(call: &Call<'_>) -> Result<Value> {
     let (oid, form) = (call.oid(0)?, form_argument(call, 1)?);
     let view = call.catalog.class(oid - oid % oids::VIEW_BLOCK).filter(|view| oids::of_rule(view.oid) == oid);
     found(view.and_then(|view| {
-        let schema = if form == TextForm::Pretty { "" } else { "public." };
         let query = call.catalog.view_text(view, form)?;
         Some(format!(
-            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}{} DO INSTEAD {query}",
-            identifier(&view.name)
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {} DO INSTEAD {query}",
+            call.catalog.relation_text(&view.stored_name(), form)
         ))
     }))
 }
@@ -138,7 +136,7 @@ pub fn serial_sequence(call: &Call<'_>) -> Result<Value> {
         ClassKind::Sequence(_, Some((owner, at))) => owner.id == table.id && *at == position,
         _ => false,
     };
-    found(catalog.classes().find(is_owned).map(|sequence| format!("public.{}", identifier(&sequence.name))))
+    found(catalog.classes().find(is_owned).map(|sequence| catalog.qualified_name(&sequence.stored_name())))
 }
 
 pub fn routine_parameters(call: &Call<'_>, defaults: Defaults) -> Result<Value> {

@@ -4,10 +4,10 @@ mod descriptions;
 mod rights;
 mod sizes;
 
+use crate::builtins;
 use crate::definitions::Defaults;
 use crate::objects::ClassKind;
 use crate::snapshot::Catalog;
-use crate::{builtins, relations};
 use descriptions as describe;
 use model::{Code, Error, Result, Value};
 use postgres::types::Type;
@@ -77,7 +77,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_conversion_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_database_size", &[&[NAME], &[OID]], INT8, sizes::database_size),
     function("pg_encoding_to_char", &[&[INT4]], NAME, encoding_name),
-    function("pg_function_is_visible", BY_OID, BOOL, |call| found(call.catalog.signature(call.oid(0)?).map(|_| true))),
+    function("pg_function_is_visible", BY_OID, BOOL, is_function_visible),
     function("pg_get_constraintdef", MAYBE_PRETTY, TEXT, describe::constraint_definition),
     function("pg_get_expr", &[&[TREE, OID], &[TREE, OID, BOOL]], TEXT, describe::expression_definition),
     function("pg_get_function_arguments", BY_OID, TEXT, |call| describe::routine_parameters(call, Defaults::Shown)),
@@ -120,9 +120,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_tablespace_location", BY_OID, TEXT, tablespace_location),
     function("pg_total_relation_size", BY_CLASS, INT8, sizes::total_relation_size),
     function("pg_ts_config_is_visible", BY_OID, BOOL, no_such_object),
-    function("pg_type_is_visible", BY_OID, BOOL, |call| {
-        found(call.catalog.type_name(call.oid(0)?, None).map(|_| true))
-    }),
+    function("pg_type_is_visible", BY_OID, BOOL, is_type_visible),
     // Roles, databases and tablespaces cannot have comments.
     function("shobj_description", &[&[OID, NAME]], TEXT, no_such_object),
     function("to_regclass", BY_TEXT, CLASS, |call| find(call, CLASS)),
@@ -249,8 +247,23 @@ fn is_class_visible(call: &Call<'_>) -> Result<Value> {
     found(call.catalog.class(call.oid(0)?).map(|class| call.catalog.is_visible(class)))
 }
 
+fn is_type_visible(call: &Call<'_>) -> Result<Value> {
+    let (catalog, oid) = (call.catalog, call.oid(0)?);
+    found(match (catalog.class_of_row_type(oid), catalog.user_type_name(Type(oid))) {
+        (Some((class, _)), _) => Some(catalog.is_visible(class)),
+        (None, Some(stored)) => Some(catalog.is_type_visible(stored)),
+        (None, None) => catalog.type_name(oid, None).map(|_| true),
+    })
+}
+
+fn is_function_visible(call: &Call<'_>) -> Result<Value> {
+    let (catalog, oid) = (call.catalog, call.oid(0)?);
+    let own = catalog.objects().routines.get(&oid).map(|routine| catalog.is_routine_visible(routine.sql_name()));
+    found(own.or_else(|| catalog.signature(oid).map(|_| true)))
+}
+
 fn is_users_table(call: &Call<'_>) -> Result<Value> {
-    found(call.class(0)?.map(|class| class.code() == 'r' && class.schema() == relations::PUBLIC))
+    found(call.class(0)?.map(|class| matches!(class.kind, ClassKind::Table(_))))
 }
 
 /// Implements `pg_column_is_updatable`. Views and the catalog are read-only, and there are no triggers for the last

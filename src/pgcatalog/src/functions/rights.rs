@@ -3,11 +3,9 @@
 use super::{Call, found};
 use crate::casts::no_such_object;
 use crate::objects::Class;
-use crate::relations;
 use catalog::Identity;
 use catalog::access::Object;
 use model::{Code, Error, Result, RoleId, Value};
-use postgres::oids;
 use postgres::types::Type;
 
 const OF_COLUMNS: &str = "SELECT INSERT UPDATE REFERENCES";
@@ -104,16 +102,17 @@ pub fn has_database_privilege(call: &Call<'_>) -> Result<Value> {
 pub fn has_schema_privilege(call: &Call<'_>) -> Result<Value> {
     let question = Question::of(call, 2)?;
     let oid = match &call.arguments[question.object] {
-        Value::Text(name) => relations::schema_oid(name).ok_or_else(|| no_such_object(Type::REGNAMESPACE, name))?,
+        Value::Text(name) => call.catalog.schema_oid(name).ok_or_else(|| no_such_object(Type::REGNAMESPACE, name))?,
         _ => call.oid(question.object)?,
     };
-    let answer = question.answer(Some(&Object::Schema), "USAGE CREATE")?;
-    if oid == oids::PUBLIC {
+    let object = call.catalog.schema_object(oid);
+    let answer = question.answer(Some(object.as_ref().unwrap_or(&Object::Schema)), "USAGE CREATE")?;
+    if object.is_some() {
         return Ok(answer);
     }
     // Everybody can use the schemas of system relations, and nobody can create anything in them.
     let asks_usage = question.privileges()?.split(',').any(|name| name.trim().eq_ignore_ascii_case("usage"));
-    found(relations::schema_name(oid).map(|_| asks_usage))
+    found(call.catalog.schema_name(oid).map(|_| asks_usage))
 }
 
 pub fn has_function_privilege(call: &Call<'_>) -> Result<Value> {

@@ -13,8 +13,8 @@ pub const PG_CATALOG: &str = "pg_catalog";
 pub const INFORMATION_SCHEMA: &str = catalog::system::INFORMATION_SCHEMA;
 pub const PUBLIC: &str = "public";
 
-/// The schemas with their OIDs.
-pub(crate) const SCHEMAS: [(&str, u32); 3] =
+/// The schemas of a new cluster, with their OIDs.
+const SCHEMAS: [(&str, u32); 3] =
     [(PG_CATALOG, oids::PG_CATALOG), (PUBLIC, oids::PUBLIC), (INFORMATION_SCHEMA, oids::INFORMATION_SCHEMA)];
 
 #[derive(Debug)]
@@ -135,10 +135,6 @@ pub fn resolve(state: &State, is_postgres_client: bool, schema: &str, name: &str
 /// The OID of a table of `pg_catalog`, by which other rows refer to it.
 pub(crate) fn oid_of(name: &str) -> u32 {
     find(PG_CATALOG, name).map_or(0, |relation| relation.oid)
-}
-
-pub(crate) fn schema_name(oid: u32) -> Option<&'static str> {
-    SCHEMAS.iter().find(|(_, known)| *known == oid).map(|(name, _)| *name)
 }
 
 pub(crate) fn schema_oid(name: &str) -> Option<u32> {

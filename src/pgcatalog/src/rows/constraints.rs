@@ -42,7 +42,7 @@ pub fn fill_pg_index(catalog: &Catalog, rows: &mut Rows) {
 pub fn fill_pg_indexes(catalog: &Catalog, rows: &mut Rows) {
     for (class, key) in all_indexes(catalog) {
         row!(rows,
-            schemaname: class.schema(), tablename: &key.table.name, indexname: &class.name,
+            schemaname: class.schema(), tablename: catalog.bare_name(&key.table.name), indexname: &class.name,
             indexdef: catalog.index_text(&class.name, key, TextForm::Plain),
         );
     }
@@ -56,7 +56,7 @@ pub fn fill_pg_constraint(catalog: &Catalog, rows: &mut Rows) {
         row!(rows,
             oid: *oid, conname: &constraint.name, conrelid: oids::of_table(table), conindid: constraint.index,
             conkey: (!columns.is_empty()).then(|| column_numbers(table, &columns)), connoinherit: true,
-            confupdtype: ' ', confdeltype: ' ', confmatchtype: ' ',
+            confupdtype: ' ', confdeltype: ' ', confmatchtype: ' ', connamespace: catalog.namespace_of(&table.name),
         );
         match &constraint.kind {
             ConstraintKind::Key(key) => set!(rows, contype: if key.is_primary { 'p' } else { 'u' }),
@@ -94,7 +94,7 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         );
     };
     let column = |table: &Table, at: usize| (pg_class, oids::of_table(table), oids::column_number(table, at));
-    let (objects, public) = (catalog.objects(), (pg_namespace, oids::PUBLIC, 0));
+    let (objects, schema_of) = (catalog.objects(), |stored: &str| (pg_namespace, catalog.namespace_of(stored), 0));
     let mut keys = std::collections::HashSet::new();
     for (oid, constraint) in &objects.constraints {
         let (own, index) = ((pg_constraint, *oid, 0), (pg_class, constraint.index, 0));
@@ -111,10 +111,10 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
             ConstraintKind::Check(_) => {}
         }
     }
-    for class in catalog.classes().filter(|class| class.namespace == oids::PUBLIC) {
+    for class in catalog.classes().filter(|class| class.guarded_by.is_some()) {
         let own = (pg_class, class.oid, 0);
         if class.code() != 'i' {
-            add(own, public, NORMAL);
+            add(own, (pg_namespace, class.namespace, 0), NORMAL);
         }
         if let Some((row, array)) = class.row_types() {
             add((pg_type, row, 0), own, INTERNAL);
@@ -132,7 +132,7 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
             ClassKind::View(view, _) => {
                 let rule = (pg_rewrite, oids::of_rule(class.oid), 0);
                 add(rule, own, INTERNAL);
-                let used = view.uses.iter().filter_map(|name| catalog.visible_class(name));
+                let used = view.uses.iter().filter_map(|name| catalog.class_of_stored_name(name));
                 used.for_each(|used| add(rule, (pg_class, used.oid, 0), NORMAL));
             }
             _ => {}
@@ -152,5 +152,5 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
             add((pg_type, Type::of_user_type(&domain.name).0, 0), (pg_type, base.0, 0), NORMAL);
         }
     }
-    objects.routines.keys().for_each(|oid| add((pg_proc, *oid, 0), public, NORMAL));
+    objects.routines.iter().for_each(|(oid, routine)| add((pg_proc, *oid, 0), schema_of(&routine.name), NORMAL));
 }

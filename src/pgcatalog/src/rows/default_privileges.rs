@@ -17,7 +17,7 @@ pub fn fill_pg_default_acl(catalog: &Catalog, rows: &mut Rows) {
             list.entry(scope.creator).or_default().rights = scope.kind.rights();
         }
         let item = |(grantee, held)| catalog.acl_item(&Grant { grantor: scope.creator, grantee, held });
-        let namespace = if scope.is_in_schema { oids::PUBLIC } else { 0 };
+        let namespace = if scope.is_in_schema { scope.namespace.map_or(oids::PUBLIC, oids::of_schema) } else { 0 };
         let kind = match scope.kind {
             ObjectKind::Tables => 'r',
             ObjectKind::Sequences => 'S',

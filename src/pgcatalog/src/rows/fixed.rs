@@ -4,7 +4,6 @@ use super::Rows;
 use crate::builtins::{self, procedure_oid};
 use crate::indexes::{NON_DEFAULT_OPERATOR_CLASSES, NON_DEFAULT_OPERATOR_FAMILIES, access_method};
 use crate::names::KEYWORDS;
-use crate::relations::{PUBLIC, SCHEMAS};
 use crate::snapshot::Catalog;
 use catalog::access::Object;
 use model::index::IndexMethod;
@@ -21,10 +20,10 @@ pub fn fill_pg_database(catalog: &Catalog, rows: &mut Rows) {
 }
 
 pub fn fill_pg_namespace(catalog: &Catalog, rows: &mut Rows) {
-    for (name, oid) in SCHEMAS {
-        row!(rows, oid: oid, nspname: name, nspacl: catalog.acl(&Object::Schema).filter(|_| name == PUBLIC));
-        if name == PUBLIC {
-            set!(rows, nspowner: oids::of_role(catalog.state.access.owner(&Object::Schema)));
+    for (name, oid) in catalog.schemas() {
+        row!(rows, oid: oid, nspname: name);
+        if let Some(object) = catalog.state.schema_object(name) {
+            set!(rows, nspowner: oids::of_role(catalog.state.access.owner(&object)), nspacl: catalog.acl(&object));
         }
     }
 }

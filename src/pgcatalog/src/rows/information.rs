@@ -5,7 +5,7 @@ use super::{CacheScope, Fill, Rows};
 use crate::definitions::{self, TextForm, type_without_modifier};
 use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
 use crate::privileges::Grant;
-use crate::relations::{PG_CATALOG, SCHEMAS};
+use crate::relations::PG_CATALOG;
 use crate::snapshot::Catalog;
 use catalog::access::Object;
 use model::access::{ADMIN, PUBLIC};
@@ -59,8 +59,9 @@ fn not_null_constraints(catalog: &Catalog) -> impl Iterator<Item = (String, &Tab
     catalog.tables().filter(|(class, _)| catalog.has_any_privilege(class)).flat_map(|(class, table)| {
         let columns = oids::numbered_columns(table).map(|at| &table.columns[at]).zip(1..);
         let columns = columns.filter(|(column, _)| !column.nullable && !column.hidden);
-        columns
-            .map(move |(column, number)| (format!("{}_{}_{number}_not_null", oids::PUBLIC, class.oid), table, column))
+        columns.map(move |(column, number)| {
+            (format!("{}_{}_{number}_not_null", class.namespace, class.oid), table, column)
+        })
     })
 }
 
@@ -85,8 +86,9 @@ fn udt_name(ty: Type) -> Option<&'static str> {
 }
 
 fn schemata(catalog: &Catalog, rows: &mut Rows) {
-    for (name, _) in SCHEMAS {
-        row!(rows, catalog_name: catalog.database(), schema_name: name, schema_owner: catalog.role_name(ADMIN));
+    for (name, _) in catalog.schemas() {
+        let owner = catalog.state.schema_object(name).map_or(ADMIN, |object| catalog.state.access.owner(&object));
+        row!(rows, catalog_name: catalog.database(), schema_name: name, schema_owner: catalog.role_name(owner));
     }
 }
 
@@ -123,11 +125,11 @@ fn columns(catalog: &Catalog, rows: &mut Rows) {
             set_sizes(rows, attribute.ty, attribute.modifier);
             if let Some(name) = catalog.user_type_name(attribute.ty) {
                 let prefix = if attribute.ty.is_array() { "_" } else { "" };
-                set!(rows, udt_schema: class.schema(), udt_name: format!("{prefix}{name}"));
+                set!(rows, udt_schema: catalog.schema_of(name), udt_name: format!("{prefix}{}", catalog.bare_name(name)));
             }
             if let Some(Column { domain: Some(domain), .. }) = attribute.column {
-                let name = &domain.name;
-                set!(rows, domain_catalog: catalog.database(), domain_schema: class.schema(), domain_name: name);
+                let (schema, name) = (catalog.schema_of(&domain.name), catalog.bare_name(&domain.name));
+                set!(rows, domain_catalog: catalog.database(), domain_schema: schema, domain_name: name);
             }
             let (ClassKind::Table(table), Some(column)) = (&class.kind, attribute.column) else { continue };
             let text = catalog.default_text(table, column, TextForm::Plain);
@@ -182,7 +184,7 @@ fn sequences(catalog: &Catalog, rows: &mut Rows) {
             sequence_catalog: catalog.database(), sequence_name: &class.name, data_type: data_type(ty),
             numeric_precision: ty.length() * 8, start_value: sequence.start.to_string(),
             minimum_value: sequence.min.to_string(), maximum_value: sequence.max.to_string(),
-            increment: sequence.increment.to_string(), cycle_option: yes(sequence.cycle),
+            increment: sequence.increment.to_string(), cycle_option: yes(sequence.cycle), sequence_schema: class.schema(),
         );
     }
 }
@@ -191,7 +193,8 @@ fn table_constraints(catalog: &Catalog, rows: &mut Rows) {
     let add = |rows: &mut Rows, name: &str, table: &Table| {
         row!(rows,
             constraint_catalog: catalog.database(), constraint_name: name, table_catalog: catalog.database(),
-            table_name: &table.name, constraint_type: "CHECK",
+            constraint_schema: catalog.schema_of(&table.name), table_schema: catalog.schema_of(&table.name),
+            table_name: catalog.bare_name(&table.name), constraint_type: "CHECK",
         );
     };
     for constraint in constraints(catalog) {
@@ -210,15 +213,23 @@ fn table_constraints(catalog: &Catalog, rows: &mut Rows) {
 }
 
 fn check_constraints(catalog: &Catalog, rows: &mut Rows) {
-    let mut add = |name: &str, clause: String| {
-        row!(rows, constraint_catalog: catalog.database(), constraint_name: name, check_clause: clause);
+    let mut add = |name: &str, table: &Table, clause: String| {
+        row!(rows,
+            constraint_catalog: catalog.database(), constraint_schema: catalog.schema_of(&table.name),
+            constraint_name: name, check_clause: clause,
+        );
     };
     for constraint in constraints(catalog) {
         if let ConstraintKind::Check(at) = constraint.kind {
-            add(&constraint.name, format!("({})", catalog.check_text(&constraint.table, at, TextForm::Plain)));
+            add(
+                &constraint.name,
+                &constraint.table,
+                format!("({})", catalog.check_text(&constraint.table, at, TextForm::Plain)),
+            );
         }
     }
-    not_null_constraints(catalog).for_each(|(name, _, column)| add(&name, format!("{} IS NOT NULL", column.name)));
+    not_null_constraints(catalog)
+        .for_each(|(name, table, column)| add(&name, table, format!("{} IS NOT NULL", column.name)));
 }
 
 fn key_column_usage(catalog: &Catalog, rows: &mut Rows) {
@@ -232,7 +243,9 @@ fn key_column_usage(catalog: &Catalog, rows: &mut Rows) {
             };
             row!(rows,
                 constraint_catalog: catalog.database(), constraint_name: &constraint.name,
-                table_catalog: catalog.database(), table_name: &constraint.table.name,
+                table_catalog: catalog.database(), table_name: catalog.bare_name(&constraint.table.name),
+                table_schema: catalog.schema_of(&constraint.table.name),
+                constraint_schema: catalog.schema_of(&constraint.table.name),
                 column_name: &constraint.table.columns[at].name, ordinal_position: part + 1,
                 position_in_unique_constraint: in_referenced_key.map(|part| part + 1),
             );
@@ -249,7 +262,9 @@ fn constraint_column_usage(catalog: &Catalog, rows: &mut Rows) {
         };
         for at in columns {
             row!(rows,
-                table_catalog: catalog.database(), table_name: &table.name, column_name: &table.columns[at].name,
+                table_catalog: catalog.database(), table_schema: catalog.schema_of(&table.name),
+                table_name: catalog.bare_name(&table.name), column_name: &table.columns[at].name,
+                constraint_schema: catalog.schema_of(&constraint.table.name),
                 constraint_catalog: catalog.database(), constraint_name: &constraint.name,
             );
         }
@@ -261,7 +276,8 @@ fn referential_constraints(catalog: &Catalog, rows: &mut Rows) {
         let ConstraintKind::Foreign(key, parent) = &constraint.kind else { continue };
         row!(rows,
             constraint_catalog: catalog.database(), constraint_name: &constraint.name,
-            unique_constraint_catalog: catalog.database(),
+            constraint_schema: catalog.schema_of(&constraint.table.name),
+            unique_constraint_catalog: catalog.database(), unique_constraint_schema: catalog.schema_of(&parent.name),
             unique_constraint_name: parent.unique_key_name(&key.parent_columns),
             match_option: if key.is_match_full { "FULL" } else { "NONE" },
             update_rule: definitions::referential_action_spelling(key.on_update).0, delete_rule: definitions::referential_action_spelling(key.on_delete).0,
@@ -331,6 +347,7 @@ fn table_privileges(catalog: &Catalog, rows: &mut Rows) {
         add_privileges(catalog, rows, object, |rows, right| {
             set!(rows,
                 table_catalog: catalog.database(), table_name: &class.name, with_hierarchy: yes(right == Rights::SELECT),
+                table_schema: class.schema(),
             );
         });
     }

@@ -10,11 +10,12 @@ use postgres::types::Type;
 /// Adds the rows of enums and domains, and those of their array types, to `pg_type`.
 pub(super) fn add_to_pg_type(catalog: &Catalog, rows: &mut Rows) {
     for (name, owned) in &catalog.state.schema.types {
-        let ty = Type::of_user_type(name);
+        let (ty, bare) = (Type::of_user_type(name), catalog.bare_name(name));
         let add = |rows: &mut Rows, input: &str, output: &str| {
             let routine = |prefix: &str, end: &str| procedure_oid(&[prefix, end].concat());
             row!(rows,
-                typnamespace: oids::PUBLIC, typowner: oids::of_role(catalog.state.owner_of_type(name)), typalign: 'i',
+                typnamespace: catalog.namespace_of(name), typalign: 'i',
+                typowner: oids::of_role(catalog.state.owner_of_type(name)),
                 typinput: routine(input, "in"), typreceive: routine(input, "recv"),
                 typoutput: routine(output, "out"), typsend: routine(output, "send"),
             );
@@ -38,10 +39,10 @@ pub(super) fn add_to_pg_type(catalog: &Catalog, rows: &mut Rows) {
                 );
             }
         }
-        set!(rows, oid: ty, typname: name, typarray: ty.array());
+        set!(rows, oid: ty, typname: bare, typarray: ty.array());
         add(rows, "array_", "array_");
         set!(rows,
-            oid: ty.array(), typname: format!("_{name}"), typtype: 'b', typcategory: 'A', typlen: -1, typstorage: 'x',
+            oid: ty.array(), typname: format!("_{bare}"), typtype: 'b', typcategory: 'A', typlen: -1, typstorage: 'x',
             typelem: ty, typsubscript: procedure_oid("array_subscript_handler"),
         );
     }
@@ -65,6 +66,7 @@ pub(super) fn add_to_pg_constraint(catalog: &Catalog, rows: &mut Rows) {
         row!(rows,
             oid: oid, conname: &check.name, contype: 'c', contypid: Type::of_user_type(&domain.name), confupdtype: ' ',
             confdeltype: ' ', confmatchtype: ' ', conbin: &check.program.text,
+            connamespace: catalog.namespace_of(&domain.name),
         );
     }
 }

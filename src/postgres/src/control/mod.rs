@@ -228,7 +228,7 @@ fn set_constraints(words: &mut Words<'_>) -> Result<Control> {
     if let Some(names) = &mut names {
         while names.is_empty() || words.take_symbol(',') {
             let name = words.name()?;
-            names.push(if name == "public" && words.take_symbol('.') { words.name()? } else { name });
+            names.push(if words.take_symbol('.') { words.name()? } else { name });
         }
     }
     let is_deferred = words.take("deferred");

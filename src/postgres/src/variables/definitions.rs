@@ -6,6 +6,7 @@ use ValueKind::{Boolean, Enum, Integer, Real, Text};
 /// The release of PostgreSQL whose behaviour the port has.
 pub const SERVER_VERSION: &str = "15.0";
 pub const SERVER_VERSION_NUMBER: &str = "150000";
+pub(super) const DEFAULT_SEARCH_PATH: &str = "\"$user\", public";
 
 /// A built-in run-time parameter.
 #[derive(Debug)]
@@ -57,7 +58,7 @@ pub enum AllowedValues {
     Only(&'static [&'static str]),
     /// The session's user, or the default.
     OwnUser,
-    /// The paths that find the same tables as the default one.
+    /// Any path without `information_schema`, whose tables are found only with their schema.
     SearchPath,
     /// The parameter is a mode of the transaction.
     Mode,
@@ -141,7 +142,7 @@ pub static DEFINITIONS: &[Definition] = &[
     define("lc_numeric", Text, "C", C_LOCALE, "The locale of numbers in to_char."),
     define("lc_time", Text, "C", C_LOCALE, "The locale of dates in to_char."),
     define("role", Text, "none", OwnUser, ""),
-    define("search_path", ValueKind::Names, "\"$user\", public", SearchPath, "The schemas in which names are looked up."),
+    define("search_path", ValueKind::Names, DEFAULT_SEARCH_PATH, SearchPath, "The schemas in which names are looked up."),
     define("session_authorization", Text, "", OwnUser, "").reported(),
     always("array_nulls", Boolean, &["on"]),
     always("default_with_oids", Boolean, &["off"]),

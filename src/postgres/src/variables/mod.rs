@@ -43,18 +43,7 @@ const TRANSACTION_DEFERRABLE: &str = "transaction_deferrable";
 const TRANSACTION_ISOLATION: &str = "transaction_isolation";
 const TRANSACTION_READ_ONLY: &str = "transaction_read_only";
 
-const CATALOG_SCHEMA: &str = "pg_catalog";
-const PUBLIC_SCHEMA: &str = "public";
-
-/// Whether a value of `search_path` is supported. Unqualified names are always looked up in `pg_catalog` and `public`.
-/// A client that asks for other schemas instead must not get the tables of `public`. One that asks for none, as dumps
-/// do, qualifies all its names.
-fn is_obeyed_search_path(path: &str) -> bool {
-    let names = split_names(path).unwrap_or_default();
-    let is_harmless = |name: &String| matches!(name.as_str(), "" | CATALOG_SCHEMA | "pg_temp");
-    let has = |wanted| names.iter().any(|name| name == wanted);
-    has(PUBLIC_SCHEMA) && !has("information_schema") || names.iter().all(is_harmless)
-}
+const SEARCH_PATH: &str = "search_path";
 
 /// The values that were set, by the names in `DEFINITIONS` or by lower-case custom names.
 #[derive(Clone, Debug, Default)]
@@ -202,17 +191,9 @@ impl Variables {
             .collect()
     }
 
-    /// The schemas of `search_path` that exist, as PostgreSQL's `current_schemas` returns them. `with_implicit` puts
-    /// `pg_catalog` first, unless the path names it.
-    pub fn current_schemas(&self, with_implicit: bool) -> Vec<&'static str> {
-        let names = self.show("search_path").ok().and_then(|path| split_names(&path)).unwrap_or_default();
-        let is_implicit = with_implicit && !names.iter().any(|name| name == CATALOG_SCHEMA);
-        let mut schemas = if is_implicit { vec![CATALOG_SCHEMA] } else { Vec::new() };
-        for name in names {
-            let known = [CATALOG_SCHEMA, PUBLIC_SCHEMA].into_iter().find(|known| *known == name);
-            schemas.extend(known.filter(|known| !schemas.contains(known)));
-        }
-        schemas
+    /// The value of `search_path`.
+    pub fn search_path(&self) -> &str {
+        self.states.current.texts.get(SEARCH_PATH).map_or(definitions::DEFAULT_SEARCH_PATH, |path| path)
     }
 
     /// Returns a value as SHOW writes it.
@@ -294,11 +275,11 @@ impl Variables {
             AllowedValues::OwnUser if text != user && text != definition.default => {
                 Err(errors::unsupported_value(definition.name, value, user))
             }
-            AllowedValues::SearchPath if !is_obeyed_search_path(&text) => Err(errors::unsupported_value(
-                definition.name,
-                value,
-                "a path with public, only pg_catalog, or an empty path",
-            )),
+            AllowedValues::SearchPath
+                if split_names(&text).iter().flatten().any(|name| name == "information_schema") =>
+            {
+                Err(errors::unsupported_value(definition.name, value, "a path without information_schema"))
+            }
             _ => Ok(Some(text.into())),
         }
     }

@@ -1,8 +1,10 @@
 //! The parameters that affect statements and connections, in typed form, so that reading them needs no parsing.
 
+use super::syntax::split_names;
 use crate::dialect::Dialect;
 use crate::session::Severity;
 use crate::values::{ByteaOutput, IntervalStyle, Style};
+use model::namespace::{PUBLIC_SCHEMA, may_be_user_schema};
 use model::{ExecutorChoice, IsolationLevel, TransactionModes};
 use std::time::Duration;
 use zones::TimeZone;
@@ -22,6 +24,8 @@ pub struct TypedVariables {
     pub is_deferrable: bool,
     /// Whether a schema change commits the open transaction. Otherwise it is refused there.
     pub commits_before_schema_change: bool,
+    /// Whether `search_path` names schemas of users, but not `public`.
+    pub path_omits_public: bool,
     pub executor: ExecutorChoice,
     /// `usize::MAX` if the session sets no limit; the same for `rows_max`.
     pub memory_bytes_max: usize,
@@ -48,6 +52,7 @@ impl Default for TypedVariables {
             is_read_only: false,
             is_deferrable: false,
             commits_before_schema_change: true,
+            path_omits_public: false,
             executor: ExecutorChoice::Auto,
             memory_bytes_max: usize::MAX,
             rows_max: usize::MAX,
@@ -105,6 +110,11 @@ impl TypedVariables {
             "picodata.executor" => self.executor = ExecutorChoice::from_name(text).unwrap_or_default(),
             "picodata.memory_max" => self.memory_bytes_max = limit.map_or(usize::MAX, |kib| kib << 10),
             "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),
+            "search_path" => {
+                let names = split_names(text).unwrap_or_default();
+                self.path_omits_public =
+                    names.iter().any(|name| may_be_user_schema(name)) && !names.iter().any(|name| name == PUBLIC_SCHEMA)
+            }
             "TimeZone" => self.time_zone = TimeZone::parse(text).unwrap_or_default(),
             "extra_float_digits" => self.extra_float_digits = text.parse().unwrap_or_default(),
             "bytea_output" => self.bytea_escape = text == "escape",

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use model::domain::Domain;
+use model::namespace::{Namespaces, SearchPath};
 use model::user_type::UserType;
 use model::{
     AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result,
@@ -11,8 +12,9 @@ use pgcatalog::Catalog;
 use pgcatalog::relations::Relation;
 use postgres::dialect::Dialect;
 use postgres::session::ClientSession;
+use postgres::variables::split_names;
 use sharding::OwnedRange;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use zones::TimeZone;
 
 /// The schema name under which internal queries see a table with its hidden columns.
@@ -60,6 +62,37 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     }
     /// A view by its exact name.
     fn view(&self, name: &str) -> Option<Arc<View>>;
+    /// Whether a table, a view or a sequence has this exact name.
+    fn has_relation(&self, name: &str) -> bool {
+        self.table(name).is_some() || self.view(name).is_some() || self.sequence(name).is_some()
+    }
+    /// The SQL schemas in which users can create objects.
+    fn namespaces(&self) -> &Namespaces {
+        static ONLY_PUBLIC: LazyLock<Namespaces> = LazyLock::new(Namespaces::default);
+        &ONLY_PUBLIC
+    }
+    /// Splits a stored name into its SQL schema and the name within it.
+    fn split_name<'n>(&self, name: &'n str) -> (&'n str, &'n str) {
+        self.namespaces().split_name(name)
+    }
+    /// Resolves a value of `search_path` for the caller.
+    fn search_path_of(&self, value: &str) -> SearchPath {
+        SearchPath::new(&split_names(value).unwrap_or_default(), &self.user_name(), |it| self.namespaces().contains(it))
+    }
+    /// The caller's search path. Other protocols than PostgreSQL's have only `public`.
+    fn search_path(&self) -> SearchPath {
+        let value = self.client_session().map(|client| client.variables().search_path().to_owned());
+        value.map_or_else(SearchPath::public, |value| self.search_path_of(&value))
+    }
+    /// Whether every name of the caller means an object of `public`, so that a text can be parsed without the catalog.
+    fn has_plain_names(&self) -> bool {
+        self.namespaces().has_only_public()
+            && self.client_session().is_none_or(|client| !client.variables().current().path_omits_public)
+    }
+    /// The name of the database that the caller has connected to.
+    fn database_name(&self) -> &str {
+        ""
+    }
     /// The columns of a system table in `public`, `pg_catalog` or `information_schema`.
     fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns>;
     /// The rows of a system table that are visible to the caller, unless `catalog` has them.
@@ -95,6 +128,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// An enum or a domain by its exact name.
     fn user_type(&self, _name: &str) -> Option<UserType> {
         None
+    }
+    /// The names of all enums and domains.
+    fn user_type_names(&self) -> Vec<String> {
+        Vec::new()
     }
     fn domains(&self) -> Vec<Domain> {
         Vec::new()

@@ -4,6 +4,7 @@ use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemCo
 use crate::syntax::position::error_at;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
+use model::namespace::stored_name;
 use model::{Code, Error, Result, Table, sqlstate};
 use pgcatalog::relations::PG_CATALOG;
 use sqlparser::ast::{ObjectName, ObjectNamePart};
@@ -43,7 +44,6 @@ pub(super) fn unknown_schema(name: &ObjectName) -> Error {
     let parts: Vec<String> =
         name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold_case(part).text).collect();
     Error::new(Code::NoSuchTable, format!("table \"{}\" does not exist", parts.join(".")))
-        .with_hint("there are no schemas: write the name of the table alone")
 }
 
 /// Resolves names in a schema. `text` is the statement, for error positions.
@@ -121,12 +121,33 @@ impl NameResolver<'_> {
         Ok(positions)
     }
 
-    /// The table that has an index of this name.
+    /// The name that an index of this table has within it. A statement's name includes the schema.
+    pub fn index_within(&self, table: &Table, index: &Name) -> Name {
+        let (schema, _) = self.schema.split_name(&table.name);
+        let is_own = table.indexes.iter().any(|known| known.name == index.text);
+        let text =
+            if is_own && schema == PUBLIC_SCHEMA { index.text.as_str() } else { self.schema.split_name(&index.text).1 };
+        Name { text: text.to_owned(), at: index.at }
+    }
+
+    /// Whether an index or the primary key of a table has this name, which includes the schema.
+    fn is_index_of(&self, table: &Table, own_name: &str, index: &Name) -> bool {
+        stored_name(self.schema.split_name(&table.name).0, own_name) == index.text
+    }
+
+    /// The table whose primary key has this name, which includes the schema.
+    pub fn table_of_primary_key(&self, key: &Name) -> Option<Arc<Table>> {
+        let mut tables = self.schema.table_names().into_iter().filter_map(|name| self.schema.table(&name));
+        tables.find(|table| table.key_name().is_some_and(|name| self.is_index_of(table, &name, key)))
+    }
+
+    /// The table that has an index of this name, which includes the schema.
     ///
     /// Errors: `NoSuchIndex`; `InvalidStatement` when several tables have one.
     pub fn table_of_index(&self, index: &Name) -> Result<Arc<Table>> {
         let tables = self.schema.table_names().into_iter().filter_map(|name| self.schema.table(&name));
-        let mut with_index = tables.filter(|table| table.indexes.iter().any(|i| i.name == index.text));
+        let mut with_index =
+            tables.filter(|table| table.indexes.iter().any(|i| self.is_index_of(table, &i.name, index)));
         match (with_index.next(), with_index.next()) {
             (Some(table), None) => Ok(table),
             (Some(_), Some(_)) => {

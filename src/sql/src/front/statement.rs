@@ -12,6 +12,7 @@ use crate::cluster::PlacementStatement;
 use crate::syntax::Name;
 use model::domain::Domain;
 use model::index::{IndexMethod, KeyOptions};
+use model::namespace::NamespaceChange;
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
 use model::types::TypeSpelling;
@@ -335,6 +336,12 @@ pub enum SchemaAction {
         name: RoutineName,
         if_exists: bool,
     },
+    Namespace {
+        change: NamespaceChange,
+        /// IF EXISTS or IF NOT EXISTS
+        is_conditional: bool,
+        cascade: bool,
+    },
     CreateExtension {
         extension: Extension,
         if_not_exists: bool,
@@ -365,7 +372,7 @@ pub enum CommentDraft {
     Constraint { table: Name, name: Name },
     Sequence(Name),
     Routine(RoutineName),
-    Schema,
+    Schema(Name),
     Extension(Name),
 }
 
@@ -514,7 +521,7 @@ impl Statement {
             Statement::Placement(_) => "a change of tiers or rules",
             Statement::Access(_) => "a change of users or rights",
             Statement::Schema(schema) => match schema.actions.first() {
-                None => "CREATE SCHEMA",
+                None => "SET SCHEMA",
                 Some(action) => action.kind(),
             },
         }
@@ -540,6 +547,9 @@ impl SchemaAction {
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
             SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
+            SchemaAction::Namespace { change: NamespaceChange::Create { .. }, .. } => "CREATE SCHEMA",
+            SchemaAction::Namespace { change: NamespaceChange::Rename { .. }, .. } => "ALTER SCHEMA",
+            SchemaAction::Namespace { change: NamespaceChange::Drop { .. }, .. } => "DROP SCHEMA",
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",
             SchemaAction::DropExtension { .. } => "DROP EXTENSION",
             SchemaAction::Comment { .. } => "COMMENT",

@@ -256,7 +256,7 @@ fn unimplemented_statements_fail_as_unsupported() {
         "SHOW TABLES",
         "GRANT EXECUTE ON TYPE f TO u",
         "SELECT * FROM s.t; SELECT 1",
-        "INSERT INTO s.t VALUES (1)",
+        "CREATE SCHEMA s CREATE TABLE t (a INT)",
         "MERGE INTO t USING u ON true WHEN NOT MATCHED BY SOURCE THEN DELETE",
     ] {
         let code = refused(text).code;

@@ -136,7 +136,8 @@ pub fn set_public_prefix(tree: &mut impl walk::Tree, qualifies_names: bool) -> R
                 self.has_found = true;
             }
             if let Expr::Cast { data_type, .. } = expr
-                && let Some(name) = user_type_name(data_type)
+                // A name with a period may be that of another schema, which the caller prints.
+                && let Some(name) = user_type_name(data_type).filter(|name| !name.contains('.'))
             {
                 let parts = self
                     .qualifies_names

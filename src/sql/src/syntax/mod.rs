@@ -25,8 +25,8 @@ pub mod whole_rows;
 use position::Position;
 use sqlparser::ast;
 
-/// The schema that contains user tables.
-pub const PUBLIC_SCHEMA: &str = "public";
+/// The schema under which a resolved query has all objects of users, with their stored names.
+pub const PUBLIC_SCHEMA: &str = model::namespace::PUBLIC_SCHEMA;
 /// The alias of a security barrier: a derived table whose filtered-out rows outer expressions must never see.
 pub const SECURITY_BARRIER_ALIAS: &str = "pico$barrier";
 /// The name of an unnamed output column.

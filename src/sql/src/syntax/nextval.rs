@@ -3,6 +3,8 @@
 use crate::syntax::server_functions::{Effect, SequenceFunction, effect_of};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use model::Value;
+use model::namespace::stored_name;
+use pgcatalog::names::parse_qualified;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart};
 
 /// The function on sequences that an expression calls, with its arguments.
@@ -34,8 +36,11 @@ pub fn named_sequence(arguments: &[FunctionArg]) -> Option<String> {
     }
 }
 
-/// Case-folds a sequence name given as a string, and strips the schema `public`.
+/// Case-folds a sequence name given as a string, and joins it with its schema as the catalog does.
 pub fn sequence_name(written: &str) -> String {
+    if let Ok([.., schema, name]) = parse_qualified(written).as_deref() {
+        return stored_name(schema, name);
+    }
     let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
         Some(quoted) => quoted.replace("\"\"", "\""),
         None => name.trim().to_lowercase(),

@@ -6,6 +6,7 @@
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
+use model::namespace::{is_system_schema, stored_name};
 use model::precision::{DIGITS_MAX, rounded_digits};
 use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Error, Result, sqlstate};
@@ -166,13 +167,17 @@ pub fn is_built_in(name: &str) -> bool {
     name == name.to_lowercase() && (ColumnType::from_name(name).is_some() || Type::by_name(name).is_some())
 }
 
-/// Returns the name of a type, or of an array's elements, if it can only be that of an enum or a domain.
+/// Returns the stored name of a type, or of an array's elements, if it can only be that of an enum or a domain.
 pub fn user_type_name(ty: &DataType) -> Option<String> {
     let DataType::Custom(name, modifiers) = dimensions_and_element(ty).1 else { return None };
     let parts = name.0.iter().map(|part| Some(fold_case(part.as_ident()?).text)).collect::<Option<Vec<_>>>()?;
     let (name, schema) = parts.split_last()?;
-    ((schema.is_empty() || schema == [PUBLIC_SCHEMA]) && modifiers.is_empty() && !is_built_in(name))
-        .then(|| name.clone())
+    let schema = match schema {
+        [] => PUBLIC_SCHEMA,
+        [schema] if !is_system_schema(schema) => schema.as_str(),
+        _ => return None,
+    };
+    (modifiers.is_empty() && !is_built_in(name)).then(|| stored_name(schema, name))
 }
 
 /// Like `column_type`, for a type that may also be one of the enums among `known`, or an array of it.

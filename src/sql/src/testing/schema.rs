@@ -4,6 +4,7 @@ use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
 use model::domain::Domain;
+use model::namespace::Namespaces;
 use model::user_type::UserType;
 use model::{
     AccessChange, Column, ColumnType, Distribution, Durability, Engine, Extension, Index, InstanceName,
@@ -69,6 +70,18 @@ impl Schema for MemorySchema {
 
     fn user_type(&self, name: &str) -> Option<UserType> {
         self.state.schema.user_type(name).cloned()
+    }
+
+    fn user_type_names(&self) -> Vec<String> {
+        self.state.schema.types.keys().cloned().collect()
+    }
+
+    fn namespaces(&self) -> &Namespaces {
+        &self.state.schema.namespaces
+    }
+
+    fn database_name(&self) -> &str {
+        self.state.cluster.as_ref().map_or("", |cluster| &cluster.name)
     }
 
     fn has_extension(&self, extension: Extension) -> bool {

@@ -45,7 +45,7 @@ impl State {
     }
 
     /// Prepares and commits one change.
-    fn prepare_and_commit(
+    pub(super) fn prepare_and_commit(
         &mut self,
         by: RoleId,
         change: &SchemaChange,

@@ -6,6 +6,7 @@ use crate::syntax::nextval::sequence_name;
 use crate::syntax::server_functions::SequenceFunction;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result};
+use pgcatalog::names::parse_qualified;
 use postgres::oids;
 
 impl RunningQuery {
@@ -28,13 +29,24 @@ impl RunningQuery {
     /// The argument is a name as SQL writes it, or the OID of a `regclass`.
     fn name_of_sequence(&self, argument: &ScalarValue) -> Result<String> {
         let ScalarValue::Int64(Some(oid)) = argument else {
-            return argument.try_as_str().flatten().map(sequence_name).ok_or_else(wrong_types);
+            return argument.try_as_str().flatten().map(|name| self.find_sequence(name)).ok_or_else(wrong_types);
         };
         let schema = &self.site.schema;
         let has_oid =
             |name: &String| schema.sequence(name).is_some_and(|it| i64::from(oids::of_sequence(it.id)) == *oid);
         let found = schema.sequence_names().into_iter().find(has_oid);
         found.ok_or_else(|| Error::new(Code::NoSuchTable, format!("there is no sequence with OID {oid}")))
+    }
+
+    /// Returns the stored name for a name that was not known when the statement was parsed.
+    fn find_sequence(&self, written: &str) -> String {
+        let (schema, name) = (&self.site.schema, sequence_name(written));
+        let has_schema = parse_qualified(written).is_ok_and(|parts| parts.len() > 1);
+        if has_schema || schema.has_plain_names() || schema.split_name(&name).1 != name {
+            return name;
+        }
+        let path = schema.search_path();
+        path.find(&name, |stored| schema.has_relation(stored)).unwrap_or_else(|| path.name_of_missing(&name))
     }
 }
 

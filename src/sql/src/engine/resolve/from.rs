@@ -222,11 +222,7 @@ impl Resolver<'_> {
 
     fn no_such_table(&self, name: &str, schema: Option<&str>) -> Error {
         if let Some(schema) = schema {
-            let error = Error::new(Code::NoSuchTable, format!("table \"{schema}.{name}\" does not exist"));
-            if [PG_CATALOG, relations::INFORMATION_SCHEMA].contains(&schema) {
-                return error;
-            }
-            return error.with_hint("there are no schemas: write the name of the table alone");
+            return Error::new(Code::NoSuchTable, format!("table \"{schema}.{name}\" does not exist"));
         }
         let error = Error::new(Code::NoSuchTable, format!("table \"{name}\" does not exist"));
         if name == "only" {

@@ -126,7 +126,8 @@ fn type_name(ty: &DataType) -> String {
         Ok(T::Timestamp) => "timestamp",
         Ok(T::TimestampTz) => "timestamptz",
         Ok(T::Interval | T::Inet | T::Enum(_) | T::Array(_)) | Err(_) => {
-            return user_type_name(ty).unwrap_or_else(|| ty.to_string().to_lowercase().replace('"', ""));
+            let bare = |stored: String| stored.rsplit('.').next().map(str::to_owned);
+            return user_type_name(ty).and_then(bare).unwrap_or_else(|| ty.to_string().to_lowercase().replace('"', ""));
         }
     };
     name.to_owned()

@@ -74,6 +74,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
         &mut QueryRewriter {
             name_count: 0,
             client,
+            schema,
             sets_variables,
             zone: schema.time_zone(),
             now_us: schema.now_us(),
@@ -87,6 +88,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
 
 struct QueryRewriter<'s> {
     client: Option<&'s ClientSession>,
+    schema: &'s dyn Schema,
     /// Whether the query calls `set_config`.
     sets_variables: bool,
     zone: TimeZone,

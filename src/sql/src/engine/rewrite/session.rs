@@ -15,8 +15,9 @@ use crate::engine::rewrite::{QueryRewriter, boolean, call, null, text};
 use crate::syntax::server_functions::{READ_SETTING, SET_CONFIG};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use generics::walk;
+use model::namespace::{CATALOG_SCHEMA, SearchPath};
 use model::{Code, Error, Result, Value};
-use postgres::session::{ClientSession, now_us, server_start_us};
+use postgres::session::{now_us, server_start_us};
 use postgres::variables::SERVER_VERSION;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{ArrayElemTypeDef, CaseWhen, DataType, ExactNumberInfo, Expr, ObjectNamePart, Query};
@@ -71,10 +72,11 @@ impl QueryRewriter<'_> {
             (SET_CONFIG, [_, _, _]) => return Ok(None),
             ("current_catalog" | "current_database", []) => text(&identity.database),
             ("current_schema", _) => {
-                let first = client.variables().current_schemas(false).first().copied();
-                cast(first.map_or_else(null, text), DataType::Text)
+                let path = self.schema.search_path();
+                let first = path.existing().next().map_or_else(null, text);
+                cast(first, DataType::Text)
             }
-            ("current_schemas", [with_implicit]) => schemas(client, with_implicit),
+            ("current_schemas", [with_implicit]) => schemas(&self.schema.search_path(), with_implicit),
             ("inet_client_addr", []) => text(&identity.peer.ip().to_canonical().to_string()),
             ("inet_client_port", []) => integer(identity.peer.port().into()),
             ("inet_server_addr", []) => text(&identity.port.address.ip().to_canonical().to_string()),
@@ -129,9 +131,14 @@ impl QueryRewriter<'_> {
     }
 }
 
-fn schemas(client: &ClientSession, with_implicit: &Expr) -> Expr {
+fn schemas(path: &SearchPath, with_implicit: &Expr) -> Expr {
     let branch = |is_with: bool| {
-        let names = format!("{{{}}}", client.variables().current_schemas(is_with).join(","));
+        let implicit = (is_with && path.existing().all(|name| name != CATALOG_SCHEMA)).then_some(CATALOG_SCHEMA);
+        let names = implicit.into_iter().chain(path.existing()).map(|name| Value::Text(name.to_owned()));
+        let names = model::array::print(&names.collect::<Vec<_>>(), |name| match name {
+            Value::Text(name) => name.clone(),
+            other => other.to_string(),
+        });
         let ty = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(DataType::Text), None));
         CaseWhen { condition: boolean(is_with), result: cast(text(&names), ty) }
     };

@@ -28,7 +28,10 @@ pub(super) fn comment_change(
             None => return of_table(relation, Some(name)),
         },
         CommentDraft::View(view) => names.require_view(view).map(|()| part_of(&view.text, ObjectPart::Whole))?,
-        CommentDraft::Index(index) => part_of(&table_of_index(index, names)?, ObjectPart::Index(index.text.clone())),
+        CommentDraft::Index(index) => {
+            let table = names.table_of_index(index).or_else(|error| names.table_of_primary_key(index).ok_or(error))?;
+            part_of(&table.name, ObjectPart::Index(names.index_within(&table, index).text))
+        }
         CommentDraft::Constraint { table, name } => {
             part_of(&names.table(table)?.name, ObjectPart::Constraint(name.text.clone()))
         }
@@ -37,20 +40,11 @@ pub(super) fn comment_change(
             routine.check(names.schema)?;
             whole(PrivilegeTarget::Routine(routine.text.clone()))
         }
-        CommentDraft::Schema => whole(PrivilegeTarget::Schema),
+        CommentDraft::Schema(name) => whole(PrivilegeTarget::of_schema(&name.text)),
         CommentDraft::Extension(name) => {
             CommentTarget::Extension(Extension::from_name(&name.text).ok_or_else(|| missing_error(&name.text))?)
         }
     };
     // As in PostgreSQL, an empty string removes the comment.
     Ok(SchemaChange::Comment { on, comment: comment.filter(|text| !text.is_empty()).cloned() })
-}
-
-/// The name of the table that has this index or primary key.
-fn table_of_index(index: &Name, names: NameResolver<'_>) -> Result<String> {
-    let table = names.table_of_index(index).or_else(|error| {
-        let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
-        tables.find(|table| table.key_name().as_ref() == Some(&index.text)).ok_or(error)
-    });
-    table.map(|table| table.name.clone())
 }

@@ -87,7 +87,8 @@ pub(super) fn add_foreign_key(
     };
     let name = draft.name.as_ref().map(|name| name.text.clone()).unwrap_or_else(|| {
         let columns: Vec<&str> = draft.columns.iter().map(|name| name.text.as_str()).collect();
-        unused_constraint_name(table, format!("{}_fkey", shortened(&format!("{}_{}", table.name, columns.join("_")))))
+        let (_, bare) = names.schema.split_name(&table.name);
+        unused_constraint_name(table, format!("{}_fkey", shortened(&format!("{bare}_{}", columns.join("_")))))
     });
     let mut changes = Vec::new();
     if needs_index(table, &columns) {

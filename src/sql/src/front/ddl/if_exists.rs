@@ -3,6 +3,7 @@
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::index_name;
 use crate::front::statement::{SchemaAction, TableAlterationDraft};
+use model::namespace::NamespaceChange;
 use model::{Code, SchemaChange, Table};
 
 /// Whether an action that has failed with this code in this schema is skipped.
@@ -55,7 +56,9 @@ fn has_index(table: &Table, name: &str, is_unique: bool) -> bool {
 fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
     use SchemaAction as A;
     match action {
+        A::Namespace { change: NamespaceChange::Drop { .. }, is_conditional: true, .. } => &[Code::NoSuchTable],
         A::CreateTable { if_not_exists: true, .. }
+        | A::Namespace { is_conditional: true, .. }
         | A::CreateExtension { if_not_exists: true, .. }
         | A::CreateIndex { if_not_exists: true, .. }
         | A::CreateSequence { if_not_exists: true, .. } => &[Code::AlreadyExists],

@@ -11,6 +11,7 @@ pub(super) mod format_10;
 mod generated_columns;
 mod if_exists;
 mod indexes;
+mod namespaces;
 mod new_column;
 mod older_formats;
 pub(super) mod preview;

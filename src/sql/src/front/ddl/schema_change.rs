@@ -5,7 +5,7 @@ use crate::front::ddl::new_column::FillInputs;
 use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
 use crate::front::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
-    new_column, older_formats, sequences, user_types,
+    namespaces, new_column, older_formats, sequences, user_types,
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::compile_default;
@@ -98,7 +98,7 @@ fn change(
         }
         SchemaAction::DropIndex { name, table, .. } => {
             let table = table_of_index(name, table.as_ref(), names)?;
-            dependents::drop_index(&table, &name.text, names.schema)
+            dependents::drop_index(&table, &names.index_within(&table, name).text, names.schema)
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
             if let TableAlterationDraft::RenameTable { to } = &**alteration
@@ -136,6 +136,12 @@ fn change(
         SchemaAction::DropRoutine { name, .. } => {
             name.check(names.schema)?;
             SchemaChange::DropRoutine { name: name.text.clone() }
+        }
+        SchemaAction::Namespace { change, cascade: true, .. } => {
+            namespaces::drop_with_contents(change.name(), names.schema)?
+        }
+        SchemaAction::Namespace { change, .. } => {
+            namespaces::namespace_change(change, names.schema, &fill.cluster.user())?
         }
         SchemaAction::CreateExtension { extension, .. } => extensions::create_extension(*extension, names.schema)?,
         SchemaAction::DropExtension { name, .. } => extensions::drop_extension(name, names.schema)?,
@@ -191,7 +197,7 @@ fn alter(
         TableAlterationDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         TableAlterationDraft::AddCheck { name, condition } => {
             check_no_named_zones(table, condition)?;
-            let check = check(table, name.as_ref(), condition, form)?;
+            let check = check(table, name.as_ref(), condition, names.schema)?;
             // An expression of the engine is planned for the exact types of its columns.
             if check.program.needs_format_8() {
                 return Ok(for_this_version(table, vec![Alteration::AddCheck { check }]));
@@ -200,7 +206,10 @@ fn alter(
         }
         TableAlterationDraft::AddPrimaryKey { name, columns } => {
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
-            Alteration::AddPrimaryKey { columns, name: name.clone() }
+            // The name that `Table::key_name` derives would include the schema.
+            let (_, bare) = names.schema.split_name(&table.name);
+            let name = name.clone().or_else(|| (bare != table.name).then(|| format!("{bare}_pkey")));
+            Alteration::AddPrimaryKey { columns, name }
         }
         TableAlterationDraft::AddKeyUsingIndex { name, index, is_primary } => {
             return constraint_names::add_key_using_index(table, name.as_ref(), index, *is_primary, names);
@@ -272,13 +281,13 @@ fn is_constraint(table: &Table, name: &str) -> bool {
     table.has_constraint(name) || table.indexes.iter().any(|index| index.name == name)
 }
 
-fn check(table: &Table, name: Option<&Name>, expr: &Expr, form: AllowedSteps) -> Result<Check> {
-    let program = check_text::compile(expr, &table.name, &columns_of(table), form)?;
+fn check(table: &Table, name: Option<&Name>, expr: &Expr, schema: &dyn Schema) -> Result<Check> {
+    let program = check_text::compile(expr, &table.name, &columns_of(table), AllowedSteps::of(schema))?;
     let name = match name {
         Some(name) => name.text.clone(),
         None => {
             let read: Vec<&str> = program.columns().map(|at| table.columns[at].name.as_str()).collect();
-            default_check_constraint_name(&table.name, &read, |name| is_constraint(table, name))
+            default_check_constraint_name(schema.split_name(&table.name).1, &read, |name| is_constraint(table, name))
         }
     };
     Ok(Check { name, program })
@@ -287,10 +296,8 @@ fn check(table: &Table, name: Option<&Name>, expr: &Expr, form: AllowedSteps) ->
 fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: NameResolver<'_>) -> Result<SchemaChange> {
     let made_up = || {
         let columns: Vec<&str> = columns.iter().map(|name| name.text.as_str()).collect();
-        Name {
-            text: constraints::unused_constraint_name(table, format!("{}_{}_key", table.name, columns.join("_"))),
-            at: None,
-        }
+        let (_, bare) = names.schema.split_name(&table.name);
+        Name { text: constraints::unused_constraint_name(table, format!("{bare}_{}_key", columns.join("_"))), at: None }
     };
     let name = name.cloned().unwrap_or_else(made_up);
     indexes::check_name_is_free(table, &name, names)?;
@@ -319,13 +326,14 @@ fn drop_constraint(table: &Table, name: &Name, cascade: bool, names: NameResolve
 
 /// ALTER INDEX ... RENAME TO, which also takes the name of a primary key.
 fn rename_index(name: &Name, to: &Name, names: NameResolver<'_>) -> Result<SchemaChange> {
-    let (from, to) = (name.text.clone(), to.text.clone());
+    let (from, to) = (|table: &Table| names.index_within(table, name).text, to.text.clone());
     match names.table_of_index(name) {
-        Ok(table) => Ok(constraints::alter_table_change(&table.name, Alteration::RenameIndex { from, to })),
+        Ok(table) => {
+            Ok(constraints::alter_table_change(&table.name, Alteration::RenameIndex { from: from(&table), to }))
+        }
         Err(error) if error.code == Code::NoSuchIndex => {
-            let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
-            let table = tables.find(|table| table.key_name().as_ref() == Some(&from)).ok_or(error)?;
-            Ok(constraints::alter_table_change(&table.name, Alteration::RenameConstraint { from, to }))
+            let table = names.table_of_primary_key(name).ok_or(error)?;
+            Ok(constraints::alter_table_change(&table.name, Alteration::RenameConstraint { from: from(&table), to }))
         }
         Err(error) => Err(error),
     }
@@ -347,11 +355,12 @@ fn refuse_primary_key(table: &Table, name: &Name) -> Result<()> {
 fn table_of_index(index: &Name, table: Option<&Name>, names: NameResolver<'_>) -> Result<Arc<Table>> {
     let Some(table) = table else {
         return names.table_of_index(index).or_else(|error| {
-            let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
-            tables.try_for_each(|table| refuse_primary_key(&table, index)).and(Err(error))
+            let table = names.table_of_primary_key(index);
+            table.map_or(Ok(()), |table| refuse_primary_key(&table, &names.index_within(&table, index))).and(Err(error))
         });
     };
     let table = names.table(table)?;
+    let index = &names.index_within(&table, index);
     names.require_index(&table, index).or_else(|error| refuse_primary_key(&table, index).and(Err(error)))?;
     Ok(table)
 }

@@ -31,7 +31,7 @@ pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: S
     Ok(SchemaChange::Type(change))
 }
 
-fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {
+pub(super) fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {
     for view in schema.views() {
         if let Ok(Statement::Query(query)) = parse_stored(&view.text) {
             walk::read(&query, &mut NoCastTo { name, relation: &view.name })?;

@@ -1,8 +1,9 @@
 //! Prints an expression as PostgreSQL does: each operator in parentheses, unless the text is pretty, and with the casts
 //! that PostgreSQL would add. All functions return None for a form that they do not know.
 
+use super::names::NamePrinter;
 use crate::syntax::types::{column_type, spelling};
-use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
+use crate::syntax::{fold_case, literal};
 use model::{Table, Value};
 use pgcatalog::constant_text;
 use pgcatalog::names::identifier;
@@ -51,17 +52,12 @@ pub struct Printer<'a> {
     /// Whether columns are printed with their tables.
     pub is_qualified: bool,
     pub is_pretty: bool,
-    /// Whether the users' tables and functions are printed with their schema.
-    pub qualifies_names: bool,
+    pub names: NamePrinter<'a>,
 }
 
 impl Printer<'_> {
     pub fn print(&self, expr: &Expr) -> Option<String> {
         Some(self.typed(self.expr(expr, 0)?).text)
-    }
-
-    pub fn public_name(&self, name: &str) -> String {
-        if self.qualifies_names { format!("{PUBLIC_SCHEMA}.{}", identifier(name)) } else { identifier(name) }
     }
 
     fn expr(&self, expr: &Expr, depth: usize) -> Option<Printed> {
@@ -157,7 +153,7 @@ impl Printer<'_> {
         let arguments = list.iter().map(argument).collect::<Option<Vec<_>>>()?.join(", ");
         // In a stored query, only the users' functions have a schema.
         let name = if call.name.0.len() > 1 {
-            self.public_name(&name)
+            self.names.print(&name)
         } else if ["coalesce", "greatest", "least", "nullif"].iter().chain(&KEYWORDS).any(|known| *known == name) {
             name.to_uppercase()
         } else {

@@ -4,6 +4,7 @@
 //! The common forms are printed in the same way here. Any other is shown as it is stored, which is valid SQL too.
 
 mod expressions;
+mod names;
 mod views;
 
 use crate::cluster::Schema;
@@ -14,7 +15,9 @@ use crate::front::program::to_sql;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::extension_calls::set_public_prefix;
 use expressions::Printer;
+use model::namespace::SearchPath;
 use model::{Error, Result, Table, View};
+use names::NamePrinter;
 use pgcatalog::SqlFrontEnd;
 use postgres::types::Type;
 use sqlparser::parser::Parser;
@@ -24,11 +27,21 @@ use std::sync::Arc;
 /// Prints stored definitions for `pgcatalog`, and finds the column types of views.
 pub struct Definitions {
     schema: Arc<dyn Schema>,
+    path: SearchPath,
 }
 
 impl Definitions {
     pub fn new(schema: Arc<dyn Schema>) -> Self {
-        Self { schema }
+        Self { schema, path: SearchPath::public() }
+    }
+
+    /// Chooses the search path in which the printed names must mean their objects.
+    pub fn with_search_path(self, path: SearchPath) -> Self {
+        Self { path, ..self }
+    }
+
+    fn names(&self, qualifies_public: bool) -> NamePrinter<'_> {
+        NamePrinter { schema: &*self.schema, path: &self.path, qualifies_public }
     }
 }
 
@@ -50,15 +63,17 @@ impl SqlFrontEnd for Definitions {
     fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String {
         let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
         let Ok(mut expr) = parsed else { return text.to_owned() };
+        let names = self.names(qualifies_names);
         let is_respelled = set_public_prefix(&mut expr, qualifies_names).unwrap_or(false);
-        let tables = vec![(table.name.clone(), table)];
-        let printed = Printer { tables, is_qualified: false, is_pretty, qualifies_names }.print(&expr);
+        let tables = vec![(self.schema.split_name(&table.name).1.to_owned(), table)];
+        let printed = Printer { tables, is_qualified: false, is_pretty, names }.print(&expr);
+        let is_respelled = names.spell_out_schemas(&mut expr).unwrap_or(false) || is_respelled;
         printed.or_else(|| to_sql(expr).ok().filter(|_| is_respelled)).unwrap_or_else(|| text.to_owned())
     }
 
     fn print_view(&self, view: &View, is_pretty: bool, qualifies_names: bool) -> String {
-        views::print(view, &*self.schema, is_pretty, qualifies_names)
-            .unwrap_or_else(|| views::print_stored(view, qualifies_names))
+        let names = self.names(qualifies_names);
+        views::print(view, names, is_pretty).unwrap_or_else(|| views::print_stored(view, names))
     }
 
     fn view_types(&self, view: &View) -> Result<Vec<(Type, i32)>> {

@@ -2,6 +2,7 @@
 //! is stored.
 
 use super::expressions::Printer;
+use super::names::NamePrinter;
 use crate::cluster::Schema;
 use crate::front::expand::views::qualified_text;
 use crate::front::names::Relation;
@@ -12,26 +13,29 @@ use crate::syntax::{fold_case, plain_select};
 use model::{Table, View};
 use pgcatalog::names::identifier;
 use sqlparser::ast::{
-    Expr, GroupByExpr, Join, JoinConstraint, JoinOperator, SelectItem, SetExpr, TableFactor, TableWithJoins,
+    Expr, GroupByExpr, Join, JoinConstraint, JoinOperator, Query, SelectItem, SetExpr, TableFactor, TableWithJoins,
 };
 use std::sync::Arc;
 
 /// Prints a view's stored query. It has the planner's names for its columns, so an outer query renames those that
 /// differ from the view's.
-pub fn print_stored(view: &View, qualifies_names: bool) -> String {
-    let qualified = if qualifies_names { qualified_text(view).ok() } else { None };
+pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
+    let qualifies_names = names.qualifies_public || !names.schema.namespaces().has_only_public();
+    let spell_out = |query: &mut Query| names.spell_out_schemas(query).map(drop);
+    let qualified = if qualifies_names { qualified_text(view, spell_out).ok() } else { None };
     let query = qualified.as_deref().unwrap_or(&view.text);
     if view.columns.iter().all(|(inner, outer)| inner == outer) {
         return format!(" {query}");
     }
     let item = |(inner, outer): &(String, String)| format!("{} AS {}", identifier(inner), identifier(outer));
     let items: Vec<String> = view.columns.iter().map(item).collect();
-    format!(" SELECT {} FROM ({query}) {}", items.join(", "), identifier(&view.name))
+    format!(" SELECT {} FROM ({query}) {}", items.join(", "), identifier(names.schema.split_name(&view.name).1))
 }
 
-pub fn print(view: &View, schema: &dyn Schema, is_pretty: bool, qualifies_names: bool) -> Option<String> {
+pub fn print(view: &View, names: NamePrinter<'_>, is_pretty: bool) -> Option<String> {
+    let schema = names.schema;
     let Statement::Query(mut query) = parse_stored(&view.text).ok()? else { return None };
-    set_public_prefix(&mut query, qualifies_names).ok()?;
+    set_public_prefix(&mut query, names.qualifies_public).ok()?;
     let SetExpr::Select(select) = &mut *query.body else { return None };
     let GroupByExpr::Expressions(groups, _) = &mut select.group_by else { return None };
     let groups = std::mem::take(groups);
@@ -43,7 +47,7 @@ pub fn print(view: &View, schema: &dyn Schema, is_pretty: bool, qualifies_names:
         select.from.iter().flat_map(|from| [&from.relation].into_iter().chain(from.joins.iter().map(|j| &j.relation)));
     let tables = factors.map(|factor| table_of(factor, schema)).collect::<Option<Vec<_>>>()?;
     let tables = tables.iter().map(|(alias, table)| (alias.clone(), &**table)).collect();
-    let printer = Printer { tables, is_qualified: true, is_pretty, qualifies_names };
+    let printer = Printer { tables, is_qualified: true, is_pretty, names };
     let items = select.projection.iter().zip(&view.columns).map(|(item, (_, name))| select_item(&printer, item, name));
     let items = items.collect::<Option<Vec<_>>>()?;
     let from = select.from.iter().map(|from| joined(&printer, from, schema)).collect::<Option<Vec<_>>>()?;
@@ -79,8 +83,12 @@ fn joined(printer: &Printer<'_>, from: &TableWithJoins, schema: &dyn Schema) -> 
     let named = |factor: &TableFactor| {
         let (alias, table) = table_of(factor, schema)?;
         Some(
-            printer.public_name(&table.name)
-                + &if alias == table.name { String::new() } else { format!(" {}", identifier(&alias)) },
+            printer.names.print(&table.name)
+                + &if alias == schema.split_name(&table.name).1 {
+                    String::new()
+                } else {
+                    format!(" {}", identifier(&alias))
+                },
         )
     };
     let add = |left: String, join: &Join| {

@@ -73,7 +73,10 @@ fn enum_names(types: &[Type], schema: &dyn Schema) -> HashMap<Type, String> {
     let catalog = if types.iter().any(|ty| ty.is_enum()) { schema.catalog() } else { None };
     let named = |ty: &Type| {
         let name = catalog.as_ref()?.user_type_name(*ty)?;
-        (ty.is_enum() && matches!(schema.user_type(name), Some(UserType::Enum(_)))).then(|| (*ty, quoted_text(name)))
+        // Another type of this name may come first in the search path.
+        let prefix = if schema.has_plain_names() { "" } else { "public." };
+        let is_enum = ty.is_enum() && matches!(schema.user_type(name), Some(UserType::Enum(_)));
+        is_enum.then(|| (*ty, format!("{prefix}{}", quoted_text(name))))
     };
     types.iter().filter_map(named).collect()
 }

@@ -6,6 +6,7 @@ use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::statement::{AccessStatement, Password, RoutineName, SchemaAction};
 use crate::result::StatementResult;
 use crate::syntax::Name;
+use model::namespace::NamespaceChange;
 use model::{AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Value};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -93,6 +94,7 @@ fn resolve_sequences(change: &mut AccessChange, schema: &dyn Schema) {
 /// Returns DROP actions for everything that these roles own, with dependent objects first.
 fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
     let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut schemas = Vec::new();
     let name = |text: String| Name { text, at: None };
     for target in roles.iter().collect::<BTreeSet<_>>().into_iter().flat_map(|role| schema.owned_by(role)) {
         match target {
@@ -106,6 +108,10 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
             PrivilegeTarget::Routine(text) => {
                 let name = RoutineName { text, kind: None, types: None };
                 others.push(SchemaAction::DropRoutine { name, if_exists: true });
+            }
+            PrivilegeTarget::NamedSchema(name) => {
+                let change = NamespaceChange::Drop { name };
+                schemas.push(SchemaAction::Namespace { change, is_conditional: true, cascade });
             }
             _ => {}
         }
@@ -123,5 +129,5 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
             cascade,
         }));
     }
-    [drops, tables, others].concat()
+    [drops, tables, others, schemas].concat()
 }

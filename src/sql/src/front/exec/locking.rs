@@ -30,7 +30,9 @@ impl Executor {
     /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
     /// invalid or needs a worker thread. Needs a deep stack.
     pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
-        match &*self.parse_cached(text).ok()? {
+        let parsed =
+            if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
+        match &*parsed.ok()? {
             Parsed { statement: Statement::Query(query), params_count, uses_current_user: false }
                 if !query.locks.is_empty() && shadowing::ambiguous_names(text, schema).is_empty() =>
             {

@@ -14,6 +14,7 @@ mod recheck;
 mod routine;
 mod row_arrays;
 pub(crate) mod schema;
+mod search_path;
 pub(crate) mod slots;
 pub(crate) mod submit;
 mod table_locks;
@@ -29,6 +30,7 @@ use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::params::{substitute, wrong_count_error};
+use crate::front::parse::name_scope::needs_schemas;
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::shadowing;
@@ -137,7 +139,7 @@ impl RetryCause {
 pub struct Executor {
     pub(super) engine: Arc<dyn QueryEngine>,
     limits: Limits,
-    /// Parsed statements. They do not depend on the schema, so the catalog version is always 0.
+    /// Parsed statements. Those that were parsed without the catalog have the version 0.
     cache: Mutex<StatementCache<Parsed>>,
     /// Compiled procedures by name, at their catalog versions.
     procedures: Mutex<StatementCache<Procedure>>,
@@ -190,8 +192,8 @@ impl Executor {
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
-                    if matches!(parsed.statement, Statement::Schema(_)) {
-                        // Parse DDL again, because the enums and domains that it names may have changed meanwhile.
+                    if matches!(parsed.statement, Statement::Schema(_)) || !cluster.schema().has_plain_names() {
+                        // Parse again, because the types of DDL, or the objects that names mean, may have changed.
                         parsed = self.parse(cluster, text)?;
                     }
                 }
@@ -204,6 +206,9 @@ impl Executor {
                     cluster.undo_call(deadline).await?;
                     if cluster.catch_up(deadline).await.is_err() {
                         return Err(error);
+                    }
+                    if !cluster.schema().has_plain_names() {
+                        parsed = self.parse(cluster, text)?;
                     }
                 }
                 result => {
@@ -242,7 +247,13 @@ impl Executor {
         if !shadowing::ambiguous_names(text, &*schema).is_empty() {
             return parse_in_schema(text, &self.limits.text, &*schema).map(Arc::new);
         }
-        self.parse_cached(text).or_else(|error| self.parse_again(cluster, text, error).map(Arc::new))
+        if !schema.has_plain_names() {
+            return self.parse_for_caller(text, &*schema);
+        }
+        match self.parse_cached(text) {
+            Ok(parsed) if needs_schemas(&parsed.statement) => self.parse_for_caller(text, &*schema),
+            parsed => parsed.or_else(|error| self.parse_again(cluster, text, error).map(Arc::new)),
+        }
     }
 
     /// Parses a text that has failed with this error, if the types of the schema can help.

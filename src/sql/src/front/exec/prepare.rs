@@ -38,10 +38,11 @@ impl Executor {
         arguments: &[Value],
         context: &StatementContext,
     ) -> Result<Compiled> {
-        let (normalized, parsed) = (
-            NormalizedText::new(text)?,
-            parse_with(text, &self.limits.text).or_else(|error| self.parse_again(cluster, text, error))?,
-        );
+        let normalized = NormalizedText::new(text)?;
+        let parsed = match cluster.schema().has_plain_names() {
+            true => parse_with(text, &self.limits.text).or_else(|error| self.parse_again(cluster, text, error))?,
+            false => Arc::unwrap_or_clone(self.parse(cluster, text)?),
+        };
         let params = normalized.params_of(arguments);
         if parsed.params_count != params.len() {
             return Err(wrong_count_error(parsed.params_count, params.len()));
@@ -68,7 +69,7 @@ impl Execution<'_> {
         let is_by_key =
             !analyze && recognise(&parsed, &*schema).is_some_and(|plan| plan.is_valid_in_zone(schema.time_zone()));
         let prepared = NormalizedText::new(self.text).and_then(|text| {
-            let Parsed { params_count, uses_current_user, .. } = *self.executor.parse_cached(self.text)?;
+            let Parsed { params_count, uses_current_user, .. } = *self.executor.parse(self.cluster, self.text)?;
             if analyze {
                 return Err(unsupported("EXPLAIN ANALYZE measures only DataFusion"));
             }

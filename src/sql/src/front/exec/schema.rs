@@ -8,15 +8,16 @@ use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
-use crate::front::parse::parse;
+use crate::front::parse::{parse, parse_in_path};
 use crate::front::rights;
 use crate::front::statement::{
     Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement, TableAlterationDraft,
 };
 use crate::result::{ResultColumn, StatementResult};
-use crate::syntax::parts::quoted;
+use crate::syntax::parts::{quoted, quoted_text};
 use crate::syntax::types::{column_type, is_plain_numeric};
 use crate::syntax::{self, Name};
+use model::namespace::SearchPath;
 use model::routine::{Language, RoutineKind};
 use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
@@ -342,8 +343,10 @@ impl Execution<'_> {
             .iter()
             .map(|column| column.name.as_str())
             .zip(with_declared_scale(stream.stored_types(), query));
-        let definition = definition(name, columns, found.collect(), clauses)?;
-        let parsed = self.executor.parse(self.cluster, &definition)?;
+        let schema = self.cluster.schema();
+        let definition = definition(&qualified_name(name, &*schema), columns, found.collect(), clauses)?;
+        // The types of the columns have their stored names.
+        let parsed = parse_in_path(&definition, &self.executor.limits.text, &*schema, SearchPath::public())?;
         let Statement::Schema(created) = &parsed.statement else {
             return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
         };
@@ -426,7 +429,7 @@ pub(super) fn query_of(text: &str) -> Result<Box<Query>> {
 /// The text of a CREATE TABLE with the columns of a query.
 ///
 /// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
-fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
+fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
     if names.len() > found.len() {
         let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
         return Err(Error::new(Code::InvalidStatement, message));
@@ -440,7 +443,12 @@ fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)
         Ok(format!("{} {ty}", quoted(name)))
     };
     let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
-    Ok(format!("CREATE TABLE {} ({}) {clauses}", quoted(&name.text), columns.join(", ")))
+    Ok(format!("CREATE TABLE {table} ({}) {clauses}", columns.join(", ")))
+}
+
+fn qualified_name(stored: &Name, schema: &dyn Schema) -> String {
+    let (namespace, name) = schema.split_name(&stored.text);
+    format!("{}.{}", quoted_text(namespace), quoted_text(name))
 }
 
 /// Gives the columns that a query casts to NUMERIC at least the scale of a column that is declared so. The cast of a

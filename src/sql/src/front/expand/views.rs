@@ -248,14 +248,15 @@ fn to_sql(query: &Query) -> Result<String> {
     Ok(query.to_string())
 }
 
-/// Returns the query of a view with the schema in the names of its tables and functions.
-pub(in crate::front) fn qualified_text(view: &View) -> Result<String> {
+/// Returns the query of a view with the schema in the names of its tables and functions, after `finish` has changed it.
+pub(in crate::front) fn qualified_text(view: &View, finish: impl FnOnce(&mut Query) -> Result<()>) -> Result<String> {
     let mut query = parse_view_query(view)?;
     set_public_prefix(&mut query, true)?;
     walk_tables(&mut query, |factor, name| {
         qualify(factor, &name);
         Ok(())
     })?;
+    finish(&mut query)?;
     to_sql(&query)
 }
 

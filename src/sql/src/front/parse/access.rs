@@ -2,11 +2,13 @@
 //! TO, REASSIGN OWNED and DROP OWNED.
 
 use crate::front::parse::ddl::routine::ROUTINE_KEYWORDS;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::parse::{StatementParser, default_privileges};
 use crate::front::statement::{AccessStatement, Password, RoutineName};
+use crate::syntax::Name;
 use crate::syntax::position::{Position, syntax_error};
-use crate::syntax::{Name, PUBLIC_SCHEMA};
+use model::access::SchemaContents;
 use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
@@ -74,10 +76,13 @@ pub(super) fn join_following_grants(source: &mut StatementParser, first: &mut Ac
 }
 
 /// Returns the index of the first token after the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
-fn index_after_name(source: &StatementParser) -> usize {
+pub(super) fn index_after_name(source: &StatementParser) -> usize {
     let name = if source.is_word_at(2, "IF") && source.is_word_at(3, "EXISTS") { 4 } else { 2 };
     let token = |at: usize| &source.parser.peek_nth_token_ref(at).token;
-    let mut at = if *token(name + 1) == Token::Period { name + 3 } else { name + 1 };
+    let mut at = name + 1;
+    while *token(at) == Token::Period && at < name + 5 {
+        at += 2;
+    }
     let mut depth = 0;
     loop {
         match token(at) {
@@ -173,7 +178,7 @@ pub(super) fn rights_of(source: &StatementParser, mut names: Vec<Name>, ignored:
         text => Rights::from_name(text).ok_or_else(|| {
             source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at).with_hint(
                 "the privileges are SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
-                 CREATE on the schema public",
+                 USAGE and CREATE on schemas",
             )
         }),
     }
@@ -184,25 +189,23 @@ pub(super) fn rights_of(source: &StatementParser, mut names: Vec<Name>, ignored:
 fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Vec<PrivilegeTarget>> {
     let at = source.position();
     if source.take_word("ALL") {
-        let target = match take_any(source, &["TABLES", "SEQUENCES", "PROCEDURES", "FUNCTIONS", "ROUTINES"]) {
-            Some("TABLES") => PrivilegeTarget::AllTables,
-            Some("SEQUENCES") => PrivilegeTarget::AllSequences,
-            Some("PROCEDURES") => PrivilegeTarget::AllProcedures,
-            Some("FUNCTIONS") => PrivilegeTarget::AllFunctions,
-            Some(_) => PrivilegeTarget::AllRoutines,
+        let contents = match take_any(source, &["TABLES", "SEQUENCES", "PROCEDURES", "FUNCTIONS", "ROUTINES"]) {
+            Some("TABLES") => SchemaContents::Tables,
+            Some("SEQUENCES") => SchemaContents::Sequences,
+            Some("PROCEDURES") => SchemaContents::Procedures,
+            Some("FUNCTIONS") => SchemaContents::Functions,
+            Some(_) => SchemaContents::Routines,
             None => return source.expected("TABLES, SEQUENCES, FUNCTIONS, PROCEDURES or ROUTINES"),
         };
         source.expect_word("IN")?;
-        if matches!(target, PrivilegeTarget::AllFunctions | PrivilegeTarget::AllRoutines) && source.take_word("ROLE") {
+        if matches!(contents, SchemaContents::Functions | SchemaContents::Routines) && source.take_word("ROLE") {
             return parse_list(source, |source| source.name().map(|role| PrivilegeTarget::AllOfRole(role.text)));
         }
         source.expect_word("SCHEMA")?;
-        parse_schema_name(source)?;
-        return Ok(vec![target]);
+        return parse_list(source, |source| source.name().map(|schema| contents.in_schema(&schema.text)));
     }
     if source.take_word("SCHEMA") {
-        parse_schema_name(source)?;
-        return Ok(vec![PrivilegeTarget::Schema]);
+        return parse_list(source, |source| source.name().map(|schema| PrivilegeTarget::of_schema(&schema.text)));
     }
     if source.take_word("DATABASE") {
         // A cluster is one database, whatever a tool calls it.
@@ -233,24 +236,9 @@ fn is_kind(source: &StatementParser, kinds: &[&str]) -> bool {
 
 /// Parses the name of a procedure or function, optionally with a role prefix and parameter types.
 fn routine(source: &mut StatementParser, kind: &str, routines: &mut Vec<RoutineName>) -> Result<String> {
-    let first = source.name()?.text;
-    let name = match source.parser.consume_token(&Token::Period) {
-        false => first,
-        true if first == PUBLIC_SCHEMA => source.name()?.text,
-        true => format!("{first}.{}", source.name()?.text),
-    };
+    let name = source.existing_name(NameKind::Routine)?.text;
     routines.push(RoutineName::parse(source, kind, name.clone())?);
     Ok(name)
-}
-
-/// Parses a schema name, which must be `public`.
-pub(super) fn parse_schema_name(source: &mut StatementParser) -> Result<()> {
-    let name = source.name()?;
-    if name.text == PUBLIC_SCHEMA {
-        return Ok(());
-    }
-    let error = source.unsupported(&format!("the schema \"{}\"", name.text), name.at);
-    Err(error.with_hint("there is one schema, public"))
 }
 
 pub(super) fn parse_with_option(source: &mut StatementParser, kind: &str) -> Result<bool> {
@@ -333,9 +321,9 @@ fn drop(source: &mut StatementParser) -> Result<AccessChange> {
 fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("ALTER")?;
     if source.take_word("SCHEMA") {
-        parse_schema_name(source)?;
+        let of = PrivilegeTarget::of_schema(&source.name()?.text);
         ["OWNER", "TO"].iter().try_for_each(|word| source.expect_word(word))?;
-        return Ok(AccessChange::SetOwner { of: PrivilegeTarget::Schema, to: parse_role(source)? });
+        return Ok(AccessChange::SetOwner { of, to: parse_role(source)? });
     }
     let at = source.position();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
@@ -533,7 +521,6 @@ mod tests {
             ("CREATE USER a SUPERUSER", "SUPERUSER"),
             ("CREATE USER a VALID UNTIL '2030-01-01'", "VALID"),
             ("ALTER DEFAULT PRIVILEGES GRANT USAGE ON TYPES TO a", "ON TYPES"),
-            ("GRANT SELECT ON ALL TABLES IN SCHEMA shop TO a", "schema \"shop\""),
             ("GRANT SELECT ON t TO a GRANTED BY b", "GRANTED BY"),
             ("CREATE USER a PASSWORD 'x' USING md5", "USING"),
             ("SET ROLE a", "SET"),

@@ -3,6 +3,8 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::names::{Relation, unknown_schema};
+use crate::front::parse::name_scope::{NameScope, unknown_database};
+use crate::front::parse::query_names;
 use crate::functions;
 use crate::syntax::literal;
 use crate::syntax::locks::misplaced_lock_error;
@@ -21,22 +23,38 @@ use std::collections::BTreeSet;
 
 /// Tells which calls of a text may be those of user-defined functions.
 #[derive(Clone)]
-pub struct CallScope {
+pub struct CallScope<'a> {
     /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
     is_stored: bool,
     /// Where the user has written a call without a schema.
     unqualified_at: BTreeSet<Location>,
     /// The names of built-in functions that mean user-defined ones there: see `parse::shadowing`.
     pub shadowed: BTreeSet<String>,
+    /// None if the text is parsed without the catalog.
+    pub names: Option<&'a NameScope<'a>>,
 }
 
-impl CallScope {
+impl<'a> CallScope<'a> {
     /// `tokens` must still have their `pg_catalog.`.
-    pub fn new(tokens: &[TokenWithSpan], is_stored: bool, shadowed: &BTreeSet<String>) -> Self {
+    pub fn new(
+        tokens: &[TokenWithSpan],
+        is_stored: bool,
+        shadowed: &BTreeSet<String>,
+        names: Option<&'a NameScope<'a>>,
+    ) -> Self {
         let calls = tokens.windows(3).filter(|it| {
             matches!((&it[1].token, &it[2].token), (Token::Word(_), Token::LParen)) && it[0].token != Token::Period
         });
-        Self { is_stored, unqualified_at: calls.map(|it| it[1].span.start).collect(), shadowed: shadowed.clone() }
+        Self {
+            is_stored,
+            unqualified_at: calls.map(|it| it[1].span.start).collect(),
+            shadowed: shadowed.clone(),
+            names,
+        }
+    }
+
+    fn resolve_names(&self, tree: &mut impl walk::Tree) -> Result<()> {
+        self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at))
     }
 
     fn qualify_if_shadowed(&self, name: &mut ObjectName) {
@@ -49,20 +67,23 @@ impl CallScope {
     }
 }
 
-/// Rejects unsupported clauses, and qualifies calls of functions that are not built in with the schema name.
+/// Rejects unsupported clauses, qualifies calls of functions that are not built in with the schema name, and puts the
+/// catalog's names into the tree.
 ///
 /// Errors: `Unsupported`.
 pub fn reject_unsupported(tree: &mut impl walk::Tree, calls: &CallScope) -> Result<()> {
-    walk::change(tree, &mut Clauses { calls, allows_locks: false })
+    walk::change(tree, &mut Clauses { calls, allows_locks: false })?;
+    calls.resolve_names(tree)
 }
 
 /// Like `reject_unsupported`, for a statement that is executed and so may have locking clauses.
 pub fn reject_unsupported_in_statement(tree: &mut impl walk::Tree, calls: &CallScope) -> Result<()> {
-    walk::change(tree, &mut Clauses { calls, allows_locks: true })
+    walk::change(tree, &mut Clauses { calls, allows_locks: true })?;
+    calls.resolve_names(tree)
 }
 
 struct Clauses<'a> {
-    calls: &'a CallScope,
+    calls: &'a CallScope<'a>,
     allows_locks: bool,
 }
 
@@ -242,6 +263,9 @@ impl walk::RewritingVisitor for Clauses<'_> {
             } => {
                 if matches!(Relation::named(name), Ok(Relation::WithHiddenColumns(_))) {
                     return Err(unknown_schema(name));
+                }
+                if name.0.len() == 3 && self.calls.names.is_none() {
+                    return Err(unknown_database(name));
                 }
                 refuse(sample.is_some(), "TABLESAMPLE")?;
                 refuse(*with_ordinality && args.is_none(), "WITH ORDINALITY after a table")?;

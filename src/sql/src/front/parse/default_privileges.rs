@@ -1,28 +1,27 @@
-//! Parses `ALTER DEFAULT PRIVILEGES [FOR ROLE ...] [IN SCHEMA public] {GRANT | REVOKE} ...`.
+//! Parses `ALTER DEFAULT PRIVILEGES [FOR ROLE ...] [IN SCHEMA ...] {GRANT | REVOKE} ...`.
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::access::{
-    parse_cascade, parse_granted_names, parse_list, parse_roles, parse_schema_name, parse_with_option, rights_of,
-    take_any,
+    parse_cascade, parse_granted_names, parse_list, parse_roles, parse_with_option, rights_of, take_any,
 };
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use model::default_privileges::{DefaultAction, DefaultPrivilegesChange, ObjectKind};
+use model::namespace::PUBLIC_SCHEMA;
 use model::{AccessChange, Result};
 
 /// Parses ALTER DEFAULT PRIVILEGES. `ignored` receives PostgreSQL's privileges that picodata lacks.
 pub(super) fn parse(source: &mut StatementParser, ignored: &mut Vec<String>) -> Result<AccessChange> {
     ["ALTER", "DEFAULT", "PRIVILEGES"].iter().try_for_each(|word| source.expect_word(word))?;
-    let (mut creators, mut is_in_schema) = (None, false);
+    let (mut creators, mut schemas) = (None, Vec::new());
     let is_grant = loop {
         if creators.is_none() && source.take_word("FOR") {
             if take_any(source, &["ROLE", "USER"]).is_none() {
                 return source.expected("ROLE or USER");
             }
             creators = Some(parse_roles(source)?);
-        } else if !is_in_schema && source.take_word("IN") {
+        } else if schemas.is_empty() && source.take_word("IN") {
             source.expect_word("SCHEMA")?;
-            parse_list(source, parse_schema_name)?;
-            is_in_schema = true;
+            schemas = parse_list(source, |source| source.name().map(|schema| schema.text))?;
         } else if let Some(verb) = take_any(source, &["GRANT", "REVOKE"]) {
             break verb == "GRANT";
         } else {
@@ -46,7 +45,9 @@ pub(super) fn parse(source: &mut StatementParser, ignored: &mut Vec<String>) -> 
         DefaultAction::Revoke { option_only }
     };
     let creators = creators.unwrap_or_else(|| vec![CURRENT_USER.into()]);
-    let change = DefaultPrivilegesChange { creators, is_in_schema, action, rights, kind, grantees };
+    let (public, other_schemas): (Vec<String>, _) = schemas.into_iter().partition(|schema| schema == PUBLIC_SCHEMA);
+    let is_in_schema = !public.is_empty();
+    let change = DefaultPrivilegesChange { creators, is_in_schema, action, rights, kind, grantees, other_schemas };
     Ok(AccessChange::AlterDefaultPrivileges(change))
 }
 

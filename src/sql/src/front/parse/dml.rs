@@ -79,9 +79,10 @@ impl StatementParser<'_> {
             None => InsertSource::Defaults,
             Some(query) => self.insert_source(query)?,
         };
+        let (table, alias) = self.resolve_target(table, insert.table_alias.map(|alias| fold_case(&alias.alias)))?;
         Ok(Insert {
-            table: self.unqualified_name(table)?,
-            alias: insert.table_alias.map(|alias| fold_case(&alias.alias)),
+            table,
+            alias,
             columns,
             source,
             on_conflict,
@@ -252,7 +253,7 @@ impl StatementParser<'_> {
             return Err(self.unsupported(&format!("{statement} of anything but a table"), None));
         };
         self.reject_if(alias.as_ref().is_some_and(|a| !a.columns.is_empty()), "an alias with columns here")?;
-        Ok((self.unqualified_name(&name)?, alias.map(|alias| fold_case(&alias.name))))
+        self.resolve_target(&name, alias.map(|alias| fold_case(&alias.name)))
     }
 }
 

@@ -89,8 +89,9 @@ impl StatementParser<'_> {
         }
         self.expect_word("MERGE")?;
         self.expect_word("INTO")?;
-        let table = self.object_name()?;
+        let table = self.parse_with(|parser| parser.parse_object_name(false))?;
         let alias = if self.take_word("AS") || !self.is_word("USING") { Some(self.name()?) } else { None };
+        let (table, alias) = self.resolve_target(&table, alias)?;
         self.expect_word("USING")?;
         let source = self.parse_with(Parser::parse_table_and_joins)?;
         let mut source = self.checked(source)?;

@@ -14,6 +14,8 @@ mod default_privileges;
 pub(crate) mod dml;
 mod maintenance;
 mod merge;
+pub(super) mod name_scope;
+mod query_names;
 pub mod redact;
 pub mod scan;
 pub mod secrets;
@@ -41,6 +43,7 @@ use crate::front::parse::tokens::locking::normalize_locking_clauses;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
 use crate::front::parse::tokens::only::remove_only;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
+use crate::front::parse::tokens::path_names::resolve_types_and_sequences;
 use crate::front::parse::tokens::set_columns::move_set_columns;
 use crate::front::statement::{IndexDraft, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
@@ -49,6 +52,7 @@ use crate::syntax::position::{Position, error_at, from_parser_error, syntax_erro
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use clauses::CallScope;
 use model::error::closest_name;
+use model::namespace::SearchPath;
 use model::{Code, Error, Result, Routine, TransactionModes};
 use postgres::control::leading_modes;
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
@@ -94,6 +98,20 @@ pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
 pub fn parse_in_schema(text: &str, limits: &TextLimits, schema: &dyn Schema) -> Result<Parsed> {
     parse_text(text, limits, Some(&TypeScope::new(text, schema)))
         .map_err(|error| secrets::mask_parse_error(text, error))
+}
+
+/// Like `parse_in_schema`, but with any search path, and for all users: no built-in function is shadowed.
+pub fn parse_in_path(text: &str, limits: &TextLimits, schema: &dyn Schema, path: SearchPath) -> Result<Parsed> {
+    parse_text(text, limits, Some(&TypeScope::in_path(schema, path)))
+        .map_err(|error| secrets::mask_parse_error(text, error))
+}
+
+/// Like `parse`, with the names that the text means for the caller of `schema`.
+pub fn parse_with_names(text: &str, schema: &dyn Schema) -> Result<Parsed> {
+    if schema.has_plain_names() {
+        return parse(text);
+    }
+    parse_in_path(text, &TextLimits::default(), schema, schema.search_path())
 }
 
 fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
@@ -199,12 +217,16 @@ pub(super) fn parse_tokens(
     shadowed: &BTreeSet<String>,
     types: Option<&TypeScope<'_>>,
 ) -> Result<Statement> {
-    let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed);
+    let names = types.map(|types| &types.names);
+    let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     remove_only(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);
     catalog_names::unquote_types(&mut tokens);
+    if let Some(names) = names {
+        resolve_types_and_sequences(&mut tokens, names);
+    }
     array_types::array_keyword_to_brackets(&mut tokens);
     empty_select::add_column(&mut tokens);
     complete_trims(&mut tokens);
@@ -433,7 +455,7 @@ pub(super) struct StatementParser<'a> {
     pub replaces: bool,
     /// Whether INSERT says OVERRIDING SYSTEM VALUE, which the parser does not know.
     pub overriding: bool,
-    pub calls: CallScope,
+    pub calls: CallScope<'a>,
     /// The targets that `take_conflict_targets` has taken out.
     pub conflict_indexes: Vec<(Location, IndexDraft)>,
     /// None if the text is parsed without the catalog.
@@ -497,18 +519,13 @@ impl<'a> StatementParser<'a> {
         self.parse_with(Parser::parse_identifier).map(|ident| fold_case(&ident))
     }
 
-    /// The name of a table or an index: one part, as there are no schemas.
-    pub fn object_name(&mut self) -> Result<Name> {
-        let name = self.parse_with(|p| p.parse_object_name(false))?;
-        self.unqualified_name(&name)
-    }
-
     /// Parses `(name, ...)`, if it comes next.
     pub fn column_list(&mut self) -> Result<Vec<Name>> {
         let names = self.parse_with(|p| p.parse_parenthesized_column_list(IsOptional::Optional, false))?;
         Ok(names.iter().map(fold_case).collect())
     }
 
+    /// The name of a column or a constraint. Those of objects in schemas are read in `name_scope`.
     pub fn unqualified_name(&self, name: &ObjectName) -> Result<Name> {
         match &name.0[..] {
             [ObjectNamePart::Identifier(ident)] => Ok(fold_case(ident)),
@@ -523,9 +540,7 @@ impl<'a> StatementParser<'a> {
             }
             [ObjectNamePart::Identifier(first), ..] => {
                 let what = format!("the name {name} with more than one part");
-                Err(self
-                    .unsupported(&what, Position::of(first.span.start))
-                    .with_hint("there are no schemas: write the last part only"))
+                Err(self.unsupported(&what, Position::of(first.span.start)).with_hint("write the last part only"))
             }
             _ => Err(self.unsupported(&format!("the name {name}"), None)),
         }
@@ -598,6 +613,9 @@ impl<'a> StatementParser<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                if let Some(change) = ddl::namespace::parse_namespace_statement(self)? {
+                    return Ok(Statement::Schema(change));
+                }
                 if let Some(change) = ddl::user_type::parse_user_type_statement(self)? {
                     return Ok(Statement::Schema(change));
                 }

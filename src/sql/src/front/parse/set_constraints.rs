@@ -11,7 +11,9 @@ pub(super) fn parse_set_constraints(source: &mut StatementParser) -> Result<Stat
     let mut names = (!source.take_word("ALL")).then(Vec::new);
     if let Some(names) = &mut names {
         while names.is_empty() || source.parser.consume_token(&Token::Comma) {
-            names.push(source.object_name()?.text);
+            let first = source.name()?;
+            let name = if source.parser.consume_token(&Token::Period) { source.name()? } else { first };
+            names.push(name.text);
         }
     }
     let is_deferred = source.take_word("DEFERRED");

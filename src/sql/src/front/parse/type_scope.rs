@@ -5,9 +5,11 @@
 
 use super::StatementParser;
 use crate::cluster::Schema;
+use crate::front::parse::name_scope::NameScope;
 use crate::front::parse::shadowing;
 use crate::front::statement::DeclaredType;
 use crate::syntax::types::{column_type, column_type_among, dimensions_and_element, spelling, user_type_name};
+use model::namespace::{PUBLIC_SCHEMA, SearchPath};
 use model::user_type::{TypeChange, UserType};
 use model::{ColumnType, Error, Result, enums, sqlstate};
 use sqlparser::ast::DataType;
@@ -16,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether a text that failed to parse with this error may parse with `parse_in_schema`.
 pub fn needs_user_types(error: &Error) -> bool {
-    error.sqlstate() == sqlstate::UNDEFINED_OBJECT
+    [sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.sqlstate())
 }
 
 pub(in crate::front) struct TypeScope<'a> {
@@ -24,11 +26,20 @@ pub(in crate::front) struct TypeScope<'a> {
     /// The types that the text has changed so far; None for a name that is free again.
     changed: RefCell<BTreeMap<String, Option<UserType>>>,
     shadowed: BTreeSet<String>,
+    pub names: NameScope<'a>,
 }
 
 impl<'a> TypeScope<'a> {
     pub fn new(text: &str, schema: &'a dyn Schema) -> Self {
-        Self { schema, changed: RefCell::default(), shadowed: shadowing::shadowed_in_statement(text, schema) }
+        let path = schema.search_path();
+        let searches_public = path.searched().any(|name| name == PUBLIC_SCHEMA);
+        let shadowed = if searches_public { shadowing::shadowed_in_statement(text, schema) } else { BTreeSet::new() };
+        Self { shadowed, ..Self::in_path(schema, path) }
+    }
+
+    /// A scope in which no built-in function is shadowed.
+    pub fn in_path(schema: &'a dyn Schema, path: SearchPath) -> Self {
+        Self { schema, changed: RefCell::default(), shadowed: BTreeSet::new(), names: NameScope::new(schema, path) }
     }
 }
 
@@ -70,6 +81,7 @@ impl StatementParser<'_> {
     ///
     /// Errors: those of `column_type`.
     pub fn declared_type(&self, written: &DataType) -> Result<DeclaredType> {
+        let written = &self.resolve_type(written);
         let ty = match user_type_name(written).and_then(|name| self.user_type(&name)) {
             Some(UserType::Domain(domain)) => {
                 self.reject_if(dimensions_and_element(written).0 > 0, "an array of a domain")?;

@@ -4,6 +4,7 @@
 //! engine.
 
 use crate::cluster::Schema;
+use crate::front::names::Relation;
 use crate::front::parse::Parsed;
 use crate::front::point::{
     Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, encode_if_lossless,
@@ -243,14 +244,14 @@ fn scope_of(relation: &TableFactor, schema: &dyn Schema) -> Option<Scope> {
     else {
         return None;
     };
-    let [ast::ObjectNamePart::Identifier(table)] = &name.0[..] else { return None };
+    let (Relation::Unqualified(table) | Relation::Public(table)) = Relation::named(name).ok()? else { return None };
     let alias = alias.as_ref().map(|alias| alias.columns.is_empty().then(|| fold_case(&alias.name)));
     let alias = match alias {
         Some(None) => return None,
         other => other.flatten(),
     };
     let is_plain = with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty();
-    is_plain.then(|| Scope::new(schema, &fold_case(table), alias.as_ref()))?
+    is_plain.then(|| Scope::new(schema, &table, alias.as_ref()))?
 }
 
 /// The stored columns to return, None for all of them as they are, and the columns of the result.

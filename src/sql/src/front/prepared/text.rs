@@ -89,6 +89,13 @@ impl<'t> NormalizedText<'t> {
         Ok(Self { text, key, literals })
     }
 
+    /// Returns the text with a key that is particular to a search path. No other key begins with two marks, and `path`
+    /// must have no control characters and be no prefix of another.
+    pub fn in_search_path(&self, path: &str) -> Self {
+        let key = Cow::Owned(format!("{NUMBER_MARK}{NUMBER_MARK}{path}{}", self.key));
+        Self { text: self.text, key, literals: self.literals.clone() }
+    }
+
     pub fn as_str(&self) -> &str {
         self.text
     }

@@ -6,6 +6,7 @@ use crate::front::parse::ddl::constraint::stored_key_name;
 use crate::front::parse::ddl::options::{TableOptions, table_options};
 use crate::front::parse::ddl::sequence::alter_identity;
 use crate::front::parse::ddl::{constraint, finish_multi_action_statement, finish_statement, index_columns};
+use crate::front::parse::name_scope::NameKind;
 use crate::front::statement::{LOGGED, SchemaAction, SchemaStatement, TableAlterationDraft, UNLOGGED};
 
 use crate::syntax::{Name, fold_case};
@@ -30,7 +31,10 @@ pub(in crate::front) fn alter_table(source: &mut StatementParser) -> Result<Sche
     let table = source.object_name()?;
     let (mut actions, mut storage_parameters) = (Vec::new(), Vec::new());
     loop {
-        let drafts = next_drafts(source, actions.len())?;
+        let mut drafts = next_drafts(source, actions.len())?;
+        if let Some(TableAlterationDraft::RenameTable { to }) = drafts.last_mut() {
+            *to = source.renamed(&table.text, to.clone())?;
+        }
         if let Some(TableAlterationDraft::SetStorageParameters { names }) = drafts.last() {
             storage_parameters.extend_from_slice(names);
         }
@@ -90,13 +94,13 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
 /// Parses what follows `ALTER INDEX`.
 pub(in crate::front) fn alter_index(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let name = source.object_name()?;
+    let name = source.existing_name(NameKind::Index)?;
     let at = source.position();
     if !source.take_word("RENAME") {
         return Err(source.unsupported("ALTER INDEX of anything but RENAME TO", at));
     }
     source.expect_word("TO")?;
-    let to = source.object_name()?;
+    let to = source.bare_name()?;
     finish_statement(source, SchemaAction::RenameIndex { name, to, if_exists })
 }
 

@@ -3,8 +3,9 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::finish_statement;
 use crate::front::parse::ddl::routine::ROUTINE_KEYWORDS;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::statement::{CommentDraft, RoutineName, SchemaAction, SchemaStatement};
-use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
+use crate::syntax::fold_case;
 use model::Result;
 use sqlparser::ast::ObjectNamePart;
 use sqlparser::keywords::Keyword;
@@ -27,13 +28,13 @@ pub(super) fn parse_comment(source: &mut StatementParser) -> Result<SchemaStatem
 fn object(source: &mut StatementParser) -> Result<CommentDraft> {
     let at = source.position();
     if let Some(kind) = ROUTINE_KEYWORDS.into_iter().find(|kind| source.take_word(kind)) {
-        let name = source.object_name()?.text;
+        let name = source.existing_name(NameKind::Routine)?.text;
         return RoutineName::parse(source, kind, name).map(CommentDraft::Routine);
     }
     Ok(match source.parser.next_token().to_string().to_uppercase().as_str() {
         "TABLE" => CommentDraft::Table(source.object_name()?),
         "VIEW" => CommentDraft::View(source.object_name()?),
-        "INDEX" => CommentDraft::Index(source.object_name()?),
+        "INDEX" => CommentDraft::Index(source.existing_name(NameKind::Index)?),
         "SEQUENCE" => CommentDraft::Sequence(source.object_name()?),
         "EXTENSION" => CommentDraft::Extension(source.name()?),
         "COLUMN" => column(source)?,
@@ -42,21 +43,16 @@ fn object(source: &mut StatementParser) -> Result<CommentDraft> {
             source.expect_word("ON")?;
             CommentDraft::Constraint { table: source.object_name()?, name }
         }
-        "SCHEMA" => match source.name()? {
-            name if name.text == PUBLIC_SCHEMA => CommentDraft::Schema,
-            name => return Err(source.unsupported("a schema besides \"public\"", name.at)),
-        },
+        "SCHEMA" => CommentDraft::Schema(source.name()?),
         other => return Err(source.unsupported(&format!("COMMENT ON {other}"), at)),
     })
 }
 
 fn column(source: &mut StatementParser) -> Result<CommentDraft> {
-    let name = source.parse_with(|parser| parser.parse_object_name(false))?;
-    let parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold_case).collect();
-    let (relation, name) = match &parts[..] {
-        [relation, name] => (relation, name),
-        [schema, relation, name] if schema.text == PUBLIC_SCHEMA => (relation, name),
-        _ => return source.expected("a column as table.column"),
+    let mut relation = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let name = relation.0.pop().as_ref().and_then(ObjectNamePart::as_ident).map(fold_case);
+    let Some(name) = name.filter(|_| !relation.0.is_empty()) else {
+        return source.expected("a column as table.column");
     };
-    Ok(CommentDraft::Column { relation: relation.clone(), name: name.clone() })
+    Ok(CommentDraft::Column { relation: source.resolve_name(NameKind::Relation, &relation)?, name })
 }

@@ -4,6 +4,7 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::tokens::set_columns::SET_COLUMNS_MARK;
 use crate::front::statement::{ForeignKeyDraft, TableAlterationDraft};
 use crate::syntax::{Name, fold_case};
@@ -113,7 +114,7 @@ pub(in crate::front) fn foreign_key_draft(
     Ok(ForeignKeyDraft {
         name: name.as_ref().map(fold_case),
         columns: columns.iter().map(fold_case).collect(),
-        parent: source.unqualified_name(foreign_table)?,
+        parent: source.resolve_name(NameKind::Relation, foreign_table)?,
         parent_columns,
         on_delete: action(*on_delete),
         delete_set_columns,

@@ -21,7 +21,7 @@ pub(super) fn create_index(source: &mut StatementParser, unique: bool) -> Result
     source.take_word("CONCURRENTLY");
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let is_named = if_not_exists || !source.is_word("ON") || source.is_word_at(1, "ON");
-    let name = is_named.then(|| source.object_name()).transpose()?;
+    let name = is_named.then(|| source.bare_name()).transpose()?;
     source.expect_word("ON")?;
     // ONLY has no effect, because there are no partitions. If no name follows it, it is the table's name.
     if matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_)) && !source.is_word_at(1, "USING") {
@@ -42,7 +42,8 @@ pub(super) fn create_index(source: &mut StatementParser, unique: bool) -> Result
     source.reject_if(durability.is_some(), "the durability of an index")?;
     source.reject_if(source.is_word("TABLESPACE"), "TABLESPACE")?;
     let index = Box::new(IndexDraft { method, keys, included, predicate: predicate(source)? });
-    let name = name.unwrap_or_else(|| Name { text: default_name(&table.text, &index), at: table.at });
+    let name =
+        name.unwrap_or_else(|| Name { text: default_name(source.split_name(&table.text).1, &index), at: table.at });
     let action = SchemaAction::CreateIndex { name, is_named, table, index, unique, if_not_exists };
     Ok(SchemaStatement { storage_parameters, ..finish_statement(source, action)? })
 }

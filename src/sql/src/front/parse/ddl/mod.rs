@@ -12,6 +12,7 @@ mod comment;
 pub(crate) mod constraint;
 mod extension;
 pub(crate) mod index;
+pub(crate) mod namespace;
 mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
@@ -31,13 +32,14 @@ use crate::front::parse::ddl::routine::{ROUTINE_KEYWORDS, alter_routine, create_
 use crate::front::parse::ddl::sequence::{alter_sequence, create_sequence};
 use crate::front::parse::ddl::table_as::{create_table_as, is_table_as};
 use crate::front::parse::ddl::view::create_view;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::program::AllowedSteps;
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
     TableClauses, UNLOGGED,
 };
 use crate::syntax::position::{error_at, syntax_error};
-use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
+use crate::syntax::{Name, fold_case};
 use model::error::closest_name;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
 use model::{Check, Code, Column, Distribution, Engine, Error, GlobalUnique, Index, Result, Table, TableState};
@@ -96,9 +98,6 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     if source.take_word("EXTENSION") {
         return extension::create_extension(source);
     }
-    if source.take_word("SCHEMA") {
-        return create_schema(source);
-    }
     if source.take_word("SEQUENCE") {
         return create_sequence(source);
     }
@@ -129,20 +128,6 @@ fn create_unlogged(source: &mut StatementParser) -> Result<SchemaStatement> {
     };
     statement.storage_parameters.push(UNLOGGED.to_owned());
     Ok(statement)
-}
-
-/// Accepts only `CREATE SCHEMA IF NOT EXISTS public`, which tools run to ensure that the schema exists.
-fn create_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
-    let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.name()?;
-    if name.text != PUBLIC_SCHEMA {
-        let error = source.unsupported("a schema besides \"public\"", name.at);
-        return Err(error.with_hint("use a prefix in table names instead, such as shop_orders"));
-    }
-    if !if_not_exists {
-        return Err(Error::new(Code::AlreadyExists, "schema \"public\" already exists"));
-    }
-    finish_multi_action_statement(source, Vec::new())
 }
 
 fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
@@ -188,7 +173,11 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     let is_routine = ROUTINE_KEYWORDS.contains(&kind);
     let (mut names, mut actions) = (Vec::new(), Vec::new());
     loop {
-        let name = source.object_name()?;
+        let name = source.existing_name(match kind {
+            "INDEX" => NameKind::Index,
+            _ if is_routine => NameKind::Routine,
+            _ => NameKind::Relation,
+        })?;
         match is_routine {
             true => {
                 let name = RoutineName::parse(source, kind, name.text)?;
@@ -229,6 +218,9 @@ pub(super) fn finish_multi_action_statement(
 ) -> Result<SchemaStatement> {
     let mut clauses = TableClauses::default();
     while take_wait_or_timeout_clause(source, &mut clauses)? {}
+    if let Some(names) = source.calls.names {
+        actions.iter().for_each(|action| names.record(action));
+    }
     Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, ..SchemaStatement::default() })
 }
 
@@ -271,9 +263,13 @@ fn set_once<T>(source: &StatementParser, slot: &mut Option<T>, value: T, clause:
 
 fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.object_name()?;
+    let name = source.new_object_name()?;
     if is_table_as(source) {
         return create_table_as(source, name, if_not_exists);
+    }
+    // Its own foreign keys may name the table.
+    if let Some(names) = source.calls.names {
+        names.record_name(NameKind::Relation, &name.text);
     }
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
@@ -437,7 +433,7 @@ impl CreateTableBuilder<'_, '_> {
                 Some(name) => name.text,
                 None => {
                     let read: Vec<&str> = program.columns().map(|at| columns[at].0.as_str()).collect();
-                    default_check_constraint_name(&self.name.text, &read, |name| {
+                    default_check_constraint_name(self.bare_name(), &read, |name| {
                         checks.iter().any(|check| check.name == name)
                     })
                 }
@@ -445,6 +441,11 @@ impl CreateTableBuilder<'_, '_> {
             checks.push(Check { name, program });
         }
         Ok(checks)
+    }
+
+    /// The table's name without its schema, with which the default names of constraints begin.
+    fn bare_name(&self) -> &str {
+        self.source.split_name(&self.name.text).1
     }
 
     fn position(&self, name: &Name) -> Result<usize> {
@@ -501,7 +502,7 @@ impl CreateTableBuilder<'_, '_> {
         let index = |(at, (name, columns)): (usize, (Option<String>, Vec<usize>))| {
             let name = name.unwrap_or_else(|| {
                 let names: Vec<&str> = columns.iter().map(|at| self.columns[*at].name.text.as_str()).collect();
-                numbered_if_taken(format!("{}_{}_key", self.name.text, names.join("_")), |name| taken.contains(name))
+                numbered_if_taken(format!("{}_{}_key", self.bare_name(), names.join("_")), |name| taken.contains(name))
             });
             taken.insert(name.clone());
             Index { id: at as u32 + 1, name, columns, unique: true, is_standalone: false, definition: None }

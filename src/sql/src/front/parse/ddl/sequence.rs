@@ -2,8 +2,9 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::{finish_multi_action_statement, finish_statement};
+use crate::front::parse::name_scope::NameKind;
 use crate::front::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
-use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
+use crate::syntax::{fold_case, literal};
 use model::sequence_change::{IdentityChange, OptionValue, SequenceChange, SequenceOptions};
 use model::{Code, ColumnType, Error, Result, Sequence, Value};
 use sqlparser::ast::{self, Expr, ObjectNamePart};
@@ -35,7 +36,7 @@ pub(in crate::front) fn identity_sequence(ty: ColumnType, written: &[ast::Sequen
 /// Parses what follows `CREATE SEQUENCE`: options in any order.
 pub(in crate::front) fn create_sequence(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.object_name()?;
+    let name = source.new_object_name()?;
     let (mut options, mut owned_by) = (SequenceOptions::default(), None);
     loop {
         if source.take_word("OWNED") {
@@ -55,7 +56,8 @@ pub(in crate::front) fn alter_sequence(source: &mut StatementParser) -> Result<S
     let action = |change| SchemaAction::AlterSequence { change, if_exists };
     if source.take_word("RENAME") {
         source.expect_word("TO")?;
-        let to = source.name()?.text;
+        let to = source.name()?;
+        let to = source.renamed(&name, to)?.text;
         return finish_statement(source, action(SequenceChange::Rename { name, to }));
     }
     if source.is_word("SET") {
@@ -112,7 +114,7 @@ fn add_identity(source: &mut StatementParser) -> Result<IdentityChange> {
         while !source.parser.consume_token(&Token::RParen) {
             if source.take_word("SEQUENCE") {
                 source.expect_word("NAME")?;
-                name = Some(source.object_name()?.text);
+                name = Some(source.new_object_name()?.text);
             } else if !take_option(source, &mut options)? {
                 return source.expected("an option of the sequence");
             }
@@ -149,12 +151,13 @@ fn is_generated_always(source: &mut StatementParser) -> Result<bool> {
 /// Parses what follows `OWNED`. Returns the table and the column; None for NONE.
 fn owning_column(source: &mut StatementParser) -> Result<Option<(String, String)>> {
     source.expect_word("BY")?;
-    let name = source.parse_with(|parser| parser.parse_object_name(false))?;
-    let parts: Vec<String> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|it| fold_case(it).text).collect();
-    match &parts[..] {
-        [none] if none == "none" => Ok(None),
-        [table, column] => Ok(Some((table.clone(), column.clone()))),
-        [schema, table, column] if schema == PUBLIC_SCHEMA => Ok(Some((table.clone(), column.clone()))),
+    let mut table = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let column = table.0.pop().as_ref().and_then(ObjectNamePart::as_ident).map(|it| fold_case(it).text);
+    match column {
+        Some(column) if !table.0.is_empty() => {
+            Ok(Some((source.resolve_name(NameKind::Relation, &table)?.text, column)))
+        }
+        Some(none) if none == "none" => Ok(None),
         _ => source.expected("table.column or NONE after OWNED BY"),
     }
 }

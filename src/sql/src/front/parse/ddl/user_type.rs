@@ -3,6 +3,7 @@
 use crate::front::parse::access::parse_role;
 use crate::front::parse::ddl::column::compile_default;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name, finish_multi_action_statement};
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::{StatementParser, word_is};
 use crate::front::program::AllowedSteps;
 use crate::front::statement::{DeclaredType, DefaultDraft, SchemaAction, SchemaStatement};
@@ -39,8 +40,14 @@ pub(in crate::front) fn parse_user_type_statement(source: &mut StatementParser) 
 }
 
 fn new_name(source: &mut StatementParser) -> Result<String> {
-    let name = source.object_name()?.text;
-    source.reject_if(is_built_in(&name), &format!("a type with the built-in name \"{name}\"")).map(|()| name)
+    let name = source.new_object_name()?.text;
+    reject_built_in(source, name)
+}
+
+fn reject_built_in(source: &StatementParser, name: String) -> Result<String> {
+    let (_, bare) = source.split_name(&name);
+    source.reject_if(is_built_in(bare), &format!("a type with the built-in name \"{bare}\""))?;
+    Ok(name)
 }
 
 fn label(source: &mut StatementParser) -> Result<String> {
@@ -67,7 +74,7 @@ fn create_enum(source: &mut StatementParser) -> Result<EnumDefinition> {
 fn drop_types(source: &mut StatementParser, is_domain: bool) -> Result<Vec<TypeChange>> {
     let mut changes = Vec::new();
     while changes.is_empty() || source.parser.consume_token(&Token::Comma) {
-        changes.push(TypeChange::Drop { name: source.object_name()?.text, is_domain });
+        changes.push(TypeChange::Drop { name: source.existing_name(NameKind::Type)?.text, is_domain });
     }
     // A type that is in use is an error either way.
     if !source.take_word("CASCADE") {
@@ -77,12 +84,13 @@ fn drop_types(source: &mut StatementParser, is_domain: bool) -> Result<Vec<TypeC
 }
 
 fn alter(source: &mut StatementParser, is_domain: bool) -> Result<TypeChange> {
-    let name = source.object_name()?.text;
+    let name = source.existing_name(NameKind::Type)?.text;
     if source.parser.parse_keywords(&[Keyword::OWNER, Keyword::TO]) {
         return Ok(TypeChange::SetOwner { name, to: parse_role(source)? });
     }
     let alteration = if source.parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
-        TypeAlteration::Rename { to: new_name(source)? }
+        let to = source.bare_name()?;
+        TypeAlteration::Rename { to: reject_built_in(source, source.renamed(&name, to)?.text)? }
     } else if is_domain {
         let UserType::Domain(from) = source.user_type(&name).ok_or_else(|| missing_error(&name))? else {
             return Err(wrong_kind_error(&name, "a domain"));
@@ -181,7 +189,7 @@ fn add_check(source: &StatementParser, domain: &mut Domain, name: Option<String>
     let program =
         check_text::compile(&check.expr, &domain.name, &[(VALUE_NAME.to_owned(), 0, domain.ty)], AllowedSteps::Sql)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
-    let name = name.unwrap_or_else(|| default_check_constraint_name(&domain.name, &[], is_taken));
+    let name = name.unwrap_or_else(|| default_check_constraint_name(source.split_name(&domain.name).1, &[], is_taken));
     domain.checks.push(Check { name, program });
     Ok(())
 }

@@ -17,7 +17,7 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
-    let name = source.object_name()?;
+    let name = source.new_object_name()?;
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
         columns =

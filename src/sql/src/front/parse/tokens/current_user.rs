@@ -14,7 +14,8 @@ const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "up
 
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
 pub(in crate::front) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
-    if ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
+    let creates_schema = word_is(tokens.first(), "create") && word_is(tokens.get(1), "schema");
+    if creates_schema || ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
     let mut found = false;

@@ -12,5 +12,6 @@ pub(super) mod locking;
 pub(crate) mod named_arguments;
 pub(super) mod only;
 pub(crate) mod parentheses;
+pub(super) mod path_names;
 pub(super) mod question_marks;
 pub(super) mod set_columns;

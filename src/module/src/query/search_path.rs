@@ -1,0 +1,34 @@
+//! Keeps the caches of the tx thread apart for sessions in which one text means different objects.
+//!
+//! A key has the inputs of the search path, not its result. A worker thread may resolve the names after a GRANT has
+//! changed that result, and its plan must then not be found under the old one.
+
+use super::admission::StatementAuthorization;
+use super::schema::{self, CatalogSchema};
+use crate::access;
+use crate::host::Session;
+use model::Result;
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// Returns what the names of a session depend on besides the definitions; None if they mean the same as over IPROTO.
+pub fn path_key(session: &Session) -> Option<String> {
+    let (client, schema) = (session.client_session()?, schema::current()?);
+    let variables = client.variables();
+    if schema.state.schema.namespaces.has_only_public() && !variables.current().path_omits_public {
+        return None;
+    }
+    Some(format!("{},{},{:?}", schema.state.access.version, session.user(), variables.search_path()))
+}
+
+/// The key of a text in a cache that all sessions share. No statement begins with NUL.
+pub fn text_key<'t>(path_key: Option<&str>, text: &'t str) -> Cow<'t, str> {
+    path_key.map_or(Cow::Borrowed(text), |path| Cow::Owned(format!("\0{path}{text}")))
+}
+
+/// The newest schema, in which names have the meaning that they have in a session. May yield.
+///
+/// Errors: `AccessDenied` when the session's user was dropped.
+pub fn schema_of(session: &Session) -> Result<Arc<CatalogSchema>> {
+    Ok(StatementAuthorization::of(access::caller(session)?).with_client(session.client_session().cloned()).schema())
+}

@@ -1,0 +1,84 @@
+//! Prints stored names as a session must write them to mean the same objects.
+
+use crate::cluster::Schema;
+use crate::front::expand::views::walk_tables;
+use crate::syntax::extension_calls::function_name_in_public_schema;
+use crate::syntax::types::{array_type, dimensions_and_element, user_type_name};
+use generics::walk::{self, RewritingVisitor};
+use model::Result;
+use model::namespace::{PUBLIC_SCHEMA, SearchPath};
+use pgcatalog::names::identifier;
+use sqlparser::ast::{DataType, Expr, Ident, ObjectName, TableFactor};
+
+#[derive(Clone, Copy)]
+pub struct NamePrinter<'a> {
+    pub schema: &'a dyn Schema,
+    pub path: &'a SearchPath,
+    /// Whether the objects of `public` are printed with their schema in any case.
+    pub qualifies_public: bool,
+}
+
+impl NamePrinter<'_> {
+    /// Prints the name of a relation or a function, with its schema unless the search path finds it first.
+    pub fn print(&self, stored: &str) -> String {
+        let (namespace, name) = self.schema.split_name(stored);
+        let exists =
+            |it: &str| it == stored || self.schema.has_relation(it) || !self.schema.routines_named(it).is_empty();
+        let is_visible = self.path.find(name, exists).is_some_and(|found| found == stored);
+        match is_visible && !(self.qualifies_public && namespace == PUBLIC_SCHEMA) {
+            true => identifier(name),
+            false => format!("{}.{}", identifier(namespace), identifier(name)),
+        }
+    }
+
+    /// Writes the tables, functions and types of other schemas than `public` as `schema.name`. Returns whether there
+    /// were any.
+    pub fn spell_out_schemas(&self, tree: &mut impl walk::Tree) -> Result<bool> {
+        let mut speller = Speller { schema: self.schema, has_found: false };
+        walk_tables(tree, |factor, stored| {
+            if let TableFactor::Table { name, .. } = factor {
+                speller.spell(name, &stored);
+            }
+            Ok(())
+        })?;
+        walk::change(tree, &mut speller)?;
+        Ok(speller.has_found)
+    }
+}
+
+struct Speller<'a> {
+    schema: &'a dyn Schema,
+    has_found: bool,
+}
+
+impl Speller<'_> {
+    fn spell(&mut self, name: &mut ObjectName, stored: &str) {
+        let (namespace, bare) = self.schema.split_name(stored);
+        if namespace != PUBLIC_SCHEMA {
+            *name = ObjectName::from(vec![Ident::new(identifier(namespace)), Ident::new(identifier(bare))]);
+            self.has_found = true;
+        }
+    }
+}
+
+impl RewritingVisitor for Speller<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        match expr {
+            Expr::Function(call) => {
+                if let Some((stored, _)) = function_name_in_public_schema(&call.name) {
+                    self.spell(&mut call.name, &stored);
+                }
+            }
+            Expr::Cast { data_type, .. } => {
+                let stored = user_type_name(data_type).filter(|it| self.schema.split_name(it).0 != PUBLIC_SCHEMA);
+                if let Some(stored) = stored {
+                    let mut name = ObjectName(Vec::new());
+                    self.spell(&mut name, &stored);
+                    *data_type = array_type(DataType::Custom(name, Vec::new()), dimensions_and_element(data_type).0);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -222,7 +222,8 @@ impl Executor {
     ///
     /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
-        let known = self.cached_procedure(&routine.name, schema.version());
+        let key = search_path::key_of_body(routine, schema);
+        let known = self.cached_procedure(&key, schema.version());
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
@@ -230,7 +231,7 @@ impl Executor {
         // Do not cache a procedure that has been replaced in the meantime.
         if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
             let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-            procedures.insert(&routine.name, schema.version(), Arc::clone(&compiled));
+            procedures.insert(&key, schema.version(), Arc::clone(&compiled));
         }
         Ok(compiled)
     }

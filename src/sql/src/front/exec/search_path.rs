@@ -3,8 +3,15 @@
 use super::Executor;
 use crate::cluster::Schema;
 use crate::front::parse::{Parsed, parse_in_path, secrets};
-use model::Result;
+use model::{Result, Routine};
+use std::borrow::Cow;
 use std::sync::{Arc, PoisonError};
+
+/// The key of a compiled body, whose names depend on the caller's search path. No routine has a NUL in its name.
+pub(super) fn key_of_body<'r>(routine: &'r Routine, schema: &dyn Schema) -> Cow<'r, str> {
+    let path = (!schema.has_plain_names()).then(|| schema.search_path()).filter(|path| !path.is_only_public());
+    path.map_or(Cow::Borrowed(routine.name.as_str()), |path| Cow::Owned(format!("{}\0{path:?}", routine.name)))
+}
 
 impl Executor {
     /// Parses a text with the catalog. The result is shared by the callers whose paths have the same schemas.

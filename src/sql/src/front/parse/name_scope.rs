@@ -112,6 +112,17 @@ impl<'a> NameScope<'a> {
         if is_mistaken { Err(missing_error(schema)) } else { Ok(stored) }
     }
 
+    /// Returns a type with the stored name of its enum or domain, if it has one.
+    pub fn resolve_type(&self, written: &DataType) -> DataType {
+        let (dimensions, element) = dimensions_and_element(written);
+        let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
+        let name = user_type_name(written).filter(|_| !is_qualified);
+        let Some(stored) = name.and_then(|name| self.find(NameKind::Type, &name).filter(|it| *it != name)) else {
+            return written.clone();
+        };
+        array_type(DataType::Custom(ObjectName::from(vec![parts::quoted(&stored)]), Vec::new()), dimensions)
+    }
+
     /// Returns the stored name for a new object; in the first schema of the search path if it names none.
     ///
     /// Errors: `NoSuchTable` if there is no such schema; `InvalidStatement` for a name that would be ambiguous.
@@ -269,20 +280,7 @@ impl StatementParser<'_> {
 
     /// Returns a type with the stored name of its enum or domain, if it has one.
     pub fn resolve_type(&self, written: &DataType) -> DataType {
-        let (dimensions, element) = dimensions_and_element(written);
-        let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
-        let name = user_type_name(written).filter(|_| !is_qualified);
-        match self
-            .calls
-            .names
-            .zip(name)
-            .and_then(|(names, name)| names.find(NameKind::Type, &name).filter(|it| *it != name))
-        {
-            Some(stored) => {
-                array_type(DataType::Custom(ObjectName::from(vec![parts::quoted(&stored)]), Vec::new()), dimensions)
-            }
-            None => written.clone(),
-        }
+        self.calls.names.map_or_else(|| written.clone(), |names| names.resolve_type(written))
     }
 
     /// Errors: `InvalidStatement` or `Unsupported` for a schema of the system; those of `check_database`.

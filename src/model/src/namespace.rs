@@ -179,7 +179,7 @@ impl SearchPath {
         self.entries.iter().filter(|(_, exists)| *exists).map(|(name, _)| name.as_str())
     }
 
-    /// The schemas in which the objects of users are looked up. A path that names none, as in a dump, searches `public`.
+    /// The schemas in which the objects of users are looked up. A path that names none searches `public`.
     pub fn searched(&self) -> impl Iterator<Item = &str> {
         let implied = self.first_named().is_none().then_some(PUBLIC_SCHEMA);
         self.existing().filter(|name| *name != CATALOG_SCHEMA).chain(implied)

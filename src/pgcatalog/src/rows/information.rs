@@ -125,7 +125,8 @@ fn columns(catalog: &Catalog, rows: &mut Rows) {
             set_sizes(rows, attribute.ty, attribute.modifier);
             if let Some(name) = catalog.user_type_name(attribute.ty) {
                 let prefix = if attribute.ty.is_array() { "_" } else { "" };
-                set!(rows, udt_schema: catalog.schema_of(name), udt_name: format!("{prefix}{}", catalog.bare_name(name)));
+                let (schema, name) = (catalog.schema_of(name), catalog.bare_name(name));
+                set!(rows, udt_schema: schema, udt_name: format!("{prefix}{name}"));
             }
             if let Some(Column { domain: Some(domain), .. }) = attribute.column {
                 let (schema, name) = (catalog.schema_of(&domain.name), catalog.bare_name(&domain.name));
@@ -184,7 +185,8 @@ fn sequences(catalog: &Catalog, rows: &mut Rows) {
             sequence_catalog: catalog.database(), sequence_name: &class.name, data_type: data_type(ty),
             numeric_precision: ty.length() * 8, start_value: sequence.start.to_string(),
             minimum_value: sequence.min.to_string(), maximum_value: sequence.max.to_string(),
-            increment: sequence.increment.to_string(), cycle_option: yes(sequence.cycle), sequence_schema: class.schema(),
+            increment: sequence.increment.to_string(), cycle_option: yes(sequence.cycle),
+            sequence_schema: class.schema(),
         );
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn namespace_change(change: &NamespaceChange, schema: &dyn Schema, us
 
 /// Builds the batch that drops a schema with its objects, and the views and foreign keys that depend on those.
 ///
-/// Errors: `NoSuchTable`, `AccessDenied`, `LimitExceeded`; `InUse` if anything else in another schema needs one of them.
+/// Errors: `NoSuchTable`, `AccessDenied`, `LimitExceeded`; `InUse` if another schema needs one of them otherwise.
 pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<SchemaChange> {
     if !schema.namespaces().contains(name) {
         return Err(missing_error(name));

@@ -74,6 +74,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
         &mut QueryRewriter {
             name_count: 0,
             client,
+            schema,
             sets_variables,
             trigger_depth: schema.trigger_depth(),
             zone: schema.time_zone(),
@@ -88,6 +89,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
 
 struct QueryRewriter<'s> {
     client: Option<&'s ClientSession>,
+    schema: &'s dyn Schema,
     /// Whether the query calls `set_config`.
     sets_variables: bool,
     trigger_depth: usize,

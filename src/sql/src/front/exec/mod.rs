@@ -14,6 +14,7 @@ mod recheck;
 mod routine;
 mod row_arrays;
 pub(crate) mod schema;
+mod search_path;
 pub(crate) mod slots;
 pub(crate) mod submit;
 mod table_locks;
@@ -31,6 +32,7 @@ use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::params::{substitute, wrong_count_error};
+use crate::front::parse::name_scope::needs_schemas;
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::shadowing;
@@ -144,7 +146,7 @@ impl RetryCause {
 pub struct Executor {
     pub(super) engine: Arc<dyn QueryEngine>,
     limits: Limits,
-    /// Parsed statements. They do not depend on the schema, so the catalog version is always 0.
+    /// Parsed statements. Those that were parsed without the catalog have the version 0.
     cache: Mutex<StatementCache<Parsed>>,
     /// Compiled procedures by name, at their catalog versions.
     procedures: Mutex<StatementCache<Procedure>>,
@@ -199,8 +201,8 @@ impl Executor {
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
-                    if matches!(parsed.statement, Statement::Schema(_)) {
-                        // Parse DDL again, because the enums and domains that it names may have changed meanwhile.
+                    if matches!(parsed.statement, Statement::Schema(_)) || !cluster.schema().has_plain_names() {
+                        // Parse again, because the types of DDL, or the objects that names mean, may have changed.
                         parsed = self.parse(cluster, text)?;
                     }
                 }
@@ -215,6 +217,9 @@ impl Executor {
                     if cluster.catch_up(deadline).await.is_err() {
                         return Err(error);
                     }
+                    if !cluster.schema().has_plain_names() {
+                        parsed = self.parse(cluster, text)?;
+                    }
                 }
                 result => {
                     return result.map_err(|error| secrets::without_excerpt(text, with_position_of_name(error, text)));
@@ -227,7 +232,8 @@ impl Executor {
     ///
     /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
-        let known = self.cached_procedure(&routine.name, schema.version());
+        let key = search_path::key_of_body(routine, schema);
+        let known = self.cached_procedure(&key, schema.version());
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
@@ -235,7 +241,7 @@ impl Executor {
         // Do not cache a procedure that has been replaced in the meantime.
         if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
             let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-            procedures.insert(&routine.name, schema.version(), Arc::clone(&compiled));
+            procedures.insert(&key, schema.version(), Arc::clone(&compiled));
         }
         Ok(compiled)
     }
@@ -252,7 +258,13 @@ impl Executor {
         if !shadowing::ambiguous_names(text, &*schema).is_empty() {
             return parse_in_schema(text, &self.limits.text, &*schema).map(Arc::new);
         }
-        self.parse_cached(text).or_else(|error| self.parse_again(cluster, text, error).map(Arc::new))
+        if !schema.has_plain_names() {
+            return self.parse_for_caller(text, &*schema);
+        }
+        match self.parse_cached(text) {
+            Ok(parsed) if needs_schemas(&parsed.statement) => self.parse_for_caller(text, &*schema),
+            parsed => parsed.or_else(|error| self.parse_again(cluster, text, error).map(Arc::new)),
+        }
     }
 
     /// Parses a text that has failed with this error, if the types of the schema can help.

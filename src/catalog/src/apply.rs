@@ -144,11 +144,14 @@ impl State {
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
             // Older builds skip unknown fields, and all builds must apply the entry identically.
             Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_WITH_POSTGRES => {
-                let mut change = change.clone().without_format_11_metadata();
+                let mut change = change.clone().without_volatility().without_format_11_metadata();
                 if self.format < crate::op::FORMAT_7 {
                     change = change.without_format_7_metadata();
                 }
                 self.schema_prepare(index, *by, &change, *timeout_ms, version)
+            }
+            Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_WITH_TRIGGERS => {
+                self.schema_prepare(index, *by, &change.clone().without_volatility(), *timeout_ms, version)
             }
             Op::SchemaPrepare { change, timeout_ms, by } => {
                 self.schema_prepare(index, *by, change, *timeout_ms, version)

@@ -243,6 +243,7 @@ fn routine(name: String) -> Routine {
         name: "n".into(),
         ty: ColumnType::BigInt,
         default: Some(Value::Integer(1)),
+        default_expression: None,
         mode: Default::default(),
     };
     Routine {

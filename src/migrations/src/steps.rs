@@ -46,7 +46,8 @@ pub(crate) enum ObjectName {
     Index(String),
     View(String),
     Sequence(String),
-    Routine(String),
+    /// The name in SQL, and the input types if the statement tells them.
+    Routine(String, Option<Vec<String>>),
     Role(String),
 }
 
@@ -70,6 +71,17 @@ pub(crate) enum Action {
     Unknown,
 }
 
+impl ObjectName {
+    /// Whether both names can mean the same object.
+    fn may_be(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Routine(name, None), Self::Routine(other, _))
+            | (Self::Routine(name, _), Self::Routine(other, None)) => name == other,
+            _ => self == other,
+        }
+    }
+}
+
 impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -79,7 +91,7 @@ impl fmt::Display for ObjectName {
             ObjectName::Index(name) => write!(f, "index \"{name}\""),
             ObjectName::View(name) => write!(f, "view \"{name}\""),
             ObjectName::Sequence(name) => write!(f, "sequence \"{name}\""),
-            ObjectName::Routine(name) => write!(f, "routine \"{name}\""),
+            ObjectName::Routine(name, _) => write!(f, "routine \"{name}\""),
             ObjectName::Role(name) => write!(f, "user or role \"{name}\""),
         }
     }
@@ -168,7 +180,10 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         CreateIndex { name, .. } => Action::Creates(ObjectName::Index(name.text.clone())),
         CreateView { name, .. } => Action::Creates(ObjectName::View(name.text.clone())),
         CreateSequence { name, .. } => Action::Creates(ObjectName::Sequence(name.text.clone())),
-        CreateRoutine { routine, .. } => Action::Creates(ObjectName::Routine(routine.name.clone())),
+        CreateRoutine { routine, .. } => {
+            Action::Creates(ObjectName::Routine(routine.name.clone(), Some(routine.input_types())))
+        }
+        AlterRoutine { .. } => return None,
         DropTable { table, cascade, .. } => {
             Action::Drops { name: ObjectName::Table(table.text.clone()), cascade: *cascade }
         }
@@ -178,7 +193,9 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         DropIndex { name, .. } => drops(ObjectName::Index(name.text.clone())),
         DropSequence { name, .. } => drops(ObjectName::Sequence(name.text.clone())),
         // Dependent views are checked whether or not the statement says CASCADE.
-        DropRoutine { name, .. } => Action::Drops { name: ObjectName::Routine(name.text.clone()), cascade: true },
+        DropRoutine { name, .. } => {
+            Action::Drops { name: ObjectName::Routine(name.text.clone(), name.input_types()), cascade: true }
+        }
         Truncate { table, .. } => Action::Erases(ObjectName::Table(table.text.clone())),
         RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
         AlterSequence { change: SequenceChange::Rename { to, .. }, .. } => Action::RenamesTo(to.clone()),
@@ -217,10 +234,10 @@ pub(crate) fn find_created_then_dropped(steps: &[MigrationStep]) -> Option<&Obje
     for action in actions {
         match action {
             Action::Creates(name) => {
-                in_vain.retain(|other| *other != name);
+                in_vain.retain(|other| !other.may_be(name));
                 unused.push(name);
             }
-            Action::Drops { name, .. } if unused.contains(&name) => in_vain.push(name),
+            Action::Drops { name, .. } if unused.iter().any(|created| created.may_be(name)) => in_vain.push(name),
             Action::Writes(table) | Action::Erases(ObjectName::Table(table))
                 if dropped.iter().any(|name| matches!(name, ObjectName::Table(other) if other == table)) => {}
             Action::Drops { .. } | Action::Overwrites(_) | Action::Unknown => {}

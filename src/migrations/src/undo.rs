@@ -127,7 +127,11 @@ fn mentions(name: &ObjectName, word: &str) -> bool {
     use ObjectName::*;
     match name {
         Column(table, name) | Constraint(table, name) => table == word || name == word,
-        Table(name) | Index(name) | View(name) | Sequence(name) | Routine(name) | Role(name) => name == word,
+        Table(name) | Index(name) | View(name) | Sequence(name) | Role(name) => name == word,
+        // The catalog's name of an overload continues with its types.
+        Routine(name, _) => {
+            word.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('('))
+        }
     }
 }
 
@@ -169,7 +173,13 @@ fn find(state: &State, name: &ObjectName) -> Option<Object> {
         }
         ObjectName::View(name) => schema.views.contains_key(name).then(|| Object::View(name.clone())),
         ObjectName::Sequence(name) => state.sequences.named.get(name).copied().map(Object::Sequence),
-        ObjectName::Routine(name) => schema.routines.get(name).map(|routine| Object::Routine(routine.id)),
+        ObjectName::Routine(name, inputs) => {
+            let named = schema.routines_named(name);
+            let exact = named.iter().find(|routine| inputs.as_ref() == Some(&routine.input_types()));
+            // Without a match, take the oldest, which this deploy is least likely to have created.
+            let meant = exact.or_else(|| named.iter().min_by_key(|routine| routine.id)).copied();
+            meant.or_else(|| schema.routines.get(name)).map(|routine| Object::Routine(routine.id))
+        }
         ObjectName::Role(name) => {
             state.access.roles.values().find(|role| role.name == *name).map(|role| Object::Role(role.id))
         }

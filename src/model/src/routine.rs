@@ -3,6 +3,7 @@
 use crate::access::RequiredRights;
 use crate::error::{Code, Error, Result};
 use crate::format::Format;
+use crate::sqlstate;
 use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,7 @@ pub struct Routine {
     /// Whether a function is run for each call instead of being inlined. Since format 13.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interpreted: bool,
-    /// The privileges that a function's query requires. Those of a procedure are checked when it runs.
+    /// The privileges that the defaults and an inlined query require. Those of any other body are checked when it runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<RequiredRights>,
     /// The catalog version that last changed this definition.
@@ -117,10 +118,14 @@ pub struct OnTableClause {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Parameter {
+    /// A parameter without a name is stored under its placeholder, such as `$1`.
     pub name: String,
     pub ty: ColumnType,
     /// The value used when a call omits the argument.
     pub default: Option<Value>,
+    /// The SQL text of a default that is computed for each call, in place of `default`. Since format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_expression: Option<String>,
     #[serde(default, skip_serializing_if = "ParameterMode::is_in")]
     pub mode: ParameterMode,
 }
@@ -136,7 +141,39 @@ pub enum ParameterMode {
     Variadic,
 }
 
+impl Parameter {
+    pub fn is_named(&self) -> bool {
+        !self.name.starts_with('$')
+    }
+
+    pub fn has_default(&self) -> bool {
+        self.default.is_some() || self.default_expression.is_some()
+    }
+}
+
+/// The name of a type in a signature. Lengths and scales do not tell overloads apart, and VARCHAR counts as TEXT.
+pub fn signature_type(ty: ColumnType) -> String {
+    let name = match ty.scalar() {
+        ColumnType::Decimal { .. } => "numeric".to_owned(),
+        ColumnType::Char { .. } => "char".to_owned(),
+        ColumnType::Varchar { .. } => "text".to_owned(),
+        ColumnType::Unsigned => "bigint".to_owned(),
+        ColumnType::Double => "double precision".to_owned(),
+        other => other.to_string(),
+    };
+    if ty.element().is_some() { name + "[]" } else { name }
+}
+
 impl ParameterMode {
+    pub fn keyword(self) -> &'static str {
+        match self {
+            Self::In => "IN",
+            Self::Out => "OUT",
+            Self::InOut => "INOUT",
+            Self::Variadic => "VARIADIC",
+        }
+    }
+
     fn is_in(&self) -> bool {
         *self == Self::In
     }
@@ -203,6 +240,34 @@ impl Routine {
         self.parameters.iter().filter(|parameter| parameter.mode.is_output())
     }
 
+    /// The names and types of the columns that the output parameters form.
+    pub fn output_columns(&self) -> Vec<(String, ColumnType)> {
+        let column = |(at, output): (usize, &Parameter)| {
+            (if output.is_named() { output.name.clone() } else { format!("column{}", at + 1) }, output.ty)
+        };
+        self.outputs().enumerate().map(column).collect()
+    }
+
+    /// The columns of RETURNS TABLE; none for any other result.
+    pub fn table_columns(&self) -> &[(String, ColumnType)] {
+        if let Returns::Rows(columns) = &self.returns { columns } else { &[] }
+    }
+
+    /// The table whose row type the function returns.
+    pub fn row_type_table(&self) -> Option<&str> {
+        if let Returns::RowOf { relation, .. } = &self.returns { Some(relation.as_str()) } else { None }
+    }
+
+    /// The types of the inputs, which differ between the routines of one name.
+    pub fn input_types(&self) -> Vec<String> {
+        self.inputs().map(|input| signature_type(input.ty)).collect()
+    }
+
+    /// The name and the input types, such as `fee(integer, text)`.
+    pub fn signature(&self) -> String {
+        format!("{}({})", self.sql_name(), self.input_types().join(", "))
+    }
+
     /// Whether the routine may change rows, as far as its declaration tells.
     pub fn is_volatile(&self) -> bool {
         self.volatility.is_none_or(|volatility| volatility == Volatility::Volatile)
@@ -213,34 +278,27 @@ impl Routine {
         self.is_interpreted
             || self.overloads.is_some()
             || !self.settings.is_empty()
-            || self.parameters.iter().any(|parameter| !parameter.mode.is_in())
+            || self.parameters.iter().any(|parameter| !parameter.mode.is_in() || parameter.default_expression.is_some())
+            || self.inputs().any(|input| self.table_columns().iter().any(|(name, _)| *name == input.name))
             || !matches!(self.returns, Returns::Nothing | Returns::Value(_) | Returns::Rows(_))
     }
 
-    /// Checks the definition by itself, without the catalog. Errors: `InvalidStatement`, `LimitExceeded`.
+    /// Checks the definition by itself, without the catalog. Errors: `InvalidStatement`, `LimitExceeded`,
+    /// `Unsupported`.
     pub fn validate(&self) -> Result<()> {
         let limit = |message: String| Err(Error::new(Code::LimitExceeded, message));
         if self.parameters.len() > PARAMETERS_MAX {
             return limit(format!("a {} has at most {PARAMETERS_MAX} parameters", self.kind));
         }
-        let columns: &[(String, ColumnType)] = match &self.returns {
-            Returns::Rows(columns) => columns,
-            _ => &[],
-        };
-        if columns.len() > crate::table::COLUMNS_MAX {
+        if self.table_columns().len() > crate::table::COLUMNS_MAX {
             return limit(format!("a {} returns at most {} columns", self.kind, crate::table::COLUMNS_MAX));
         }
         if self.body.len() > BODY_BYTES_MAX {
             return limit(format!("the body of a {} has at most {} KiB", self.kind, BODY_BYTES_MAX >> 10));
         }
-        let names = self.parameters.iter().map(|parameter| &parameter.name);
-        let names: Vec<&String> = names.chain(columns.iter().map(|(name, _)| name)).collect();
-        for (at, name) in names.iter().enumerate() {
-            if names[..at].contains(name) {
-                let message = format!("{} \"{}\" names \"{name}\" twice", self.kind, self.name);
-                return Err(Error::new(Code::InvalidStatement, message));
-            }
-        }
+        self.validate_names()?;
+        self.validate_modes()?;
+        self.validate_result()?;
         if let Some(place) = &self.place
             && let Some(unknown) = place.parameters.iter().find(|name| self.parameters.iter().all(|p| p.name != **name))
         {
@@ -249,13 +307,73 @@ impl Routine {
                 Error::new(Code::InvalidStatement, message).with_hint("list the parameters that hold the sharding key")
             );
         }
-        let mut optional = self.parameters.iter().skip_while(|parameter| parameter.default.is_none());
-        match optional.find(|parameter| parameter.default.is_none()) {
+        // A call of a procedure has arguments for the outputs too.
+        let passed = self.parameters.iter().filter(|it| it.mode.is_input() || self.kind == RoutineKind::Procedure);
+        match passed.skip_while(|parameter| !parameter.has_default()).find(|parameter| !parameter.has_default()) {
             None => Ok(()),
             Some(parameter) => {
                 let message = format!("parameter \"{}\" follows a parameter with a DEFAULT", parameter.name);
-                Err(Error::new(Code::InvalidStatement, message).with_hint("give it a DEFAULT too"))
+                Err(invalid_definition(message).with_hint("give it a DEFAULT too"))
             }
         }
     }
+
+    /// An SQL function sees only its inputs, so an output may have the name of one.
+    fn validate_names(&self) -> Result<()> {
+        let parameters = self.parameters.iter().map(|parameter| (&parameter.name, parameter.mode));
+        let columns = self.table_columns().iter().map(|(name, _)| (name, ParameterMode::Out));
+        let names: Vec<(&String, ParameterMode)> = parameters.chain(columns).collect();
+        let is_one_scope = self.kind == RoutineKind::Procedure || self.language != Language::Sql;
+        for (at, (name, mode)) in names.iter().enumerate() {
+            let clashes = |other: ParameterMode| {
+                is_one_scope || other.is_input() && mode.is_input() || other.is_output() && mode.is_output()
+            };
+            if names[..at].iter().any(|(earlier, other)| earlier == name && clashes(*other)) {
+                return Err(invalid_definition(format!("{} \"{}\" names \"{name}\" twice", self.kind, self.name)));
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_modes(&self) -> Result<()> {
+        let is_plain = |parameter: &Parameter| parameter.mode.is_in() && parameter.default_expression.is_none();
+        if self.language == Language::Lua && !(self.settings.is_empty() && self.parameters.iter().all(is_plain)) {
+            let message = "OUT, INOUT, VARIADIC, SET and computed defaults are not supported for a procedure in Lua";
+            return Err(Error::new(Code::Unsupported, message).with_hint("use constants, arrays and RETURNS TABLE"));
+        }
+        for (at, parameter) in self.parameters.iter().enumerate() {
+            let is_passed = |later: &Parameter| later.mode.is_input() || self.kind == RoutineKind::Procedure;
+            let fault = match parameter.mode {
+                ParameterMode::Out if parameter.has_default() => "only input parameters can have a DEFAULT",
+                ParameterMode::Variadic if parameter.ty.element().is_none() => "a VARIADIC parameter must be an array",
+                ParameterMode::Variadic if self.parameters[at + 1..].iter().any(is_passed) => {
+                    "a VARIADIC parameter must be the last one that takes an argument"
+                }
+                _ => continue,
+            };
+            return Err(invalid_definition(fault));
+        }
+        Ok(())
+    }
+
+    fn validate_result(&self) -> Result<()> {
+        let outputs: Vec<String> = self.outputs().map(|output| signature_type(output.ty)).collect();
+        let fault = match (&self.returns, &outputs[..]) {
+            (Returns::Trigger, _) if self.language != Language::Plpgsql => "a trigger function must be in PL/pgSQL",
+            (Returns::Trigger, _) if !self.parameters.is_empty() => {
+                "a trigger function cannot declare parameters: its arguments are in TG_ARGV"
+            }
+            (_, []) | (Returns::Record { .. }, [_, _, ..]) => return Ok(()),
+            (Returns::Rows(_), _) => "OUT and INOUT parameters are not allowed together with RETURNS TABLE",
+            _ if self.kind == RoutineKind::Procedure => return Ok(()),
+            (Returns::Value(ty) | Returns::Values(ty), [only]) if signature_type(*ty) == *only => return Ok(()),
+            (_, [_]) => "the result type of the function must be that of its output parameter",
+            _ => "the result type of a function with several output parameters must be record",
+        };
+        Err(invalid_definition(fault))
+    }
+}
+
+fn invalid_definition(message: impl Into<String>) -> Error {
+    Error::precise(Code::InvalidStatement, sqlstate::INVALID_FUNCTION_DEFINITION, message)
 }

@@ -421,6 +421,18 @@ impl SchemaChange {
         matches!(self, Self::CreateExtension { .. } | Self::DropExtension { .. } | Self::Comment { .. })
     }
 
+    /// The change as builds before format 13 read it: without the volatility of functions.
+    pub fn without_volatility(mut self) -> Self {
+        match &mut self {
+            SchemaChange::CreateRoutine { routine, .. } => routine.volatility = None,
+            SchemaChange::Batch { changes, .. } => {
+                *changes = std::mem::take(changes).into_iter().map(Self::without_volatility).collect();
+            }
+            _ => {}
+        }
+        self
+    }
+
     fn is_about_routines(&self) -> bool {
         matches!(
             self,

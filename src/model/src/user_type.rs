@@ -238,8 +238,8 @@ impl HasTypes for Routine {
     fn visit_types(&mut self, visit: &mut dyn FnMut(&mut ColumnType)) {
         self.parameters.iter_mut().for_each(|parameter| visit(&mut parameter.ty));
         match &mut self.returns {
-            Returns::Nothing => {}
-            Returns::Value(ty) => visit(ty),
+            Returns::Nothing | Returns::Record { .. } | Returns::RowOf { .. } | Returns::Trigger => {}
+            Returns::Value(ty) | Returns::Values(ty) => visit(ty),
             Returns::Rows(columns) => columns.iter_mut().for_each(|(_, ty)| visit(ty)),
         }
     }

@@ -110,6 +110,11 @@ impl Catalog {
                 .map(|class| class.oid),
             (Type::REGNAMESPACE, None) => relations::schema_oid(name),
             (Type::REGROLE, None) => self.roles().find(|role| role.name == *name).map(|role| oids::of_role(role.id)),
+            (Type::REGPROC, _) if schema != Some(relations::PG_CATALOG) && self.is_overloaded(name) => {
+                let message = format!("more than one function is named \"{name}\"");
+                let error = Error::precise(Code::InvalidStatement, model::sqlstate::AMBIGUOUS_FUNCTION, message);
+                return Err(error.with_hint("use regprocedure, with the types of the parameters"));
+            }
             (Type::REGPROC, _) => self.procedures_named(schema, name).next(),
             _ => None,
         })
@@ -117,10 +122,15 @@ impl Catalog {
 
     fn procedures_named<'a>(&self, schema: Option<&'a str>, name: &'a str) -> impl Iterator<Item = u32> + 'a {
         let is_in = move |wanted: &str| schema.is_none_or(|schema| schema == wanted);
-        let own = self.state.schema.routines.get(name).filter(|_| is_in(relations::PUBLIC));
+        let own = self.state.schema.routines_named(name).into_iter().filter(|_| is_in(relations::PUBLIC));
+        let own: Vec<u32> = own.map(|routine| oids::of_routine(routine.id)).collect();
         let builtin =
             builtins::PROCEDURES.iter().filter(move |known| known.name == name && is_in(relations::PG_CATALOG));
-        builtin.map(|procedure| procedure.oid).chain(own.map(|routine| oids::of_routine(routine.id)))
+        builtin.map(|procedure| procedure.oid).chain(own)
+    }
+
+    fn is_overloaded(&self, name: &str) -> bool {
+        self.state.schema.routines_named(name).len() > 1
     }
 
     /// Looks up a text such as `f(integer, text)`.
@@ -129,10 +139,15 @@ impl Catalog {
         let (name, list) = parts.ok_or_else(|| invalid_syntax(Type::REGPROCEDURE, text))?;
         let names = list.split(',').filter(|_| !list.trim().is_empty());
         let types: Option<Vec<Type>> = names.map(|name| self.find_type(name).map(Type)).collect();
+        // A parameter that was declared VARCHAR without a length is stored as TEXT.
+        let as_text = |types: Vec<Type>| {
+            Vec::from_iter(types.into_iter().map(|ty| if ty == Type::VARCHAR { Type::TEXT } else { ty }))
+        };
+        let types = types.map(as_text);
         let parts = parse_qualified(name)?;
         let Some((name, before)) = parts.split_last() else { return Ok(None) };
         let mut candidates = self.procedures_named(before.last().map(String::as_str), name);
-        Ok(candidates.find(|oid| self.signature(*oid).is_some_and(|(_, known)| Some(known) == types)))
+        Ok(candidates.find(|oid| self.signature(*oid).is_some_and(|(_, known)| Some(as_text(known)) == types)))
     }
 
     /// The name and the parameter types of a routine.
@@ -140,10 +155,7 @@ impl Catalog {
         let Some(routine) = self.objects().routines.get(&oid) else {
             return builtins::find_procedure(oid).map(|procedure| (&*procedure.name, procedure.parameters.to_vec()));
         };
-        Some((
-            &routine.name,
-            routine.parameters.iter().map(|parameter| definitions::type_without_modifier(parameter.ty)).collect(),
-        ))
+        Some((routine.sql_name(), definitions::input_types(routine)))
     }
 
     fn find_type(&self, text: &str) -> Option<u32> {

@@ -3,12 +3,13 @@
 use crate::names::{identifier, quote_literal};
 use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
 use crate::snapshot::Catalog;
-use model::routine::{Parameter, Returns, RoutineKind};
+use model::routine::{Parameter, ParameterMode, Returns, RoutineKind, Volatility};
 use model::{
     Column, ColumnType, CompiledExpression, Deferral, ForeignKey, Generated, ReferentialAction, Routine, Table, Value,
 };
 use postgres::oids;
 use postgres::types::Type;
+use postgres::variables::split_names;
 
 /// The form of a printed definition, which the argument `pretty` of PostgreSQL's `pg_get_*` functions chooses.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -163,13 +164,15 @@ pub fn type_without_modifier(ty: ColumnType) -> Type {
 }
 
 pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<String> {
-    parameter.default.as_ref().map(|value| catalog.stored_default_text(value, type_without_modifier(parameter.ty)))
+    let constant = |value: &Value| catalog.stored_default_text(value, type_without_modifier(parameter.ty));
+    parameter.default.as_ref().map(constant).or_else(|| parameter.default_expression.clone())
 }
 
 pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults) -> String {
-    let mode = if routine.kind == RoutineKind::Procedure { "IN " } else { "" };
     let text = |parameter: &Parameter| {
-        let name = if is_named(parameter) { identifier(&parameter.name) + " " } else { String::new() };
+        let shows_mode = routine.kind == RoutineKind::Procedure || parameter.mode != ParameterMode::In;
+        let mode = if shows_mode { format!("{} ", parameter.mode.keyword()) } else { String::new() };
+        let name = if parameter.is_named() { identifier(&parameter.name) + " " } else { String::new() };
         let default = parameter_default(catalog, parameter)
             .filter(|_| defaults == Defaults::Shown)
             .map(|value| format!(" DEFAULT {value}"));
@@ -178,22 +181,22 @@ pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults)
     routine.parameters.iter().map(text).collect::<Vec<_>>().join(", ")
 }
 
-/// Whether a parameter has a name. One without is stored under its placeholder, such as `$1`.
-pub fn is_named(parameter: &Parameter) -> bool {
-    !parameter.name.starts_with('$')
+/// The types by which PostgreSQL identifies a routine among those of its name.
+pub fn input_types(routine: &Routine) -> Vec<Type> {
+    routine.inputs().map(|input| type_without_modifier(input.ty)).collect()
 }
 
-pub fn result_columns(routine: &Routine) -> &[(String, ColumnType)] {
-    match &routine.returns {
-        Returns::Rows(columns) => columns,
-        Returns::Nothing | Returns::Value(_) => &[],
-    }
-}
-
-pub fn result_type(routine: &Routine) -> Type {
-    match (&routine.returns, result_columns(routine)) {
-        (Returns::Nothing, _) => Type::VOID,
-        (Returns::Value(ty), _) | (_, [(_, ty)]) => type_without_modifier(*ty),
+pub fn result_type(catalog: &Catalog, routine: &Routine) -> Type {
+    match (&routine.returns, routine.table_columns()) {
+        (Returns::Nothing, _) if routine.outputs().next().is_none() => Type::VOID,
+        (Returns::Value(ty) | Returns::Values(ty), _) | (_, [(_, ty)]) => type_without_modifier(*ty),
+        (Returns::RowOf { relation, .. }, _) => catalog
+            .state
+            .schema
+            .tables
+            .get(relation)
+            .map_or(Type::RECORD, |table| Type(oids::of_row_types(oids::of_table(table)).0)),
+        (Returns::Trigger, _) => Type::TRIGGER,
         _ => Type::RECORD,
     }
 }
@@ -203,16 +206,26 @@ pub fn returns_text(catalog: &Catalog, routine: &Routine) -> Option<String> {
     let column = |(name, ty): &(String, ColumnType)| {
         format!("{} {}", identifier(name), catalog.sql_name(type_without_modifier(*ty)))
     };
+    let set_of = if routine.returns.is_set() { "SETOF " } else { "" };
     match &routine.returns {
-        Returns::Nothing => None,
-        Returns::Value(ty) => Some(catalog.sql_name(type_without_modifier(*ty))),
+        Returns::Nothing if routine.kind == RoutineKind::Procedure => None,
         Returns::Rows(columns) => Some(format!("TABLE({})", columns.iter().map(column).collect::<Vec<_>>().join(", "))),
+        Returns::RowOf { relation, .. } => Some(format!("{set_of}{}", catalog.public_name(relation))),
+        _ => Some(format!("{set_of}{}", catalog.sql_name(result_type(catalog, routine)))),
     }
+}
+
+/// The SET clause of a run-time parameter. Each name of a list is a string of its own.
+fn setting_text(name: &str, value: &str) -> String {
+    let items = (name == "search_path").then(|| split_names(value)).flatten().filter(|names| !names.is_empty());
+    let items: Vec<String> =
+        items.unwrap_or_else(|| vec![value.to_owned()]).iter().map(|it| quote_literal(it)).collect();
+    format!(" SET {} TO {}", identifier(name), items.join(", "))
 }
 
 /// The statement that creates the routine.
 pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
-    let (name, kind) = (identifier(&routine.name), routine.kind.to_string());
+    let (name, kind) = (identifier(routine.sql_name()), routine.kind.to_string());
     let mut tag = format!("${kind}");
     while routine.body.contains(&tag) {
         tag.push('x');
@@ -221,7 +234,13 @@ pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
         let key: Vec<String> = place.parameters.iter().map(|name| identifier(name)).collect();
         format!(" ON TABLE {} ({})", identifier(&place.table), key.join(", "))
     });
-    let attributes = [(routine.is_strict, " STRICT"), (routine.as_owner, " SECURITY DEFINER")];
+    let attributes = [
+        (routine.volatility == Some(Volatility::Immutable), " IMMUTABLE"),
+        (routine.volatility == Some(Volatility::Stable), " STABLE"),
+        (routine.is_strict, " STRICT"),
+        (routine.as_owner, " SECURITY DEFINER"),
+    ];
+    let settings: Vec<String> = routine.settings.iter().map(|(name, value)| setting_text(name, value)).collect();
     let attributes: String = attributes.into_iter().filter_map(|(is_set, words)| is_set.then_some(words)).collect();
     let lines = [
         Some(format!(
@@ -232,6 +251,7 @@ pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
         returns_text(catalog, routine).map(|result| format!(" RETURNS {result}")),
         Some(format!(" LANGUAGE {}", routine.language.name())),
         Some(attributes).filter(|attributes| !attributes.is_empty()),
+        (!settings.is_empty()).then(|| settings.join("\n")),
         place,
         Some(format!("AS {tag}${}{tag}$", routine.body)),
     ];

@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 import tarantool
 
-from harness.errors import error_of
+from harness.errors import error_of, expect_error
 from harness.users import PASSWORD, expect_denied, login, sql
 from procedures.helpers import balances
 
@@ -218,13 +218,9 @@ def test_sql_functions_can_be_used_in_queries(bank):
     [
         ("bad(n INT) RETURNS INT LANGUAGE sql AS 'SELECT m'", 20102),
         ("bad() RETURNS INT LANGUAGE sql AS 'SELECT 1, 2'", 20106),
-        ("bad() RETURNS INT LANGUAGE sql AS 'DELETE FROM notes'", 20004),
-        ("bad() RETURNS INT LANGUAGE sql AS 'SELECT sum(1)'", 20004),
-        ("bad() RETURNS INT LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'", 20004),
         ("upper(t TEXT) RETURNS TEXT LANGUAGE sql AS 'SELECT t'", 20105),
-        ("bad() RETURNS INT LANGUAGE sql AS 'SELECT bad()'", 20104),
-        ("bad() RETURNS INT LANGUAGE sql AS 'SELECT CURRENT_USER'", 20004),
-        ("bad() RETURNS void LANGUAGE sql AS 'SELECT 1'", 20004),
+        ("bad() RETURNS INT LANGUAGE sql AS 'SELECT worse()'", 20104),
+        ("bad(x anyelement) RETURNS INT LANGUAGE sql AS 'SELECT 1'", 20004),
         ("bad() LANGUAGE sql AS 'SELECT 1'", 20100),
     ],
 )
@@ -393,11 +389,10 @@ def test_recursive_routines_and_empty_names_are_refused(bank):
     admin.sql("CREATE PROCEDURE two() LANGUAGE sql AS 'CALL one()'")
     admin.sql("CREATE FUNCTION three(n INT) RETURNS INT LANGUAGE sql AS 'SELECT n'")
     admin.sql("CREATE FUNCTION four(n INT) RETURNS INT LANGUAGE sql AS 'SELECT three(n)'")
-    for text in [
-        "PROCEDURE one() LANGUAGE sql AS 'CALL two()'",
-        "FUNCTION three(n INT) RETURNS INT LANGUAGE sql AS 'SELECT four(n)'",
-    ]:
-        assert "would call itself" in error_of(admin.sql, f"CREATE OR REPLACE {text}").message
+    recursive = "CREATE OR REPLACE PROCEDURE one() LANGUAGE sql AS 'CALL two()'"
+    assert "would call itself" in error_of(admin.sql, recursive).message
+    admin.sql("CREATE OR REPLACE FUNCTION three(n INT) RETURNS INT LANGUAGE sql AS 'SELECT four(n)'")
+    expect_error("LIMIT_EXCEEDED", admin.sql, "SELECT three(1)")
     for text in ["PROCEDURE \"\"() LANGUAGE sql AS 'SELECT 1'", 'VIEW "" AS SELECT 1 AS a', 'SEQUENCE ""']:
         assert error_of(admin.sql, f"CREATE {text}").code == 20106
     assert "call it with SELECT" in error_of(admin.sql, "CALL three(1)").message

@@ -148,7 +148,12 @@ impl State {
             PrivilegeTarget::Routine(name) if self.programs.exports(name) => {
                 format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
             }
-            PrivilegeTarget::Routine(name) => format!("ROUTINE {}", quoted(name)),
+            PrivilegeTarget::Routine(name) => match self.schema.routines.get(name) {
+                Some(routine) if self.schema.routines_named(routine.sql_name()).len() > 1 => {
+                    format!("ROUTINE {}({})", quoted(routine.sql_name()), routine.input_types().join(", "))
+                }
+                _ => format!("ROUTINE {}", quoted(name)),
+            },
             other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
         };
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))

@@ -335,6 +335,7 @@ impl Schema {
             renamed.name.clone_from(to);
             renamed.version = version;
             self.tables.insert(to.clone(), table);
+            self.rename_row_type(name, to, version);
         }
         stopped
     }

@@ -73,7 +73,7 @@ impl Schema {
             {
                 Err(Extension::Plpgsql.required_error("LANGUAGE plpgsql"))
             }
-            SchemaChange::CreateRoutine { routine, .. } => self.extensions.check_routine_name(&routine.name),
+            SchemaChange::CreateRoutine { routine, .. } => self.extensions.check_routine_name(routine.sql_name()),
             SchemaChange::RenameRoutine { to, .. } => self.extensions.check_routine_name(to),
             _ => Ok(()),
         }
@@ -84,7 +84,8 @@ impl Schema {
             let message = format!("{extension} exists already");
             return Err(Error::precise(Code::AlreadyExists, sqlstate::DUPLICATE_OBJECT, message));
         }
-        let Some(taken) = extension.functions().iter().find_map(|name| self.routines.get(*name)) else { return Ok(()) };
+        let taken = extension.functions().iter().find_map(|name| self.routines_named(name).pop());
+        let Some(taken) = taken else { return Ok(()) };
         // Not `AlreadyExists`, which IF NOT EXISTS would suppress.
         let message = format!("{} \"{}\" has the name of a function of {extension}", taken.kind, taken.name);
         Err(Error::precise(Code::InUse, sqlstate::DUPLICATE_FUNCTION, message).with_hint("drop or rename it first"))

@@ -327,6 +327,7 @@ impl State {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.schema.check_extensions(change)?;
+        self.schema.check_row_types(change)?;
         self.schema.check_type_copies(change)?;
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;

@@ -1,11 +1,14 @@
 //! Validates and commits changes of stored procedures and functions.
+//!
+//! Overloaded routines share a name in SQL. One of them may have it as its name in the catalog; the names of the others
+//! continue with a parenthesis, as in `fee(integer,text)`.
 
 use crate::access::Object;
 use crate::op::FORMAT_12;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use model::error::unknown_name_error;
-use model::routine::Parameter;
+use model::routine::{Parameter, Returns};
 use model::{Code, Error, Format, Result, Routine, RoutineId, SchemaChange, sqlstate};
 
 pub const ROUTINES_MAX: usize = 10_000;
@@ -21,6 +24,13 @@ impl Schema {
             .ok_or_else(|| unknown_name_error(Code::NoSuchFunction, "procedure or function", name, names))
     }
 
+    /// The routines that SQL calls by this name.
+    pub fn routines_named(&self, sql_name: &str) -> Vec<&Shared<Routine>> {
+        let overloads = self.routines.range(format!("{sql_name}(")..format!("{sql_name})")).map(|(_, routine)| routine);
+        let found = self.routines.get(sql_name).into_iter().chain(overloads);
+        found.filter(|routine| routine.sql_name() == sql_name).collect()
+    }
+
     pub fn routine_by_id(&self, id: RoutineId) -> Option<&Shared<Routine>> {
         self.routines.values().find(|routine| routine.id == id)
     }
@@ -32,6 +42,7 @@ impl Schema {
         match change {
             SchemaChange::CreateRoutine { routine, replace } => {
                 routine.validate()?;
+                self.check_signature_is_free(routine.sql_name(), routine)?;
                 let known = self.routines.get(&routine.name);
                 let id = match known {
                     Some(known) if *replace && known.kind == routine.kind => known.id,
@@ -51,11 +62,51 @@ impl Schema {
                 })
             }
             SchemaChange::RenameRoutine { name, to } => {
-                self.routine(name)?;
-                self.routines.get(to).map_or_else(|| Ok(change.clone()), |known| Err(exists(known)))
+                let routine = self.routine(name)?;
+                match self.routines.get(to) {
+                    Some(known) => Err(exists(known)),
+                    None => self.check_signature_is_free(to, routine).map(|()| change.clone()),
+                }
             }
             SchemaChange::DropRoutine { name } => self.routine(name).map(|_| change.clone()),
             other => Err(Error::internal(format!("the change of \"{}\" is not a routine change", other.object_name()))),
+        }
+    }
+
+    /// Errors: `AlreadyExists` if another routine of this name has the same input types.
+    fn check_signature_is_free(&self, sql_name: &str, routine: &Routine) -> Result<()> {
+        let mut others = self.routines_named(sql_name).into_iter().filter(|other| other.name != routine.name);
+        others.find(|other| other.input_types() == routine.input_types()).map_or(Ok(()), |known| Err(exists(known)))
+    }
+
+    /// Checks that a change leaves no function without the table whose row type it returns. With CASCADE, the statement
+    /// drops such functions itself.
+    ///
+    /// Errors: `InUse`; `NoSuchTable` for a new function whose table was dropped.
+    pub(crate) fn check_row_types(&self, change: &SchemaChange) -> Result<()> {
+        match change {
+            SchemaChange::CreateRoutine { routine, .. } => {
+                routine.row_type_table().map_or(Ok(()), |table| self.table(table).map(drop))
+            }
+            SchemaChange::DropTable { table, cascade: false } => {
+                let user = self.routines.values().find(|routine| routine.row_type_table() == Some(table.as_str()));
+                let Some(user) = user else { return Ok(()) };
+                let message =
+                    format!("table \"{table}\" can not be dropped: function {} returns its rows", user.signature());
+                Err(Error::new(Code::InUse, message).with_hint("drop the function first, or both with CASCADE"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets the functions that return the row type of a table follow its new name.
+    pub(crate) fn rename_row_type(&mut self, from: &str, to: &str, version: u64) {
+        let users = self.routines.values_mut().filter(|routine| routine.row_type_table() == Some(from));
+        for routine in users.map(Shared::make_mut) {
+            routine.version = version;
+            if let Returns::RowOf { relation, .. } = &mut routine.returns {
+                to.clone_into(relation);
+            }
         }
     }
 
@@ -104,6 +155,7 @@ impl Schema {
                 if let Some(mut routine) = self.routines.remove(name) {
                     let renamed = routine.make_mut();
                     renamed.name.clone_from(to);
+                    renamed.overloads = None;
                     (renamed.version, renamed.named_in_format) = (version, format);
                     self.routines.insert(to.clone(), routine);
                 }
@@ -119,12 +171,14 @@ impl Schema {
 
 /// Whether `new` accepts every argument list that `old` does, and has the same return type.
 fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
-    let keeps =
-        |(old, new): (&Parameter, &Parameter)| old.ty == new.ty && (old.default.is_none() || new.default.is_some());
+    let keeps = |(old, new): (&Parameter, &Parameter)| {
+        (old.ty, old.mode) == (new.ty, new.mode) && (!old.has_default() || new.has_default())
+    };
     let added = new.parameters.get(old.parameters.len()..);
     new.returns == old.returns
         && old.parameters.iter().zip(&new.parameters).all(keeps)
-        && added.is_some_and(|added| added.iter().all(|parameter| parameter.default.is_some()))
+        && added
+            .is_some_and(|added| added.iter().all(|parameter| parameter.has_default() && !parameter.mode.is_output()))
 }
 
 fn exists(known: &Routine) -> Error {

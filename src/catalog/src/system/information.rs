@@ -1,12 +1,12 @@
 //! The standard `information_schema`, with the columns that tools read.
 
-use super::objects::{columns, default_of, return_type_text, routine_body_if_callable, tables};
+use super::objects::{columns, default_of, parameter_default, return_type_text, routine_body_if_callable, tables};
 use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
 use crate::access::Identity;
 use crate::state::State;
 use model::access::PUBLIC;
-use model::routine::{Returns, RoutineKind};
+use model::routine::{ParameterMode, RoutineKind};
 use model::{ColumnType, Generated, Table, Value};
 
 pub(super) const fn standard_table(
@@ -113,7 +113,7 @@ pub const TABLES: &[SystemTable] = &[
                 };
                 let values = [
                     text("public"),
-                    text(&routine.name),
+                    text(routine.sql_name()),
                     text(kind),
                     optional(return_type_text(routine), text),
                     text(routine.language.name().to_uppercase()),
@@ -140,12 +140,11 @@ pub const TABLES: &[SystemTable] = &[
         |state, _| {
             let mut rows = Vec::new();
             for routine in state.schema.routines.values() {
-                let given = routine.parameters.iter().map(|p| ("IN", &p.name, p.ty, p.default.as_ref()));
-                let returned = match &routine.returns {
-                    Returns::Rows(columns) => &columns[..],
-                    Returns::Nothing | Returns::Value(_) => &[],
-                };
-                let all = given.chain(returned.iter().map(|(name, ty)| ("OUT", name, *ty, None)));
+                let given = routine.parameters.iter().map(|parameter| {
+                    let mode = if parameter.mode == ParameterMode::Variadic { "IN" } else { parameter.mode.keyword() };
+                    (mode, &parameter.name, parameter.ty, parameter_default(parameter))
+                });
+                let all = given.chain(routine.table_columns().iter().map(|(name, ty)| ("OUT", name, *ty, None)));
                 rows.extend(all.enumerate().map(|(at, (mode, name, ty, default))| {
                     let values =
                         [number(at + 1), text(mode), text(name), text(standard_type(ty)), optional(default, text)];

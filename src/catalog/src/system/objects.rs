@@ -4,7 +4,7 @@ use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::access::{Identity, Object};
 use crate::state::State;
 use model::index::{IndexDefinition, KeyValue};
-use model::routine::{Parameter, Returns, Routine};
+use model::routine::{Parameter, ParameterMode, Returns, Routine, RoutineKind};
 use model::{Column, ColumnType, Distribution, Generated, Rights, Table, TableState, Value};
 
 pub const TABLES: &[SystemTable] = &[
@@ -177,7 +177,7 @@ pub const TABLES: &[SystemTable] = &[
         |state, by| {
             let row = |routine: &Routine| {
                 vec![
-                    text(&routine.name),
+                    text(routine.sql_name()),
                     text(routine.kind),
                     list(routine.parameters.iter().map(parameter)),
                     optional(return_type_text(routine), text),
@@ -224,17 +224,28 @@ pub(super) fn default_of(column: &Column) -> Option<String> {
     }
 }
 
+/// The default of a parameter as SQL.
+pub(super) fn parameter_default(parameter: &Parameter) -> Option<String> {
+    parameter.default.as_ref().map(Value::to_string).or_else(|| parameter.default_expression.clone())
+}
+
 fn parameter(parameter: &Parameter) -> String {
-    let default = parameter.default.as_ref().map(|value| format!(" DEFAULT {value}")).unwrap_or_default();
-    format!("{} {}{default}", parameter.name, parameter.ty)
+    let mode =
+        if parameter.mode == ParameterMode::In { String::new() } else { format!("{} ", parameter.mode.keyword()) };
+    let default = parameter_default(parameter).map(|value| format!(" DEFAULT {value}")).unwrap_or_default();
+    format!("{mode}{} {}{default}", parameter.name, parameter.ty)
 }
 
 /// The return type of a routine, as written in its definition.
 pub(super) fn return_type_text(routine: &Routine) -> Option<String> {
     let column = |(name, ty): &(String, ColumnType)| format!("{name} {ty}");
+    let set_of = if routine.returns.is_set() { "SETOF " } else { "" };
     match &routine.returns {
-        Returns::Nothing => None,
-        Returns::Value(ty) => Some(ty.to_string()),
+        Returns::Nothing => (routine.kind == RoutineKind::Function).then(|| "void".to_owned()),
+        Returns::Value(ty) | Returns::Values(ty) => Some(format!("{set_of}{ty}")),
+        Returns::Record { .. } => Some(format!("{set_of}record")),
+        Returns::RowOf { relation, .. } => Some(format!("{set_of}{relation}")),
+        Returns::Trigger => Some("trigger".to_owned()),
         Returns::Rows(columns) => {
             Some(format!("TABLE ({})", columns.iter().map(column).collect::<Vec<_>>().join(", ")))
         }

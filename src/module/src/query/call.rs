@@ -51,7 +51,7 @@ pub fn serve_routed_function_call(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn is_procedure(name: &str) -> bool {
-    let schema = schema::current();
-    let routine = schema.as_ref().and_then(|schema| schema.state.schema.routines.get(name));
-    routine.is_some_and(|routine| routine.kind == RoutineKind::Procedure)
+    let Some(schema) = schema::current() else { return false };
+    let routines = schema.state.schema.routines_named(name);
+    routines.iter().any(|routine| routine.kind == RoutineKind::Procedure)
 }

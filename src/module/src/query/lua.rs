@@ -85,9 +85,10 @@ pub fn run_in_transaction(
 pub fn call(session: &Session, name: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
     let Some(schema) = schema::current() else { return Ok(None) };
     let state = &schema.state;
-    let Some(routine) = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua) else {
-        return Ok(None);
-    };
+    // An overloaded name is left to CALL, which chooses by the arguments.
+    let is_only = || state.schema.routines_named(name).len() == 1;
+    let routine = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua && is_only());
+    let Some(routine) = routine else { return Ok(None) };
     let caller = access::caller(session)?;
     if let Some(caller) = &caller {
         caller.check_privileges(

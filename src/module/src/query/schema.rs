@@ -4,7 +4,7 @@ use super::{queries_table, schedules_table};
 use crate::host::Deadline;
 use crate::{bridge, node};
 use catalog::access::Identity;
-use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL_EXPRESSIONS};
+use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL_EXPRESSIONS, FORMAT_WITH_TRIGGERS};
 use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
 use model::domain::Domain;
@@ -17,7 +17,7 @@ use model::{
 use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
 use postgres::session::ClientSession;
-use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
+use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -271,6 +271,18 @@ impl Schema for CatalogSchema {
 
     fn routine(&self, name: &str) -> Option<Arc<Routine>> {
         self.state.schema.routines.get(name).map(Shared::arc)
+    }
+
+    fn routines_named(&self, sql_name: &str) -> Vec<Arc<Routine>> {
+        self.state.schema.routines_named(sql_name).into_iter().map(Shared::arc).collect()
+    }
+
+    fn supports_overloads(&self) -> bool {
+        self.state.format >= FORMAT_WITH_TRIGGERS
+    }
+
+    fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
+        Some(Box::new(Definitions::new(Arc::new(self.clone()))))
     }
 
     fn has_routines(&self) -> bool {

@@ -134,6 +134,8 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
                 add(rule, own, INTERNAL);
                 let used = view.uses.iter().filter_map(|name| catalog.visible_class(name));
                 used.for_each(|used| add(rule, (pg_class, used.oid, 0), NORMAL));
+                let called = view.calls.iter().filter_map(|name| catalog.state.schema.routines.get(name));
+                called.for_each(|called| add(rule, (pg_proc, oids::of_routine(called.id), 0), NORMAL));
             }
             _ => {}
         }
@@ -151,6 +153,9 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         if base.is_user_defined() {
             add((pg_type, Type::of_user_type(&domain.name).0, 0), (pg_type, base.0, 0), NORMAL);
         }
+    }
+    for (oid, routine) in objects.routines.iter().filter(|(_, routine)| routine.row_type_table().is_some()) {
+        add((pg_proc, *oid, 0), (pg_type, crate::definitions::result_type(catalog, routine).0, 0), NORMAL);
     }
     objects.routines.keys().for_each(|oid| add((pg_proc, *oid, 0), public, NORMAL));
 }

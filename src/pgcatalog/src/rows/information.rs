@@ -9,7 +9,7 @@ use crate::relations::{PG_CATALOG, SCHEMAS};
 use crate::snapshot::Catalog;
 use catalog::access::Object;
 use model::access::{ADMIN, PUBLIC};
-use model::routine::{Language, Returns, RoutineKind};
+use model::routine::{Language, ParameterMode, RoutineKind, Volatility};
 use model::{Column, Deferral, Generated, Rights, Routine, Table};
 use postgres::oids;
 use postgres::types::Type;
@@ -67,7 +67,7 @@ fn not_null_constraints(catalog: &Catalog) -> impl Iterator<Item = (String, &Tab
 /// The routines, each with its specific name.
 fn callable(catalog: &Catalog) -> impl Iterator<Item = (String, &Routine)> {
     let routines = catalog.objects().routines.iter().filter(|(_, routine)| catalog.may_execute(routine));
-    routines.map(|(oid, routine)| (format!("{}_{oid}", routine.name), &**routine))
+    routines.map(|(oid, routine)| (format!("{}_{oid}", routine.sql_name()), &**routine))
 }
 
 fn data_type(ty: Type) -> String {
@@ -273,17 +273,21 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
     for (specific_name, routine) in callable(catalog) {
         row!(rows,
             specific_catalog: catalog.database(), specific_name: specific_name, routine_catalog: catalog.database(),
-            routine_name: &routine.name, routine_type: routine.kind.to_string().to_uppercase(),
+            routine_name: routine.sql_name(), routine_type: routine.kind.to_string().to_uppercase(),
             routine_body: if routine.language == Language::Sql { "SQL" } else { "EXTERNAL" },
             routine_definition: &routine.body, external_language: routine.language.name().to_uppercase(),
             security_type: if routine.as_owner { "DEFINER" } else { "INVOKER" },
+            is_deterministic: yes(routine.volatility == Some(Volatility::Immutable)),
         );
-        if routine.kind == RoutineKind::Function && routine.returns != Returns::Nothing {
-            let ty = definitions::result_type(routine);
+        if routine.kind == RoutineKind::Function {
+            let ty = definitions::result_type(catalog, routine);
             set!(rows,
                 data_type: data_type(ty), type_udt_catalog: catalog.database(), type_udt_schema: PG_CATALOG,
-                type_udt_name: udt_name(ty), dtd_identifier: "0", is_null_call: "NO",
+                type_udt_name: udt_name(ty), dtd_identifier: "0", is_null_call: yes(routine.is_strict),
             );
+        }
+        if let Some(table) = routine.row_type_table() {
+            set!(rows, data_type: "USER-DEFINED", type_udt_schema: crate::relations::PUBLIC, type_udt_name: table);
         }
     }
 }
@@ -291,10 +295,11 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
 fn parameters(catalog: &Catalog, rows: &mut Rows) {
     for (specific_name, routine) in callable(catalog) {
         let given = routine.parameters.iter().map(|parameter| {
-            let name = definitions::is_named(parameter).then_some(&parameter.name);
-            ("IN", name, parameter.ty, definitions::parameter_default(catalog, parameter))
+            let name = parameter.is_named().then_some(&parameter.name);
+            let mode = if parameter.mode == ParameterMode::Variadic { "IN" } else { parameter.mode.keyword() };
+            (mode, name, parameter.ty, definitions::parameter_default(catalog, parameter))
         });
-        let returned = definitions::result_columns(routine).iter().map(|(name, ty)| ("OUT", Some(name), *ty, None));
+        let returned = routine.table_columns().iter().map(|(name, ty)| ("OUT", Some(name), *ty, None));
         for ((mode, name, ty, default), number) in given.chain(returned).zip(1_i32..) {
             row!(rows,
                 specific_catalog: catalog.database(), specific_name: &specific_name, ordinal_position: number,
@@ -341,7 +346,7 @@ fn routine_privileges(catalog: &Catalog, rows: &mut Rows) {
         add_privileges(catalog, rows, &Object::Routine(routine.id), |rows, _| {
             set!(rows,
                 specific_catalog: catalog.database(), specific_name: &specific_name,
-                routine_catalog: catalog.database(), routine_name: &routine.name,
+                routine_catalog: catalog.database(), routine_name: routine.sql_name(),
             );
         });
     }

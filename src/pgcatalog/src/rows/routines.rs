@@ -5,7 +5,7 @@ use crate::builtins;
 use crate::definitions::{self, type_without_modifier};
 use crate::snapshot::Catalog;
 use catalog::access::Object;
-use model::routine::{Parameter, RoutineKind};
+use model::routine::{Parameter, ParameterMode, RoutineKind, Volatility};
 use postgres::oids;
 use postgres::types::Type;
 
@@ -19,32 +19,60 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
         );
     }
     for (oid, routine) in &catalog.objects().routines {
-        let (object, parameters, columns) =
-            (Object::Routine(routine.id), &routine.parameters, definitions::result_columns(routine));
-        let types: Vec<Type> = parameters.iter().map(|parameter| type_without_modifier(parameter.ty)).collect();
+        let (object, parameters, columns) = (Object::Routine(routine.id), &routine.parameters, routine.table_columns());
+        let types = definitions::input_types(routine);
         let name = |parameter: &Parameter| {
-            if definitions::is_named(parameter) { parameter.name.clone() } else { String::new() }
+            if parameter.is_named() { parameter.name.clone() } else { String::new() }
         };
         let names: Vec<String> =
             parameters.iter().map(name).chain(columns.iter().map(|(name, _)| name.clone())).collect();
         let defaults: Vec<String> =
             parameters.iter().filter_map(|it| definitions::parameter_default(catalog, it)).collect();
         row!(rows,
-            oid: *oid, proname: &routine.name, pronamespace: oids::PUBLIC, proacl: catalog.acl(&object),
+            oid: *oid, proname: routine.sql_name(), pronamespace: oids::PUBLIC, proacl: catalog.acl(&object),
             proowner: oids::of_role(catalog.state.access.owner(&object)), prosecdef: routine.as_owner,
-            prolang: builtins::language_oid(routine.language), procost: 100.0, provolatile: 'v', proparallel: 'u',
+            prolang: builtins::language_oid(routine.language), procost: 100.0, proparallel: 'u',
             prokind: if routine.kind == RoutineKind::Procedure { 'p' } else { 'f' },
-            proisstrict: routine.is_strict,
-            pronargs: parameters.len(), proargtypes: types.clone(), prorettype: definitions::result_type(routine),
+            proisstrict: routine.is_strict, provolatile: volatility_code(routine.volatility),
+            pronargs: types.len(), proargtypes: types, prorettype: definitions::result_type(catalog, routine),
             proargnames: names.iter().any(|name| !name.is_empty()).then_some(names),
             pronargdefaults: defaults.len(), proargdefaults: (!defaults.is_empty()).then(|| defaults.join(", ")),
             prosrc: catalog.may_execute(routine).then_some(&routine.body),
         );
-        if !columns.is_empty() {
-            let all_types: Vec<Type> =
-                types.into_iter().chain(columns.iter().map(|(_, ty)| type_without_modifier(*ty))).collect();
-            let modes = [vec!['i'; parameters.len()], vec!['t'; columns.len()]].concat();
-            set!(rows, proretset: true, prorows: 1000.0, proallargtypes: all_types, proargmodes: modes);
+        if routine.returns.is_set() {
+            set!(rows, proretset: true, prorows: 1000.0);
         }
+        if !columns.is_empty() || parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
+            let all = parameters.iter().map(|parameter| (parameter.ty, mode_code(parameter.mode)));
+            let all = all.chain(columns.iter().map(|(_, ty)| (*ty, 't')));
+            let (types, modes): (Vec<Type>, Vec<char>) =
+                all.map(|(ty, mode)| (type_without_modifier(ty), mode)).unzip();
+            set!(rows, proallargtypes: types, proargmodes: modes);
+        }
+        if let Some(variadic) = parameters.iter().find(|parameter| parameter.mode == ParameterMode::Variadic) {
+            set!(rows, provariadic: type_without_modifier(variadic.ty.scalar()));
+        }
+        if !routine.settings.is_empty() {
+            let settings: Vec<String> =
+                routine.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            set!(rows, proconfig: settings);
+        }
+    }
+}
+
+fn volatility_code(volatility: Option<Volatility>) -> char {
+    match volatility {
+        Some(Volatility::Immutable) => 'i',
+        Some(Volatility::Stable) => 's',
+        Some(Volatility::Volatile) | None => 'v',
+    }
+}
+
+fn mode_code(mode: ParameterMode) -> char {
+    match mode {
+        ParameterMode::In => 'i',
+        ParameterMode::Out => 'o',
+        ParameterMode::InOut => 'b',
+        ParameterMode::Variadic => 'v',
     }
 }

@@ -20,7 +20,7 @@ pub use reader::{
     Scan, ScanRequest, TupleBatch,
 };
 pub use routines::{RoutineRunner, ScriptInput};
-pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
+pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, TypeInference};
 pub use sequence_calls::{SequenceCall, require_sequence};
 pub use server_calls::{AdvisoryLock, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};

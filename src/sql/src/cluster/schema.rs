@@ -11,7 +11,10 @@ use pgcatalog::Catalog;
 use pgcatalog::relations::Relation;
 use postgres::dialect::Dialect;
 use postgres::session::ClientSession;
+use postgres::types::Type;
 use sharding::OwnedRange;
+use sqlparser::ast::Query;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use zones::TimeZone;
 
@@ -45,6 +48,15 @@ impl SystemColumns {
 
 /// The rows of a system table. A future, because they may have to be requested from other instances.
 pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
+
+/// Infers PostgreSQL's types in one version of the schema, for the choice among overloaded routines.
+pub trait TypeInference {
+    /// Returns the types of the arguments of each call that `front::expand::probe` has numbered in a query.
+    /// `placeholders` are the types of `$1`, `$2` and so on. A type that cannot be inferred is `Type::UNSPECIFIED`.
+    ///
+    /// Errors: name errors.
+    fn argument_types(&self, probe: Query, placeholders: &[Type]) -> Result<BTreeMap<usize, Vec<Type>>>;
+}
 
 /// One version of the schema and of the placement of data. It does not change while a statement holds it.
 pub trait Schema: Send + Sync + std::fmt::Debug {
@@ -119,6 +131,18 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn local_instance(&self) -> InstanceName;
     /// A procedure or function by its exact name.
     fn routine(&self, name: &str) -> Option<Arc<Routine>>;
+    /// The procedures and functions that SQL calls by this name.
+    fn routines_named(&self, sql_name: &str) -> Vec<Arc<Routine>> {
+        self.routine(sql_name).into_iter().collect()
+    }
+    /// Whether all instances know routines that share a name.
+    fn supports_overloads(&self) -> bool {
+        false
+    }
+    /// None for a schema that cannot have overloaded routines.
+    fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
+        None
+    }
     /// Whether any procedure or function exists.
     fn has_routines(&self) -> bool;
     /// The names of all procedures and functions, for hints.

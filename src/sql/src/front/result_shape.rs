@@ -25,7 +25,7 @@ impl ResultShape {
             Returns::Value(ty) | Returns::Values(ty) => Self::Scalar(*ty),
             Returns::Rows(columns) => Self::Row(columns.clone()),
             Returns::Record { .. } => {
-                let columns: Vec<_> = routine.outputs().map(|output| (output.name.clone(), output.ty)).collect();
+                let columns = routine.output_columns();
                 if columns.is_empty() { Self::AnyRow } else { Self::Row(columns) }
             }
             Returns::RowOf { relation, .. } => Self::Row(row_type(relation, schema)?),

@@ -3,7 +3,7 @@
 //! Views and functions are listed themselves, without the objects that they read: the catalog tracks those.
 
 use crate::cluster::Schema;
-use crate::front::expand::{function, views};
+use crate::front::expand::{function, overloads, views};
 use crate::front::locking::locked_tables;
 use crate::front::names::NameResolver;
 use crate::front::parse::template::parse_query_template;
@@ -70,7 +70,9 @@ impl PrivilegeCollector<'_> {
             }
             Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
-                self.add(PrivilegeTarget::Routine(call.name.text.clone()), Rights::EXECUTE);
+                for name in overloads::admitted_procedures(call, self.schema) {
+                    self.add(PrivilegeTarget::Routine(name), Rights::EXECUTE);
+                }
                 self.expressions(None, &[], None, call.arguments.iter().map(|(_, value)| value).collect())
             }
         }

@@ -4,6 +4,7 @@
 //! been checked against the schema yet.
 
 pub(super) mod compound;
+pub mod routines;
 pub(super) mod traversal;
 
 pub use compound::{Compound, Part};
@@ -20,7 +21,8 @@ use model::{
     AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
     ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
 };
-use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
+use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
+use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
 use std::sync::Arc;
 
@@ -166,7 +168,7 @@ pub struct RoutineName {
     /// None for ROUTINE, which names either kind.
     pub kind: Option<RoutineKind>,
     /// The types of the parameters, if they were written.
-    pub types: Option<Vec<DataType>>,
+    pub types: Option<Vec<WrittenParameter>>,
 }
 
 /// A change of users, roles or privileges.
@@ -323,9 +325,15 @@ pub enum SchemaAction {
         to: Name,
         if_exists: bool,
     },
+    /// The routine has its name in SQL: see `ddl::routines::complete_definition`.
     CreateRoutine {
         routine: Routine,
         replace: bool,
+        deferred: DeferredDefinition,
+    },
+    AlterRoutine {
+        name: RoutineName,
+        attributes: RoutineAttributes,
     },
     RenameRoutine {
         name: RoutineName,
@@ -334,6 +342,7 @@ pub enum SchemaAction {
     DropRoutine {
         name: RoutineName,
         if_exists: bool,
+        cascade: bool,
     },
     CreateExtension {
         extension: Extension,
@@ -538,7 +547,7 @@ impl SchemaAction {
             SchemaAction::RestartSequences { .. } => "TRUNCATE",
             SchemaAction::DropSequence { .. } => "DROP SEQUENCE",
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
-            SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
+            SchemaAction::AlterRoutine { .. } | SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",
             SchemaAction::DropExtension { .. } => "DROP EXTENSION",

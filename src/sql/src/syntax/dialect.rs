@@ -1,7 +1,7 @@
 //! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is read as a parameter. `operators` takes it
 //! for an operator where it follows an operand.
 
-use crate::syntax::{operators, set_subquery};
+use crate::syntax::{operators, set_subquery, variadic};
 use sqlparser::ast::Expr;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
@@ -123,7 +123,9 @@ impl Dialect for PicodataDialect {
         if is_name {
             Some(parser.parse_identifier().map(Expr::Identifier))
         } else {
-            set_subquery::parse(parser).or_else(|| operators::parse_prefix_operator(parser))
+            set_subquery::parse(parser)
+                .or_else(|| variadic::parse(parser))
+                .or_else(|| operators::parse_prefix_operator(parser))
         }
     }
 
@@ -138,6 +140,11 @@ impl Dialect for PicodataDialect {
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         operators::precedence(parser).map(Ok).or_else(|| POSTGRES.get_next_precedence(parser))
+    }
+
+    /// Accepts `name := value` beside `name => value`. Both begin with a plain name, so neither is tried twice.
+    fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+        true
     }
 
     fn prec_value(&self, precedence: Precedence) -> u8 {

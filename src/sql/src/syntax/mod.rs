@@ -20,6 +20,7 @@ pub mod set_functions;
 mod set_subquery;
 pub mod time_zone;
 pub mod types;
+pub mod variadic;
 pub mod whole_rows;
 
 use position::Position;

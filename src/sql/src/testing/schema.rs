@@ -1,6 +1,6 @@
 //! The schema of an in-memory cluster, and a builder of table definitions for tests.
 
-use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
+use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows, TypeInference};
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
 use model::domain::Domain;
@@ -89,6 +89,18 @@ impl Schema for MemorySchema {
 
     fn routine(&self, name: &str) -> Option<Arc<Routine>> {
         self.state.schema.routines.get(name).map(Shared::arc)
+    }
+
+    fn routines_named(&self, sql_name: &str) -> Vec<Arc<Routine>> {
+        self.state.schema.routines_named(sql_name).into_iter().map(Shared::arc).collect()
+    }
+
+    fn supports_overloads(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_WITH_TRIGGERS
+    }
+
+    fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
+        Some(Box::new(crate::front::definitions::Definitions::new(Arc::new(self.clone()))))
     }
 
     fn has_routines(&self) -> bool {

@@ -33,10 +33,7 @@ pub(super) fn comment_change(
             part_of(&names.table(table)?.name, ObjectPart::Constraint(name.text.clone()))
         }
         CommentDraft::Sequence(sequence) => whole(PrivilegeTarget::Sequence(sequence.text.clone())),
-        CommentDraft::Routine(routine) => {
-            routine.check(names.schema)?;
-            whole(PrivilegeTarget::Routine(routine.text.clone()))
-        }
+        CommentDraft::Routine(routine) => whole(PrivilegeTarget::Routine(routine.resolve(names)?)),
         CommentDraft::Schema => whole(PrivilegeTarget::Schema),
         CommentDraft::Extension(name) => {
             CommentTarget::Extension(Extension::from_name(&name.text).ok_or_else(|| missing_error(&name.text))?)

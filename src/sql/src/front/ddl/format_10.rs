@@ -10,7 +10,7 @@ use crate::syntax::fold_case;
 use crate::syntax::jsonb::spell_as_json;
 use crate::syntax::types::time_rounding;
 use generics::walk;
-use model::routine::Returns;
+use model::user_type::HasTypes;
 use model::{Code, Column, CompiledExpression, Error, Generated, Result, Routine, Table};
 use sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart,
@@ -73,15 +73,7 @@ fn adapt_alteration(alteration: &mut TableAlterationDraft) -> Result<()> {
 
 /// Adapts the signature of a routine. Its body is stored as text, and is adapted whenever it is compiled.
 fn adapt_signature(routine: &mut Routine) {
-    let mut types: Vec<_> = routine.parameters.iter_mut().map(|parameter| &mut parameter.ty).collect();
-    match &mut routine.returns {
-        Returns::Nothing => {}
-        Returns::Value(ty) => types.push(ty),
-        Returns::Rows(columns) => types.extend(columns.iter_mut().map(|(_, ty)| ty)),
-    }
-    for ty in types {
-        *ty = ty.with_jsonb_as_json();
-    }
+    routine.visit_types(&mut |ty| *ty = ty.with_jsonb_as_json());
 }
 
 /// Returns the adapted expression of a program; None if its steps can stay.

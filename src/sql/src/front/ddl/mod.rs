@@ -14,6 +14,7 @@ mod indexes;
 mod new_column;
 mod older_formats;
 pub(super) mod preview;
+pub(super) mod routines;
 pub(super) mod schema_change;
 mod sequences;
 mod signature;

@@ -5,7 +5,7 @@ use crate::front::ddl::new_column::FillInputs;
 use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
 use crate::front::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
-    new_column, older_formats, sequences, user_types,
+    new_column, older_formats, routines, sequences, user_types,
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::compile_default;
@@ -80,6 +80,9 @@ fn change(
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::SetConstraints(_) => return Err(Error::internal("SET CONSTRAINTS is not a schema change")),
+        SchemaAction::DropTable { table, cascade: true, .. } => {
+            routines::drop_table_with_functions(names.table(table)?.name.clone(), names.schema)
+        }
         SchemaAction::DropTable { table, cascade, .. } => {
             SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
         }
@@ -126,17 +129,15 @@ fn change(
         SchemaAction::RestartSequences { table, cascade, .. } => sequences::restart_owned(table, *cascade, names)?,
         SchemaAction::DropSequence { name, .. } => SchemaChange::DropSequence { name: name.text.clone() },
         SchemaAction::RenameIndex { name, to, .. } => rename_index(name, to, names)?,
-        SchemaAction::CreateRoutine { routine, replace } => {
+        SchemaAction::CreateRoutine { routine, replace, .. } => {
             SchemaChange::CreateRoutine { routine: routine.clone(), replace: *replace }
         }
-        SchemaAction::RenameRoutine { name, to } => {
-            name.check(names.schema)?;
-            SchemaChange::RenameRoutine { name: name.text.clone(), to: to.text.clone() }
+        SchemaAction::AlterRoutine { name, attributes } => routines::alter(name, attributes, names)?,
+        SchemaAction::RenameRoutine { name, to } => routines::rename(name, &to.text, names)?,
+        SchemaAction::DropRoutine { name, cascade: true, .. } => {
+            routines::drop_with_callers(name.resolve(names)?, names.schema)
         }
-        SchemaAction::DropRoutine { name, .. } => {
-            name.check(names.schema)?;
-            SchemaChange::DropRoutine { name: name.text.clone() }
-        }
+        SchemaAction::DropRoutine { name, .. } => SchemaChange::DropRoutine { name: name.resolve(names)? },
         SchemaAction::CreateExtension { extension, .. } => extensions::create_extension(*extension, names.schema)?,
         SchemaAction::DropExtension { name, .. } => extensions::drop_extension(name, names.schema)?,
         SchemaAction::Type { change, .. } => user_types::user_type_change(change, names.schema, fill.cluster.user())?,

@@ -6,9 +6,9 @@
 mod expressions;
 mod views;
 
-use crate::cluster::Schema;
+use crate::cluster::{Schema, TypeInference};
 use crate::front::bridge::planning_engine;
-use crate::front::describe::describe;
+use crate::front::describe::{argument_types, describe};
 use crate::front::parse::parse;
 use crate::front::program::to_sql;
 use crate::syntax::dialect::PicodataDialect;
@@ -17,11 +17,13 @@ use expressions::Printer;
 use model::{Error, Result, Table, View};
 use pgcatalog::SqlFrontEnd;
 use postgres::types::Type;
+use sqlparser::ast::Query;
 use sqlparser::parser::Parser;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Prints stored definitions for `pgcatalog`, and finds the column types of views.
+/// Prints stored definitions for `pgcatalog`, and finds the types of views' columns and of calls' arguments.
 pub struct Definitions {
     schema: Arc<dyn Schema>,
 }
@@ -29,6 +31,12 @@ pub struct Definitions {
 impl Definitions {
     pub fn new(schema: Arc<dyn Schema>) -> Self {
         Self { schema }
+    }
+}
+
+impl TypeInference for Definitions {
+    fn argument_types(&self, probe: Query, placeholders: &[Type]) -> Result<BTreeMap<usize, Vec<Type>>> {
+        argument_types(planning_engine(), &self.schema, probe, placeholders)
     }
 }
 

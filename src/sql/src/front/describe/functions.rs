@@ -7,6 +7,7 @@ use super::rules::{
     InferredType, NOT_INFERRED, UNTYPED, array_type, common_inferred_type, element_type, is_date_or_timestamp,
     is_float, is_integer, is_known, operand_type, text_if_untyped,
 };
+use crate::front::expand::probe::probed_call;
 use crate::syntax::fold_case;
 use model::Result;
 use postgres::types::Type;
@@ -173,6 +174,11 @@ fn values_of(arguments: &[FunctionArg]) -> impl Iterator<Item = &Expr> {
 
 impl Inference<'_> {
     pub fn function(&mut self, function: &Function) -> Result<InferredType> {
+        if let Some((number, arguments)) = probed_call(function) {
+            let types = arguments.into_iter().map(|argument| Ok(self.expr(argument)?.ty)).collect::<Result<_>>()?;
+            self.probed_calls.insert(number, types);
+            return Ok(InferredType::of(NOT_INFERRED));
+        }
         let mut keys: Vec<&Expr> = Vec::new();
         let arguments = match &function.args {
             FunctionArguments::None => &[][..],

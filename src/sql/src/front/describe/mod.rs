@@ -19,7 +19,7 @@ mod rules;
 mod statement;
 
 use crate::cluster::Schema;
-use crate::front::expand::nextval;
+use crate::front::expand::{nextval, overloads};
 use crate::front::parse::Parsed;
 use crate::front::prepared::{NormalizedText, literal_locations};
 use crate::front::queries::QueryEngine;
@@ -31,10 +31,10 @@ use parameters::Parameters;
 use postgres::types::{Description, Field, Type};
 use queries::Inference;
 use rules::{InferredType, can_be_sent_as, is_known};
-use sqlparser::ast::ValueWithSpan;
+use sqlparser::ast::{Query, ValueWithSpan};
 use sqlparser::tokenizer::Location;
 use statement::{Output, StatementQueries};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 /// A description, with the conditions under which it can be used again.
@@ -57,13 +57,18 @@ pub(super) fn describe(
     parsed: &Parsed,
     given: &[Type],
 ) -> Result<CacheableDescription> {
-    let parts = StatementQueries::of(&parsed.statement, engine, schema, text)?;
-    let mut inference = Inference::new(engine, schema, Parameters::new(parsed, given, &**schema));
+    let parameters = Parameters::new(parsed, given, &**schema);
+    let declared = parameters.types().to_vec();
+    let parts = StatementQueries::of(&parsed.statement, engine, schema, text, &declared)?;
+    let mut inference = Inference::new(engine, schema, parameters);
     let mut inferred = parts.infer(&mut inference)?;
     if parsed.params_count > 0 {
         // An expression may precede the one that decides the type of its parameter.
         inference.parameters.default_to_text();
         inferred = parts.infer(&mut inference)?;
+        for placeholder in overloads::placeholders_in_overloaded_calls(&parsed.statement, &**schema)? {
+            inference.parameters.keep_type(&placeholder);
+        }
     }
     let fields = match parts.output {
         Output::Nothing => None,
@@ -92,6 +97,19 @@ pub(super) fn describe(
     let parameters = inference.parameters.into_types();
     let description = Description { parameters, used_count: parsed.params_count, fields, typed_text };
     Ok(CacheableDescription { description, version: schema.definitions_version(), is_general })
+}
+
+/// See `TypeInference::argument_types`.
+pub(super) fn argument_types(
+    engine: &dyn QueryEngine,
+    schema: &Arc<dyn Schema>,
+    mut probe: Query,
+    placeholders: &[Type],
+) -> Result<BTreeMap<usize, Vec<Type>>> {
+    engine.resolve(&**schema, &mut probe)?;
+    let mut inference = Inference::new(engine, schema, Parameters::of_types(placeholders));
+    inference.query(&probe, &[])?;
+    Ok(inference.probed_calls)
 }
 
 /// Gives a column of the engine's result the type that PostgreSQL would infer, if its values can be sent as that.

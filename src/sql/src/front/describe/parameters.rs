@@ -90,6 +90,20 @@ impl Parameters {
         Self { types, count, unused, casts: BTreeMap::new(), enums: enum_names(given, schema) }
     }
 
+    pub fn of_types(types: &[Type]) -> Self {
+        Self {
+            types: types.to_vec(),
+            count: types.len(),
+            unused: Vec::new(),
+            casts: BTreeMap::new(),
+            enums: HashMap::new(),
+        }
+    }
+
+    pub fn types(&self) -> &[Type] {
+        &self.types
+    }
+
     /// Returns a type as a CAST names it.
     fn sql_name(&self, ty: Type) -> String {
         self.enums.get(&ty).cloned().unwrap_or_else(|| ty.to_string())
@@ -147,6 +161,15 @@ impl Parameters {
         {
             self.casts.insert(location, to);
         }
+    }
+
+    /// Gives a parameter a CAST to its own type, so that the execution chooses the same overload as the description. A
+    /// string needs none, because a string literal prefers TEXT.
+    pub fn keep_type(&mut self, expr: &Expr) {
+        let Some((index, location)) = placeholder(expr) else { return };
+        let has_name = |ty: &Type| ty.info().is_some() || self.enums.contains_key(ty);
+        let ty = self.types.get(index).copied().filter(|ty| has_name(ty) && !ty.is_string());
+        self.casts.extend(ty.map(|ty| (location, ty)));
     }
 
     /// Keeps a choice between values, such as `coalesce($1, 1)`, from becoming an integer when its parameter is NULL.

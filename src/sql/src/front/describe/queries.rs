@@ -15,6 +15,7 @@ use sqlparser::ast::{
     Distinct, Expr, GroupByExpr, JoinConstraint, JoinOperator, LimitClause, OrderBy, OrderByKind, Query, Select,
     SelectItem, SetExpr, TableAlias, TableFactor, TableFunctionArgs, TableWithJoins, With,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The columns of a table or a query, under the planner's names.
@@ -30,6 +31,8 @@ pub struct Inference<'a> {
     ctes: Vec<(String, Columns)>,
     /// Whether a type depends on the name of a record's field, which is a literal.
     pub reads_fields: bool,
+    /// The types of the arguments of the numbered calls in a probe: see `expand::probe`.
+    pub probed_calls: BTreeMap<usize, Vec<Type>>,
 }
 
 fn named<'c>(relations: &'c [(String, Columns)], name: &str) -> Option<&'c Columns> {
@@ -49,7 +52,15 @@ fn stored_columns(table: &Table) -> Columns {
 
 impl<'a> Inference<'a> {
     pub fn new(engine: &'a dyn QueryEngine, schema: &'a Arc<dyn Schema>, parameters: Parameters) -> Self {
-        Self { engine, schema, parameters, tables: Vec::new(), ctes: Vec::new(), reads_fields: false }
+        Self {
+            engine,
+            schema,
+            parameters,
+            tables: Vec::new(),
+            ctes: Vec::new(),
+            reads_fields: false,
+            probed_calls: BTreeMap::new(),
+        }
     }
 
     pub fn column(&self, table: &str, name: &str) -> InferredType {

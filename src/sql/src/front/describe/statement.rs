@@ -5,18 +5,15 @@ use super::queries::Inference;
 use super::rules::InferredType;
 use crate::cluster::Schema;
 use crate::front::dml::query_of;
-use crate::front::expand::arguments::order_arguments;
-use crate::front::expand::views;
+use crate::front::expand::{overloads, views};
 use crate::front::names::NameResolver;
 use crate::front::queries::QueryEngine;
-use crate::front::routine::find_procedure;
 use crate::front::statement::compound::Definitions;
 use crate::front::statement::{Assignment, Call, Compound, Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::front::submission::is_task_insert;
 use crate::syntax::parts::{self, column, select};
 use crate::syntax::{Name, PUBLIC_SCHEMA, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::routine::Returns;
 use model::{Result, Table};
 use postgres::types::{Field, Type};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
@@ -30,6 +27,8 @@ pub struct StatementQueries<'s> {
     engine: &'s dyn QueryEngine,
     schema: &'s Arc<dyn Schema>,
     names: NameResolver<'s>,
+    /// The types that the client has declared for the placeholders, by which overloads are chosen.
+    declared: &'s [Type],
     /// The resolved queries, each with the types of the table columns that its results are assigned to. The query of
     /// `output` is the last.
     queries: Vec<(Box<Query>, Vec<Type>)>,
@@ -60,10 +59,18 @@ impl<'s> StatementQueries<'s> {
         engine: &'s dyn QueryEngine,
         schema: &'s Arc<dyn Schema>,
         text: &'s str,
+        declared: &'s [Type],
     ) -> Result<Self> {
         let names = NameResolver { schema: &**schema, text };
-        let mut parts =
-            Self { engine, schema, names, queries: Vec::new(), assigned: Vec::new(), output: Output::Nothing };
+        let mut parts = Self {
+            engine,
+            schema,
+            names,
+            declared,
+            queries: Vec::new(),
+            assigned: Vec::new(),
+            output: Output::Nothing,
+        };
         parts.add_statement(statement)?;
         Ok(parts)
     }
@@ -144,6 +151,7 @@ impl<'s> StatementQueries<'s> {
             }
         }
         walk::change(&mut query, &mut Unlock)?;
+        overloads::choose_in_statement(&mut query, self.declared, &**self.schema)?;
         views::expand(&mut query, &**self.schema)?;
         Ok(query)
     }
@@ -206,10 +214,12 @@ impl<'s> StatementQueries<'s> {
     }
 
     fn add_call(&mut self, call: &Call) -> Result<()> {
-        let routine = find_procedure(&call.name, self.names.text, &**self.schema)?;
+        let (routine, arguments) =
+            overloads::resolve_described_procedure(call, self.declared, self.names.text, &**self.schema)?;
         let types = routine.parameters.iter().map(|parameter| Type::of_column(parameter.ty).0);
-        let computed = self.store(order_arguments(&routine, &call.arguments)?.into_iter().zip(types));
-        if let Returns::Rows(columns) = &routine.returns {
+        let computed = self.store(arguments.iter().map(Option::as_ref).zip(types));
+        let columns = [routine.table_columns(), &routine.output_columns()[..]].concat();
+        if !columns.is_empty() {
             self.output =
                 Output::Fixed(columns.iter().map(|(name, ty)| Field::new(name, Type::of_column(*ty).0)).collect());
         }

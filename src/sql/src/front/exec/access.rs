@@ -2,6 +2,7 @@
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
+use crate::front::names::NameResolver;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::statement::{AccessStatement, Password, RoutineName, SchemaAction};
 use crate::result::StatementResult;
@@ -30,7 +31,11 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         resolve_sequences(&mut change, &*schema);
-        statement.routines.iter().try_for_each(|routine| routine.check(&*schema))?;
+        resolve_routines(
+            &mut change,
+            &mut statement.routines.iter(),
+            NameResolver { schema: &*schema, text: self.text },
+        )?;
         if let (Some(cascade), AccessChange::RevokeAll { from }) = (statement.drops_owned, &change) {
             // Check first, so that nothing is dropped if the revocation would be rejected.
             schema.check_access_change(&change)?;
@@ -90,6 +95,30 @@ fn resolve_sequences(change: &mut AccessChange, schema: &dyn Schema) {
     }
 }
 
+/// Replaces the names of routines with those in the catalog. `written` has their references, in the same order.
+fn resolve_routines(
+    change: &mut AccessChange,
+    written: &mut std::slice::Iter<'_, RoutineName>,
+    names: NameResolver<'_>,
+) -> Result<()> {
+    let targets = match change {
+        AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. } => on.as_mut_slice(),
+        AccessChange::SetOwner { of, .. } => std::slice::from_mut(of),
+        AccessChange::Batch(changes) => {
+            return changes.iter_mut().try_for_each(|it| resolve_routines(it, written, names));
+        }
+        _ => return Ok(()),
+    };
+    for target in targets {
+        if let PrivilegeTarget::Routine(name) = target
+            && let Some(reference) = written.next()
+        {
+            *name = reference.resolve(names)?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns DROP actions for everything that these roles own, with dependent objects first.
 fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
     let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
@@ -104,8 +133,10 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
                 others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
             }
             PrivilegeTarget::Routine(text) => {
-                let name = RoutineName { text, kind: None, types: None };
-                others.push(SchemaAction::DropRoutine { name, if_exists: true });
+                let Some(routine) = schema.routine(&text) else { continue };
+                let dropped = SchemaAction::DropRoutine { name: RoutineName::of(&routine), if_exists: true, cascade };
+                // A function depends on the table whose row type it returns.
+                if routine.row_type_table().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
             }
             _ => {}
         }

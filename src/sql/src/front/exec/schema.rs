@@ -4,9 +4,10 @@ use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::constraints::drop_references;
 use crate::front::ddl::draft::DdlRecorder;
 use crate::front::ddl::format_10;
+use crate::front::ddl::routines::complete_definition;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
-use crate::front::expand::{nextval, views};
+use crate::front::expand::{function_tables, nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::parse::parse;
 use crate::front::rights;
@@ -17,7 +18,6 @@ use crate::result::{ResultColumn, StatementResult};
 use crate::syntax::parts::quoted;
 use crate::syntax::types::{column_type, is_plain_numeric};
 use crate::syntax::{self, Name};
-use model::routine::{Language, RoutineKind};
 use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
@@ -171,26 +171,13 @@ impl Execution<'_> {
                 }
                 _ => self.apply_schema_action(action, None, deadline).await,
             },
-            SchemaAction::CreateRoutine { routine, replace } => match routine.kind {
-                RoutineKind::Procedure => {
-                    match routine.language {
-                        Language::Lua => self.check_lua(&Arc::new(routine.clone())).await?,
-                        Language::Sql | Language::Plpgsql => {
-                            self.allow_missing_objects(self.check_body(routine).await)?
-                        }
-                    }
-                    self.apply_schema_action(action, None, deadline).await
-                }
-                RoutineKind::Function => {
-                    let routine = self.validate_function(routine).await?;
-                    self.apply_schema_action(
-                        &SchemaAction::CreateRoutine { routine, replace: *replace },
-                        None,
-                        deadline,
-                    )
-                    .await
-                }
-            },
+            SchemaAction::CreateRoutine { routine, replace, deferred } => {
+                let schema = self.cluster.schema();
+                let names = NameResolver { schema: &*schema, text: self.text };
+                let routine = self.validate_routine(complete_definition(routine, deferred, *replace, names)?).await?;
+                let complete = SchemaAction::CreateRoutine { routine, replace: *replace, deferred: Default::default() };
+                self.apply_schema_action(&complete, None, deadline).await
+            }
             _ => self.apply_schema_action(action, self.view(action).await?, deadline).await,
         }
     }
@@ -216,6 +203,7 @@ impl Execution<'_> {
         // Authorize before planning, because planning may run subqueries.
         self.cluster.authorize(&rights::required_rights(&Statement::Query(query.clone()), &*schema)?)?;
         let mut resolved = query.clone();
+        function_tables::name_columns_for_view(&mut resolved, &*schema)?;
         let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
         let view = views::define_view(name, columns, &resolved, found, &*schema)?;
         let mut probe = views::with_limit_zero(&resolved)?;

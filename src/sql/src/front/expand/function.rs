@@ -1,33 +1,33 @@
-//! Expands calls of user-defined functions: attaches the function's query to each call, and converts the arguments and
-//! the result to their declared types.
+//! Expands calls of user-defined functions: attaches the function's query to each call, or leaves the call to the
+//! interpreter, and converts the arguments and the result to their declared types.
 //!
 //! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
 //! `syntax::call`. Calls of the functions of extensions are lowered here too.
 
 use crate::cluster::Schema;
-use crate::front::body::{Body, Step};
-use crate::front::expand::arguments::order_arguments;
-use crate::front::expand::{strict, variables, views};
-use crate::front::parse::body::parse_body;
-use crate::front::parse::shadowing;
-use crate::front::parse::template::parse_query_template;
-use crate::front::statement::Statement;
+use crate::front::expand::arguments::{Arguments, default_argument};
+use crate::front::expand::calls::{TableCall, WrittenCall};
+use crate::front::expand::function_tables::result_columns;
+use crate::front::expand::inlining::{as_body_of_call, inlinable_query, reaches_routine};
+use crate::front::expand::overloads::{self, CallSite};
+use crate::front::expand::views;
+use crate::front::parse::template::{parse_query_template, select_expression};
+use crate::front::result_shape::ResultShape;
 use crate::functions;
 use crate::syntax::call::{
     self, AS_NUMERIC, ExprRewriteHazards, FunctionCall, SINGLE_ROW_FUNCTION, TRIM_PADDING, builtin_call, expression_of,
 };
 use crate::syntax::extension_calls::ExtensionCall;
+use crate::syntax::interpreted::InterpretedCall;
 use crate::syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
 use crate::syntax::position::locate_at_name;
-use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, literal};
+use crate::syntax::variadic::variadic_array;
+use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::routine::{CALL_DEPTH_MAX, Returns, Routine, RoutineKind};
+use model::routine::{CALL_DEPTH_MAX, Parameter, Returns, Routine};
 use model::types::DECIMAL_PRECISION_MAX;
-use model::{Code, ColumnType, Error, Result, Value};
-use sqlparser::ast::{
-    self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
-    SetExpr, TableAlias, TableAliasColumnDef, TableFactor, ValueWithSpan,
-};
+use model::{Code, ColumnType, Error, PrivilegeTarget, Result, Value, View};
+use sqlparser::ast::{Expr, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAliasColumnDef, TableFactor};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -36,39 +36,69 @@ const INEXACT_SCALE: u8 = 10;
 /// The maximum number of argument nodes that `inline` copies for one expression.
 const INLINED_PARTS_MAX: usize = 100_000;
 
-/// The number of calls, and bytes of function bodies, that a statement may still expand, including inside views.
+/// The functions and views that a statement may still expand, including those inside others.
 pub(in crate::front) struct ExpansionBudget {
     calls: usize,
     /// The remaining bytes of function bodies. Each call counts, because the body is parsed for each.
     bytes: usize,
+    pub(super) views: usize,
+    pub(super) view_bytes: usize,
+    /// The number of enclosing probes: see `probe`.
+    pub(super) probe_depth: usize,
 }
 
 impl Default for ExpansionBudget {
     fn default() -> Self {
-        Self { calls: 1_000, bytes: 4 << 20 }
+        let (views, view_bytes) = (views::EXPANSIONS_MAX, views::EXPANDED_BYTES_MAX);
+        Self { calls: 1_000, bytes: 4 << 20, views, view_bytes, probe_depth: 0 }
+    }
+}
+
+impl ExpansionBudget {
+    /// Errors: `LimitExceeded`.
+    pub(super) fn take_call(&mut self, bytes: usize) -> Result<()> {
+        let message = "the functions that a statement calls are too many, or too long together";
+        let left = self.calls.checked_sub(1).zip(self.bytes.checked_sub(bytes));
+        (self.calls, self.bytes) = left.ok_or_else(|| Error::new(Code::LimitExceeded, message))?;
+        Ok(())
     }
 }
 
 /// Attaches the queries of functions to their calls.
 ///
-/// Errors: `NoSuchFunction`, `Argument`, `LimitExceeded`.
+/// Errors: `NoSuchFunction`, `Argument`, `LimitExceeded`; those of `overloads::choose`.
 pub(in crate::front) fn expand(
     tree: &mut impl walk::Tree,
     schema: &dyn Schema,
     budget: &mut ExpansionBudget,
 ) -> Result<()> {
-    walk::change(tree, &mut Expansion { schema, budget, depth: 0 })
+    walk::change(tree, &mut Expansion::new(CallSite::Statement(&[]), schema, budget))
 }
 
-/// Expands one call of a function that need not be in the schema yet.
+/// Like `expand`, for the query of a view.
+pub(super) fn expand_in_view(
+    query: &mut Query,
+    view: &View,
+    schema: &dyn Schema,
+    budget: &mut ExpansionBudget,
+) -> Result<()> {
+    walk::change(query, &mut Expansion::new(CallSite::View(view), schema, budget))
+}
+
+/// Expands one call of a function that need not be in the schema yet, with a value for each input. Returns None if the
+/// call would be interpreted.
 ///
 /// Errors: as `expand`.
 pub(in crate::front) fn expand_call(
     routine: &Routine,
-    arguments: &[FunctionArg],
+    values: Vec<Expr>,
     schema: &dyn Schema,
-) -> Result<FunctionCall> {
-    Expansion { schema, budget: &mut ExpansionBudget::default(), depth: 0 }.call(routine, arguments)
+) -> Result<Option<FunctionCall>> {
+    let mut budget = ExpansionBudget::default();
+    let body = Expansion::new(CallSite::Body(routine), schema, &mut budget).inlined_body(routine)?;
+    let arguments = values.into_iter().zip(routine.inputs()).map(|(value, input)| convert_to_type(value, input.ty));
+    let arguments = arguments.collect::<Result<Vec<_>>>()?;
+    Ok(body.map(|body| FunctionCall { name: routine.name.clone(), body, arguments }))
 }
 
 /// Replaces the expanded calls of an expression with the functions' expressions, for a script. A script has no
@@ -107,21 +137,26 @@ pub(in crate::front) fn inline(expr: &mut Expr) -> Result<()> {
     walk::change(expr, &mut Inliner { parts_left: INLINED_PARTS_MAX })
 }
 
-/// The functions that a query calls, not those in their bodies.
+/// The functions that a query calls, not those in their bodies. A call whose overload is not chosen yet counts for all
+/// the `overloads::admitted_routines`.
 pub(in crate::front) fn called_functions(query: &Query, schema: &dyn Schema) -> Result<BTreeSet<CalledFunction>> {
     struct Finder<'a>(&'a dyn Schema, BTreeSet<CalledFunction>);
+    impl Finder<'_> {
+        fn names(&self, call: Option<WrittenCall<'_>>) -> Vec<String> {
+            let Some(call) = call else { return Vec::new() };
+            overloads::admitted_routines(&call.functions, Arguments::of_function(call.arguments), self.0)
+        }
+    }
     impl RewritingVisitor for Finder<'_> {
         fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let Some((routine, _)) = call_in(expr, self.0) {
-                self.1.insert(CalledFunction { name: routine.name.clone(), in_from: false });
-            }
+            let names = self.names(WrittenCall::of_expr(expr, self.0));
+            self.1.extend(names.into_iter().map(|name| CalledFunction { name, in_from: false }));
             Ok(())
         }
 
         fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-            if let Some((routine, ..)) = call_in_from(factor, self.0) {
-                self.1.insert(CalledFunction { name: routine.name.clone(), in_from: true });
-            }
+            let names = self.names(WrittenCall::of_table(factor, self.0));
+            self.1.extend(names.into_iter().map(|name| CalledFunction { name, in_from: true }));
             Ok(())
         }
     }
@@ -138,55 +173,6 @@ pub(in crate::front) struct CalledFunction {
     pub in_from: bool,
 }
 
-fn function(name: &ObjectName, schema: &dyn Schema) -> Option<Arc<Routine>> {
-    let name = match &name.0[..] {
-        [ObjectNamePart::Identifier(name)] if !functions::is_callable_by_users(&fold_case(name).text) => name,
-        [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(name)]
-            if fold_case(schema).text == PUBLIC_SCHEMA =>
-        {
-            name
-        }
-        _ => return None,
-    };
-    schema.routine(&fold_case(name).text).filter(|routine| routine.kind == RoutineKind::Function)
-}
-
-/// The function that an expression calls, and the arguments.
-fn call_in<'e>(expr: &'e Expr, schema: &dyn Schema) -> Option<(Arc<Routine>, &'e [FunctionArg])> {
-    let Expr::Function(call) = expr else { return None };
-    let arguments = match &call.args {
-        FunctionArguments::List(list) if list.clauses.is_empty() && list.duplicate_treatment.is_none() => {
-            &list.args[..]
-        }
-        _ => return None,
-    };
-    if call.over.is_some() || call.filter.is_some() || !call.within_group.is_empty() {
-        return None;
-    }
-    // The parser qualifies every call that may be user-defined. So an unqualified one means the engine's function, even
-    // if a user-defined function has the same name.
-    if call.name.0.len() == 1 {
-        return None;
-    }
-    Some((function(&call.name, schema)?, arguments))
-}
-
-/// Like `call_in`, for a FROM item; also returns its alias.
-fn call_in_from<'f>(
-    factor: &'f TableFactor,
-    schema: &dyn Schema,
-) -> Option<(Arc<Routine>, &'f [FunctionArg], &'f Option<TableAlias>)> {
-    match factor {
-        TableFactor::Table { name, args: Some(arguments), alias, with_ordinality: false, .. } => {
-            Some((function(name, schema)?, &arguments.args, alias))
-        }
-        TableFactor::Function { name, args, alias, with_ordinality: false, .. } => {
-            Some((function(name, schema)?, args, alias))
-        }
-        _ => None,
-    }
-}
-
 /// Fails for a call that the parser qualified as user-defined but that matches no function.
 fn check_name(expr: &Expr) -> Result<()> {
     let Expr::Function(call) = expr else { return Ok(()) };
@@ -201,18 +187,37 @@ fn check_name(expr: &Expr) -> Result<()> {
 }
 
 struct Expansion<'a> {
+    site: CallSite<'a>,
     schema: &'a dyn Schema,
     budget: &'a mut ExpansionBudget,
     /// The number of enclosing function calls.
     depth: usize,
+    /// The number of enclosing queries.
+    query_depth: usize,
+    /// The number of calls so far that are left to the interpreter.
+    interpreted_count: usize,
 }
 
 impl RewritingVisitor for Expansion<'_> {
+    /// Chooses the overloads of the whole statement at once, because the types of arguments depend on their scopes.
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        if (self.depth, self.query_depth) == (0, 0) {
+            overloads::choose(query, self.site, self.schema, self.budget)?;
+        }
+        self.query_depth += 1;
+        Ok(())
+    }
+
+    fn leave_query(&mut self, _: &mut Query) -> Result<()> {
+        self.query_depth -= 1;
+        Ok(())
+    }
+
     /// Names the output column of a call after the function.
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
-            let name = call_in(expr, self.schema).map(|(routine, _)| routine.name.clone());
+            let name = WrittenCall::of_expr(expr, self.schema).map(|call| call.sql_name().to_owned());
             if let Some(name) = name.or_else(|| ExtensionCall::of(expr).map(|call| call.name)) {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
             }
@@ -221,132 +226,159 @@ impl RewritingVisitor for Expansion<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        let Some((routine, arguments)) = call_in(expr, self.schema) else { return self.lower_or_check_name(expr) };
-        let Returns::Value(ty) = routine.returns else {
-            let message = format!("function \"{}\" returns rows, but a single value is needed here", routine.name);
-            return Err(Error::new(Code::InvalidStatement, message).with_hint("put it into FROM"));
+        let Some(call) = WrittenCall::of_expr(expr, self.schema) else { return self.lower_or_check_name(expr) };
+        let (function, arguments) = self.bind(call)?;
+        if let Returns::Value(ty) = function.returns
+            && let Some(body) = self.inlined_body(&function)?
+        {
+            *expr = convert_to_type(FunctionCall { name: function.name.clone(), body, arguments }.into_expr(), ty)?;
+            return Ok(());
+        }
+        let (columns, is_row) = match ResultShape::of(&function, self.schema)? {
+            ResultShape::Void => (Vec::new(), false),
+            ResultShape::Scalar(ty) => (vec![(function.sql_name().to_owned(), ty)], false),
+            // RETURNS TABLE with one column is a set of its values.
+            ResultShape::Row(columns) => (columns, function.table_columns().len() != 1),
+            ResultShape::AnyRow => {
+                let message = format!("the record of function \"{}\" as a value is not supported", function.sql_name());
+                return Err(
+                    Error::new(Code::Unsupported, message).with_hint("call it in FROM, with a column definition list")
+                );
+            }
         };
-        *expr = convert_to_type(self.call(&routine, arguments)?.into_expr(), ty)?;
+        *expr = InterpretedCall { is_row, ..self.interpreted(&function, arguments, columns) }.into_expr()?;
         Ok(())
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let Some((routine, arguments, known_as)) = call_in_from(factor, self.schema) else { return Ok(()) };
-        let known_as = known_as.clone().unwrap_or_else(|| alias(&routine.name));
-        let columns = match &routine.returns {
-            Returns::Rows(columns) => columns.clone(),
-            Returns::Value(ty) => vec![(fold_case(&known_as.name).text, *ty)],
-            Returns::Nothing => Vec::new(),
-        };
-        let mut call = self.call(&routine, arguments)?;
-        if matches!(routine.returns, Returns::Value(_)) {
-            call.body = as_one_row(call.body)?;
+        let Some(call) = WrittenCall::of_table(factor, self.schema) else { return Ok(()) };
+        let (function, arguments) = self.bind(call)?;
+        let Some(table) = TableCall::of(factor) else { return Ok(()) };
+        if table.has_ordinality {
+            let error = Error::new(Code::Unsupported, "WITH ORDINALITY is not supported for a user-defined function");
+            return Err(error.with_hint("use row_number() OVER ()"));
         }
-        *factor = FunctionCall { body: with_columns(*call.body, &columns)?, ..call }.into_table(known_as);
+        let mut known_as = table.alias.take().unwrap_or_else(|| alias(function.sql_name()));
+        let columns = result_columns(&function, &known_as, self.schema)?;
+        known_as.columns.iter_mut().for_each(|column| column.data_type = None);
+        *factor = match self.inlined_body(&function)? {
+            Some(body) => {
+                let body = if matches!(function.returns, Returns::Value(_)) { as_one_row(body)? } else { body };
+                let body = with_columns(*body, &columns)?;
+                FunctionCall { name: function.name.clone(), body, arguments }.into_table(known_as)
+            }
+            None => {
+                if let ([(name, _)], true) = (&columns[..], known_as.columns.is_empty()) {
+                    known_as.columns.push(TableAliasColumnDef { name: quoted(name), data_type: None });
+                }
+                let columns = if function.returns == Returns::Nothing { Vec::new() } else { columns };
+                self.interpreted(&function, arguments, columns).into_table(known_as)?
+            }
+        };
         Ok(())
     }
 }
 
-impl Expansion<'_> {
+impl<'a> Expansion<'a> {
+    fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
+        Self { site, schema, budget, depth: 0, query_depth: 0, interpreted_count: 0 }
+    }
+
     /// Handles an expression that calls no user-defined function.
     fn lower_or_check_name(&self, expr: &mut Expr) -> Result<()> {
+        if variadic_array(expr).is_some() {
+            let message = "VARIADIC is supported only before the last argument of a user-defined routine";
+            return Err(Error::new(Code::Unsupported, message).with_hint("list the elements"));
+        }
         let Some(call) = ExtensionCall::of(expr) else { return check_name(expr) };
         call.check_installed(|extension| self.schema.has_extension(extension))?;
         *expr = call.lower()?;
         Ok(())
     }
 
-    /// Builds a call with the function's query attached, and expands the calls within that query. Calls in the
-    /// arguments are expanded later by the tree walk.
-    fn call(&mut self, routine: &Routine, arguments: &[FunctionArg]) -> Result<FunctionCall> {
-        let limit = |message: String| Err(Error::new(Code::LimitExceeded, message));
-        if self.depth >= CALL_DEPTH_MAX {
-            return limit(format!("functions call one another at most {CALL_DEPTH_MAX} deep"));
+    /// Returns the function of a call, and a value for each of its inputs. Calls in those values are expanded later by
+    /// the tree walk.
+    fn bind(&mut self, call: WrittenCall<'_>) -> Result<(Arc<Routine>, Vec<Expr>)> {
+        // An expression outside a query has no scope in which the types of its arguments could be found.
+        let [function] = &call.functions[..] else { return Err(overloads::undecided_error(call.sql_name())) };
+        if function.returns == Returns::Trigger {
+            let message = format!("trigger function \"{}\" can only be called by a trigger", function.sql_name());
+            return Err(Error::new(Code::Unsupported, message).with_hint("name it in CREATE TRIGGER"));
         }
-        match (self.budget.calls.checked_sub(1), self.budget.bytes.checked_sub(routine.body.len())) {
-            (Some(calls), Some(bytes)) => (self.budget.calls, self.budget.bytes) = (calls, bytes),
-            _ => return limit("the functions that a statement calls are too many, or too long together".into()),
-        }
-        let given = positional_arguments(routine, arguments)?;
-        let mut arguments = Vec::with_capacity(routine.parameters.len());
-        for (argument, parameter) in order_arguments(routine, &given)?.into_iter().zip(&routine.parameters) {
-            let value = match (argument, &parameter.default) {
-                (Some(argument), _) => argument.clone(),
-                (None, Some(default)) => literal::expression(default),
-                (None, None) => return Err(Error::internal("a parameter has no value")),
+        let (written, mut arguments) = (Arguments::of_function(call.arguments)?, Vec::new());
+        for (source, input) in written.sources(function)?.iter().zip(function.inputs()) {
+            let value = match written.value(source, input)? {
+                Some(value) => value,
+                None => self.default_of(input)?,
             };
-            arguments.push(convert_to_type(value, parameter.ty)?);
+            arguments.push(convert_to_type(value, input.ty)?);
         }
-        let mut body = function_query(routine, self.schema)?;
+        Ok((Arc::clone(function), arguments))
+    }
+
+    fn default_of(&mut self, input: &Parameter) -> Result<Expr> {
+        let Some(text) = &input.default_expression else { return default_argument(input) };
+        self.budget.take_call(text.len())?;
+        let mut query = select_expression(default_argument(input)?)?;
+        overloads::choose(&mut query, CallSite::Statement(&[]), self.schema, self.budget)?;
+        expression_of(&query).cloned().ok_or_else(|| Error::internal("a default is not an expression"))
+    }
+
+    fn interpreted(
+        &mut self,
+        function: &Routine,
+        arguments: Vec<Expr>,
+        columns: Vec<(String, ColumnType)>,
+    ) -> InterpretedCall {
+        self.interpreted_count += 1;
+        InterpretedCall {
+            function: function.name.clone(),
+            arguments,
+            columns,
+            is_row: matches!(function.returns, Returns::Rows(_) | Returns::Record { .. } | Returns::RowOf { .. }),
+            is_set: function.returns.is_set(),
+            is_volatile: function.is_volatile(),
+        }
+    }
+
+    /// Returns the query of a function, with the calls within it expanded; None if the call has to be interpreted.
+    fn inlined_body(&mut self, function: &Routine) -> Result<Option<Box<Query>>> {
+        let schema = self.schema;
+        // An interpreted function runs as the caller of the query that it ends up in, and not as this function's owner.
+        let is_interpreted = |name: &str| schema.routine(name).is_some_and(|called| called.is_interpreted);
+        if function.is_interpreted || function.as_owner && reaches_routine(&function.needs, schema, &is_interpreted) {
+            return Ok(None);
+        }
+        if self.depth >= CALL_DEPTH_MAX {
+            let message = format!("functions call one another at most {CALL_DEPTH_MAX} deep");
+            return Err(Error::new(Code::LimitExceeded, message));
+        }
+        self.budget.take_call(function.body.len())?;
+        let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
+        // The statement was authorized with the function's stored privileges, which lack the overloads created since.
+        let chosen = overloads::choose(&mut query, CallSite::Body(function), schema, self.budget)?;
+        if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
+            return Ok(None);
+        }
+        let (mut body, interpreted_before) = (as_body_of_call(query, function)?, self.interpreted_count);
         self.depth += 1;
         walk::change(&mut body, self)?;
         self.depth -= 1;
+        if function.as_owner && self.interpreted_count > interpreted_before {
+            return Ok(None);
+        }
         // Qualify the function's tables, so that a WITH of the calling statement cannot hide them.
         views::walk_tables(&mut body, |factor, name| {
             views::qualify(factor, &name);
             Ok(())
         })?;
-        Ok(FunctionCall { name: routine.name.clone(), body, arguments })
+        Ok(Some(body))
     }
-}
-
-fn positional_arguments(routine: &Routine, arguments: &[FunctionArg]) -> Result<Vec<(Option<Name>, Expr)>> {
-    let one = |argument: &FunctionArg| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some((None, value.clone())),
-        _ => None,
-    };
-    let wrong = || {
-        Error::new(
-            Code::InvalidStatement,
-            format!("function \"{}\" takes only positional value arguments", routine.name),
-        )
-    };
-    arguments.iter().map(|argument| one(argument).ok_or_else(wrong)).collect()
-}
-
-/// Returns the function's query, with placeholders for its parameters.
-///
-/// Errors: `Unsupported` for any other body.
-pub(in crate::front) fn function_query(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
-    /// The number of parameters. The only other placeholder in a body is that of CURRENT_USER.
-    struct Parameters(usize);
-    impl RewritingVisitor for Parameters {
-        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
-            let ast::Value::Placeholder(name) = &value.value else { return Ok(()) };
-            let at = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-            let at = at.filter(|at| *at < self.0).ok_or_else(|| {
-                Error::new(Code::Unsupported, "CURRENT_USER in a function is not supported")
-                    .with_hint("make it a parameter")
-            })?;
-            value.value = call::parameter(at);
-            Ok(())
-        }
-    }
-    let shadowed = shadowing::shadowed_in_body(routine, schema);
-    let Body { mut variables, steps } = parse_body(&routine.body, routine.language, &routine.parameters, &shadowed)?;
-    variables.truncate(routine.parameters.len());
-    let mut body = Body { variables, steps };
-    variables::bind(&mut body, &routine.name, schema)?;
-    if let [Step::Statement { statement, into: None }] = &mut body.steps[..]
-        && let Statement::Query(query) = &mut **statement
-    {
-        walk::change(query, &mut Parameters(routine.parameters.len()))?;
-        let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
-        let guarded_count = if routine.is_strict { routine.parameters.len() } else { 0 };
-        let query = strict::with_null_argument_guard(
-            query.clone(),
-            guarded_count,
-            matches!(routine.returns, Returns::Value(_)),
-        );
-        return if hides_rows { views::with_security_barrier(query) } else { Ok(query) };
-    }
-    let error = Error::new(Code::Unsupported, "a function body other than one query is not supported");
-    Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))
 }
 
 /// Converts an argument or a result to its declared type. As in PostgreSQL, the declared length and scale neither
 /// truncate nor round it.
-fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
+pub(in crate::front) fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
     let quoted_literal = match literal::constant_value(&value) {
         Some(Ok(Value::Text(text))) => Some(text),
         _ => None,

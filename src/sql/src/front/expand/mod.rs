@@ -2,8 +2,14 @@
 //! sequences with what they stand for. Views and functions can use each other, so each expands the other.
 
 pub(super) mod arguments;
+mod best_match;
+pub(super) mod calls;
 pub(super) mod function;
+pub(super) mod function_tables;
+pub(super) mod inlining;
 pub(super) mod nextval;
+pub(super) mod overloads;
+pub(super) mod probe;
 mod strict;
 pub(super) mod variables;
 pub(super) mod views;

@@ -5,7 +5,8 @@
 //! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
 use crate::cluster::{Schema, SystemColumns};
-use crate::front::expand::function;
+use crate::front::expand::function::{self, ExpansionBudget};
+use crate::front::expand::overloads;
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored_with;
 use crate::front::parse::template::parse_query_template;
@@ -24,24 +25,32 @@ use sqlparser::ast::{
 use std::collections::BTreeSet;
 
 /// The maximum number of view references in one statement, including nested ones.
-const EXPANSIONS_MAX: usize = 1_000;
+pub(super) const EXPANSIONS_MAX: usize = 1_000;
 /// The maximum total size of the SQL text of the views expanded in one statement. A view is parsed once for each
 /// reference.
-const EXPANDED_BYTES_MAX: usize = 4 << 20;
+pub(super) const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
 /// Replaces references to views with their queries, and attaches the queries of functions to their calls.
 ///
 /// Errors: `LimitExceeded` for too many or too deep views; `Unsupported` for a locking clause; those of
 /// `function::expand`.
 pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
-    let mut functions = function::ExpansionBudget::default();
-    function::expand(tree, schema, &mut functions)?;
+    expand_within(tree, schema, &mut ExpansionBudget::default())
+}
+
+/// Like `expand`, as a part of a statement that has expanded others already.
+pub(super) fn expand_within(
+    tree: &mut impl walk::Tree,
+    schema: &dyn Schema,
+    budget: &mut ExpansionBudget,
+) -> Result<()> {
+    function::expand(tree, schema, budget)?;
     // Every query passes here on its way to an executor, which would ignore a locking clause.
     reject_locks(tree)?;
     if !schema.has_views() {
         return Ok(());
     }
-    let mut expansion = Expansion { schema, left: EXPANSIONS_MAX, bytes_left: EXPANDED_BYTES_MAX, functions };
+    let mut expansion = Expansion { schema, budget };
     walk_tables(tree, |factor, name| expansion.replace(factor, &name, 0))
 }
 
@@ -126,9 +135,7 @@ pub(in crate::front) fn qualify(factor: &mut TableFactor, name: &str) {
 
 struct Expansion<'a> {
     schema: &'a dyn Schema,
-    left: usize,
-    bytes_left: usize,
-    functions: function::ExpansionBudget,
+    budget: &'a mut ExpansionBudget,
 }
 
 impl Expansion<'_> {
@@ -145,11 +152,11 @@ impl Expansion<'_> {
         if depth >= VIEW_DEPTH_MAX {
             return too_many(format!("views can be nested at most {VIEW_DEPTH_MAX} deep"));
         }
-        self.left = match self.left.checked_sub(1) {
+        self.budget.views = match self.budget.views.checked_sub(1) {
             Some(left) => left,
             None => return too_many(format!("a statement reads at most {EXPANSIONS_MAX} views")),
         };
-        self.bytes_left = match self.bytes_left.checked_sub(view.text.len()) {
+        self.budget.view_bytes = match self.budget.view_bytes.checked_sub(view.text.len()) {
             Some(left) => left,
             None => {
                 let mib = EXPANDED_BYTES_MAX >> 20;
@@ -170,7 +177,7 @@ impl Expansion<'_> {
     /// `SELECT inner AS outer, ... FROM (the view's query) AS name`
     fn query_of(&mut self, view: &View, depth: usize) -> Result<Box<Query>> {
         let mut inner = parse_view_query(view)?;
-        function::expand(&mut inner, self.schema, &mut self.functions)?;
+        function::expand_in_view(&mut inner, view, self.schema, self.budget)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = parse_query_template("SELECT 1 FROM (SELECT 1) AS v")?;
         let SetExpr::Select(select) = &mut *query.body else {
@@ -270,11 +277,9 @@ pub(in crate::front) fn define_view(
     found: Vec<(String, String)>,
     schema: &dyn Schema,
 ) -> Result<View> {
-    let calls = function::called_functions(query, schema)?;
-    if let Some(called) = calls.iter().find(|called| called.in_from) {
-        let message = format!("the rows of function \"{}\" in a view are not supported", called.name);
-        return Err(Error::new(Code::Unsupported, message).with_hint("write its query into the view"));
-    }
+    let mut chosen = query.clone();
+    overloads::choose_in_statement(&mut chosen, &[], schema)?;
+    let calls = function::called_functions(&chosen, schema)?;
     if columns.len() > found.len() {
         let message = format!("the query has {} columns, but {} are named", found.len(), columns.len());
         return Err(Error::new(Code::InvalidStatement, message));
@@ -282,7 +287,10 @@ pub(in crate::front) fn define_view(
     let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
     let pair = |((inner, own), given): ((String, String), Option<&String>)| (inner, given.cloned().unwrap_or(own));
     let pairs = found.into_iter().zip(given).map(pair).collect();
-    let relations = referenced_relations(query)?;
+    let mut relations = referenced_relations(query)?;
+    // The view names the columns of a function by their positions, so a table that defines them must keep them.
+    let in_from = calls.iter().filter(|called| called.in_from).filter_map(|called| schema.routine(&called.name));
+    relations.extend(in_from.filter_map(|function| function.row_type_table().map(str::to_owned)));
     let is_sequence =
         |name: &&String| matches!(schema.system_columns(PUBLIC_SCHEMA, name), Some(SystemColumns::Sequence));
     if let Some(sequence) = relations.iter().find(is_sequence) {

@@ -227,6 +227,8 @@ impl walk::RewritingVisitor for Clauses<'_> {
         if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
             self.calls.qualify_if_shadowed(name);
         }
+        let takes_definitions = may_call_user_function(factor);
+        let alias = |known_as: Option<&TableAlias>| if takes_definitions { Ok(()) } else { alias(known_as) };
         match factor {
             TableFactor::Table {
                 name,
@@ -272,6 +274,14 @@ impl walk::RewritingVisitor for Clauses<'_> {
             other => refuse(true, &format!("{other} in FROM")),
         }
     }
+}
+
+/// Whether an item of FROM may call a user-defined function, whose alias can define the columns of its records.
+fn may_call_user_function(factor: &TableFactor) -> bool {
+    let (TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. }) = factor else {
+        return false;
+    };
+    !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if functions::is_callable_by_users(&fold_case(name).text))
 }
 
 fn alias(alias: Option<&TableAlias>) -> Result<()> {

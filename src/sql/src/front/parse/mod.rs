@@ -170,7 +170,10 @@ fn parse_scanned(scanned: TokenizedSql<'_>, types: Option<&TypeScope<'_>>) -> Re
         }
     };
     if uses_current_user && let Statement::Schema(schema) = &statement {
-        let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
+        // The body of a routine is stored as text, and is parsed again for its calls.
+        let is_query = |action: &SchemaAction| {
+            matches!(action, SchemaAction::CreateTableAs { .. } | SchemaAction::CreateRoutine { .. })
+        };
         if !schema.actions.iter().all(is_query) {
             let message = "CURRENT_USER is not supported in a definition: it would not refer to the user who later reads or writes";
             return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
@@ -213,6 +216,7 @@ pub(super) fn parse_tokens(
     normalize_locking_clauses(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
+    tokens::column_definitions::add_aliases(&mut tokens);
     take_exclude(text, &mut tokens)?;
     check_periods(text, &tokens)?;
     let recursion_max = if kind == TextKind::Simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };

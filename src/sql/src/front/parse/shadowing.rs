@@ -11,6 +11,7 @@ use model::routine::{Routine, RoutineKind};
 use model::{PrivilegeTarget, RequiredRights, Rights};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const ADMIN_NAME: &str = "admin";
 
@@ -24,7 +25,7 @@ pub(in crate::front) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTre
         .filter(|word| word.starts_with(|c: char| !c.is_ascii_digit()))
         .map(|word| if word.contains(char::is_uppercase) { word.to_lowercase().into() } else { Cow::from(word) })
         .filter(|name| is_callable_by_users(name))
-        .filter(|name| schema.routine(name).is_some_and(|routine| routine.kind == RoutineKind::Function))
+        .filter(|name| functions_named(name, schema).next().is_some())
         .map(Cow::into_owned)
         .collect()
 }
@@ -33,7 +34,9 @@ pub(in crate::front) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTre
 pub(in crate::front) fn shadowed_in_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
     let mut names = ambiguous_names(text, schema);
     names.retain(|name| {
-        is_trusted(name, &schema.user_name(), schema) && schema.authorize(&[execution_of(name)]).is_ok()
+        functions_named(name, schema).any(|function| {
+            is_trusted(&function, &schema.user_name(), schema) && schema.authorize(&[execution_of(&function)]).is_ok()
+        })
     });
     names
 }
@@ -55,22 +58,29 @@ pub(in crate::front) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema)
     match routine.kind {
         _ if !is_stored => names = shadowed_in_statement(&routine.body, schema),
         // Keep the user functions that it called when it was created, which its required privileges record.
-        RoutineKind::Function => names.retain(|name| routine.needs.contains(&execution_of(name))),
-        RoutineKind::Procedure => {
-            names.retain(|name| is_trusted(name, &schema.owner_of_routine(&routine.name), schema))
+        RoutineKind::Function if !routine.is_interpreted => {
+            names.retain(|name| functions_named(name, schema).any(|it| routine.needs.contains(&execution_of(&it))))
+        }
+        RoutineKind::Function | RoutineKind::Procedure => {
+            let owner = schema.owner_of_routine(&routine.name);
+            names.retain(|name| functions_named(name, schema).any(|it| is_trusted(&it, &owner, schema)))
         }
     }
-    // No function can call itself, but it may wrap the built-in function of its name.
-    names.remove(&routine.name);
+    // A function may wrap the built-in function of its name. It calls itself with the name of its schema.
+    names.remove(routine.sql_name());
     names
 }
 
-/// A function from before format 12 has had the calls of all users, and programs rely on that.
-fn is_trusted(function: &str, author: &str, schema: &dyn Schema) -> bool {
-    let is_older = schema.routine(function).is_some_and(|routine| routine.named_in_format.is_none());
-    is_older && !is_reserved(function) || [author, ADMIN_NAME].contains(&schema.owner_of_routine(function).as_str())
+fn functions_named(name: &str, schema: &dyn Schema) -> impl Iterator<Item = Arc<Routine>> + use<> {
+    schema.routines_named(name).into_iter().filter(|routine| routine.kind == RoutineKind::Function)
 }
 
-fn execution_of(function: &str) -> RequiredRights {
-    RequiredRights { on: PrivilegeTarget::Routine(function.to_owned()), rights: Rights::EXECUTE }
+/// A function from before format 12 has had the calls of all users, and programs rely on that.
+fn is_trusted(function: &Routine, author: &str, schema: &dyn Schema) -> bool {
+    function.named_in_format.is_none() && !is_reserved(function.sql_name())
+        || [author, ADMIN_NAME].contains(&schema.owner_of_routine(&function.name).as_str())
+}
+
+fn execution_of(function: &Routine) -> RequiredRights {
+    RequiredRights { on: PrivilegeTarget::Routine(function.name.clone()), rights: Rights::EXECUTE }
 }

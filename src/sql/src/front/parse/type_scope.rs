@@ -44,6 +44,16 @@ impl StatementParser<'_> {
         scope.changed.borrow().get(name).cloned().unwrap_or_else(|| scope.schema.user_type(name))
     }
 
+    /// Whether the text is parsed with the types of the schema.
+    pub fn has_schema(&self) -> bool {
+        self.types.is_some()
+    }
+
+    /// Whether the schema is known to have a table or a view of this name.
+    pub fn is_relation(&self, name: &str) -> bool {
+        self.types.is_some_and(|scope| scope.schema.table(name).is_some() || scope.schema.view(name).is_some())
+    }
+
     /// Lets the following statements see a change.
     ///
     /// Errors: those of an invalid definition.

@@ -9,7 +9,7 @@ use super::parameterize::parameterize;
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
 use crate::cluster::Schema;
 use crate::front::dml::{self, ConflictUpdate, DmlExecution, SourceCasts, query_of, target_types};
-use crate::front::expand::{nextval, views};
+use crate::front::expand::{nextval, overloads, views};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::parse::Parsed;
@@ -66,6 +66,9 @@ impl Compiled {
             let (parameters, usages) =
                 parameterize(&mut statement, text, arguments, keeps_values, &converted, &indexed)?;
             let compile = || {
+                if overloads::names_overloaded_routine(needs.as_deref().unwrap_or_default(), &**schema) {
+                    return Err(unsupported("it calls an overloaded function"));
+                }
                 write_key("", None, &usages, arguments, &mut String::new())?;
                 let action = Compiler { dml, schema, parameters }.action(&statement)?;
                 let needs = needs.clone()?;

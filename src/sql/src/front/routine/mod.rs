@@ -110,7 +110,7 @@ fn return_last_query(body: &mut Body) {
 ///
 /// Errors: `NoSuchFunction`.
 pub(super) fn find_procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<Arc<Routine>> {
-    if let Some(routine) = schema.routine(&name.text).filter(|routine| routine.kind == RoutineKind::Procedure) {
+    if let Some(routine) = schema.routines_named(&name.text).into_iter().find(|it| it.kind == RoutineKind::Procedure) {
         return Ok(routine);
     }
     let what = format!("there is no procedure \"{}\"", name.text);

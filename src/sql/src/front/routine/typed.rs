@@ -5,6 +5,7 @@
 
 use crate::cluster::Schema;
 use crate::front::dml::SourceCasts;
+use crate::front::expand::calls::arguments_in_from;
 use crate::front::expand::function::cast;
 use crate::front::program::variable_of_placeholder;
 use crate::front::statement::traversal::walk_statement;
@@ -13,7 +14,7 @@ use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
 use crate::syntax::{Name, literal};
 use generics::walk::{self, RewritingVisitor};
 use model::{ColumnType, Result, Table, Value};
-use sqlparser::ast::{BinaryOperator, Expr};
+use sqlparser::ast::{BinaryOperator, Expr, TableFactor};
 
 /// The statement with a CAST around each variable whose value would lose its type.
 pub(in crate::front) fn with_variable_casts(
@@ -98,6 +99,8 @@ fn type_of(table: &Table, column: &Name) -> Option<ColumnType> {
 #[derive(Clone, Copy, PartialEq)]
 enum Usage {
     Arithmetic,
+    /// A call of a user-defined function, whose overload is chosen by the types of its arguments.
+    Argument,
     Comparison,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.
     PaddedComparison,
@@ -116,6 +119,18 @@ struct Casts<'a> {
 }
 
 impl RewritingVisitor for Casts<'_> {
+    /// Does for a call in FROM what `Usage::Argument` does in an expression.
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        for argument in arguments_in_from(factor) {
+            if let Some(ty) =
+                variable_of_placeholder(argument).and_then(|at| self.types.get(at)).filter(|ty| ty.is_integer())
+            {
+                *argument = cast(argument.clone(), *ty)?;
+            }
+        }
+        Ok(())
+    }
+
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         use BinaryOperator as B;
         let place = match expr {
@@ -132,6 +147,7 @@ impl RewritingVisitor for Casts<'_> {
             Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
             | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
             | Expr::UnaryOp { .. } => Usage::Arithmetic,
+            Expr::Function(call) if call.name.0.len() > 1 => Usage::Argument,
             _ => Usage::Other,
         };
         self.usages.push(place);
@@ -147,6 +163,7 @@ impl RewritingVisitor for Casts<'_> {
         };
         let place = self.usages.last().copied();
         let is_lost = match ty {
+            ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned if place == Some(Usage::Argument) => true,
             ColumnType::Char { .. } if place == Some(Usage::PaddedComparison) => true,
             // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
             // other side's type, as a quoted literal does.

@@ -1,100 +1,136 @@
-//! Validates a function at its creation, so that an error in its body is reported then and not at a call.
+//! Validates a routine at its creation, so that an error in it is reported then and not at a call, and decides whether
+//! a function is inlined or interpreted.
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
 use crate::front::exec::routine::check::sample_value;
 use crate::front::exec::routine::unchecked::add_missing_functions;
-use crate::front::expand::function::{expand_call, function_query, with_columns};
+use crate::front::expand::arguments::default_argument;
+use crate::front::expand::calls::calls_name;
+use crate::front::expand::function::{ExpansionBudget, convert_to_type, expand_call, with_columns};
+use crate::front::expand::inlining::{inlinable_query, reaches_routine};
+use crate::front::expand::overloads::{self, CallSite};
 use crate::front::expand::{nextval, views};
+use crate::front::parse::template::select_expression;
+use crate::front::result_shape::ResultShape;
 use crate::front::rights;
-use crate::front::routine::{column_count_error, recursive_call_error};
+use crate::front::routine::column_count_error;
 use crate::front::statement::Statement;
 use crate::functions;
 use crate::syntax::call::{ExprRewriteHazards, FunctionCall, expression_of};
 use crate::syntax::literal;
 use crate::syntax::parts::{alias, column, select, without_joins};
-use model::routine::{Language, Returns, Routine};
-use model::{Code, Error, PrivilegeTarget, RequiredRights, Result};
-use sqlparser::ast::{FunctionArg, FunctionArgExpr, SelectItem};
-use std::collections::HashSet;
+use model::routine::{Language, Routine, RoutineKind};
+use model::{Code, Error, RequiredRights, Result, sqlstate};
+use sqlparser::ast::{Expr, SelectItem};
+use std::sync::Arc;
 
 impl Execution<'_> {
-    /// Validates a new function by planning a call of it, without reading rows. Returns it with the privileges that it
-    /// needs.
+    /// Validates a new routine without reading rows. Returns it with the privileges that its calls need.
     ///
-    /// Errors: any error in its body.
-    pub(in crate::front) async fn validate_function(&self, routine: &Routine) -> Result<Routine> {
-        if routine.language != Language::Sql {
-            return Err(Error::new(Code::Unsupported, "functions in PL/pgSQL are not supported")
-                .with_hint("write CREATE PROCEDURE, or one SELECT in LANGUAGE sql"));
+    /// Errors: any error in its defaults or its body.
+    pub(in crate::front) async fn validate_routine(&self, routine: Routine) -> Result<Routine> {
+        let routine = Routine { needs: self.validate_defaults(&routine)?, ..routine };
+        match (routine.kind, routine.language) {
+            (RoutineKind::Function, _) => return self.validate_function(routine).await,
+            (RoutineKind::Procedure, Language::Lua) => self.check_lua(&Arc::new(routine.clone())).await?,
+            (RoutineKind::Procedure, _) => self.allow_missing_objects(self.check_body(&routine).await)?,
         }
-        let engine = &self.executor.engine;
-        if functions::is_reserved(&routine.name) {
-            let message = format!("\"{}\" is a built-in function", routine.name);
+        Ok(routine)
+    }
+
+    /// Plans the defaults that are computed for each call. Returns the privileges that they need.
+    fn validate_defaults(&self, routine: &Routine) -> Result<Vec<RequiredRights>> {
+        let (schema, mut needs) = (self.cluster.schema(), Vec::new());
+        let invalid =
+            |message: String| Error::precise(Code::InvalidStatement, sqlstate::INVALID_FUNCTION_DEFINITION, message);
+        for parameter in routine.parameters.iter().filter(|parameter| parameter.default_expression.is_some()) {
+            let default = default_argument(parameter)?;
+            if self.reads_other_rows(&default) || ExprRewriteHazards::of(&default, &|_| false).returns_rows {
+                return Err(invalid(format!("the DEFAULT of parameter \"{}\" is not a single value", parameter.name)));
+            }
+            let mut query = select_expression(convert_to_type(default, parameter.ty)?)?;
+            overloads::choose_in_statement(&mut query, &[], &*schema)?;
+            needs.extend(rights::required_rights(&Statement::Query(query.clone()), &*schema)?);
+            self.cluster.authorize(&needs)?;
+            views::expand(&mut query, &*schema)?;
+            nextval::stub_nextval(&mut query, &*schema)?;
+            self.executor.engine.fields(&schema, &query)?;
+        }
+        if reaches_routine(&needs, &*schema, &|called| called == routine.name) {
+            return Err(invalid(format!("a DEFAULT of {} \"{}\" would call it", routine.kind, routine.sql_name())));
+        }
+        Ok(needs)
+    }
+
+    fn reads_other_rows(&self, expr: &Expr) -> bool {
+        ExprRewriteHazards::of(expr, &|name| self.executor.engine.is_aggregate(name)).reads_other_rows
+    }
+
+    async fn validate_function(&self, mut routine: Routine) -> Result<Routine> {
+        if functions::is_reserved(routine.sql_name()) {
+            let message = format!("\"{}\" is a built-in function", routine.sql_name());
             return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
         }
         let schema = self.cluster.schema();
-        let query = function_query(routine, &*schema)?;
-        if let Some(expr) = expression_of(&query)
-            && ExprRewriteHazards::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
-        {
-            let message = "an aggregate or a window function in a function without FROM is not supported";
-            return Err(Error::new(Code::Unsupported, message));
+        let Some(needs) = self.needs_of_inlined_query(&routine, &*schema)? else {
+            routine.is_interpreted = true;
+            self.allow_missing_objects(self.check_body(&routine).await)?;
+            return Ok(routine);
+        };
+        routine.needs.extend(needs);
+        match self.plan_call(&routine).await {
+            // A dump may create the overload that takes these arguments later.
+            Err(error) if error.code == Code::Argument && !self.checks_function_bodies() => {}
+            planned => self.allow_missing_objects(planned)?,
         }
-        let mut needs = rights::required_rights(&Statement::Query(query.clone()), &*schema)?;
-        if !self.checks_function_bodies() {
-            add_missing_functions(&query, &*schema, &mut needs)?;
-        }
-        check_calls(routine, &needs, &*schema)?;
-        self.allow_missing_objects(self.plan_call(routine, &needs).await)?;
-        Ok(Routine { needs, ..routine.clone() })
+        Ok(routine)
     }
 
-    async fn plan_call(&self, routine: &Routine, needs: &[RequiredRights]) -> Result<()> {
+    /// Returns the privileges that the query of a function needs; None if the function has to be interpreted.
+    fn needs_of_inlined_query(&self, routine: &Routine, schema: &dyn Schema) -> Result<Option<Vec<RequiredRights>>> {
+        let Some(mut query) = inlinable_query(routine, schema)? else { return Ok(None) };
+        if expression_of(&query).is_some_and(|value| self.reads_other_rows(value))
+            || calls_name(&mut query, routine.sql_name())?
+        {
+            return Ok(None);
+        }
+        if let Err(error) =
+            overloads::choose(&mut query, CallSite::Body(routine), schema, &mut ExpansionBudget::default())
+        {
+            return self.allow_missing_objects(Err(error)).map(|()| None);
+        }
+        let mut needs = rights::required_rights(&Statement::Query(query.clone()), schema)?;
+        if !self.checks_function_bodies() {
+            add_missing_functions(&query, schema, &mut needs)?;
+        }
+        // The schema may hold the version that this one replaces.
+        let is_recursive = reaches_routine(&needs, schema, &|called| called == routine.name);
+        Ok((!is_recursive).then_some(needs))
+    }
+
+    async fn plan_call(&self, routine: &Routine) -> Result<()> {
         let (engine, schema) = (&self.executor.engine, self.cluster.schema());
         // Authorize before planning, because planning may run subqueries.
-        self.cluster.authorize(needs)?;
-        let samples = routine.parameters.iter().map(|parameter| {
-            let value = literal::expression(&sample_value(parameter.ty));
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
-        });
-        let FunctionCall { name, mut body, arguments } = expand_call(routine, &samples.collect::<Vec<_>>(), &*schema)?;
+        self.cluster.authorize(&routine.needs)?;
+        let samples: Vec<Expr> = routine.inputs().map(|input| literal::expression(&sample_value(input.ty))).collect();
+        let Some(FunctionCall { name, mut body, arguments }) = expand_call(routine, samples, &*schema)? else {
+            return Ok(());
+        };
         nextval::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();
-        let columns = match &routine.returns {
-            Returns::Rows(columns) => columns.clone(),
-            Returns::Value(ty) => vec![("value".into(), *ty)],
-            Returns::Nothing => Vec::new(),
+        let columns = match ResultShape::of(routine, &*schema)? {
+            ResultShape::Row(columns) => columns,
+            ResultShape::Scalar(ty) => vec![("value".into(), ty)],
+            ResultShape::Void | ResultShape::AnyRow => return Ok(()),
         };
         if found != columns.len() {
-            return Err(column_count_error(found, columns.len()));
+            return Err(column_count_error(found, columns.len()).with_sqlstate(sqlstate::INVALID_FUNCTION_DEFINITION));
         }
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
         let probe = views::with_limit_zero(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
         engine.query(self.cluster, self.query_request(probe)).await.map(drop)
     }
-}
-
-/// Rejects a function that calls itself, directly or indirectly. The schema may hold the version that it replaces.
-fn check_calls(routine: &Routine, needs: &[RequiredRights], schema: &dyn Schema) -> Result<()> {
-    let names = |needs: &[RequiredRights]| -> Vec<String> {
-        needs
-            .iter()
-            .filter_map(|need| if let PrivilegeTarget::Routine(name) = &need.on { Some(name.clone()) } else { None })
-            .collect()
-    };
-    let (mut left, mut seen) = (names(needs), HashSet::new());
-    while let Some(name) = left.pop() {
-        if name == routine.name {
-            return Err(recursive_call_error("function", &name));
-        }
-        if let Some(called) = schema.routine(&name)
-            && seen.insert(name)
-        {
-            left.extend(names(&called.needs));
-        }
-    }
-    Ok(())
 }

@@ -15,6 +15,7 @@ pub(crate) mod index;
 mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
+mod routine_attributes;
 pub(crate) mod sequence;
 mod signature;
 pub(crate) mod standard_body;
@@ -186,14 +187,11 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     }
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let is_routine = ROUTINE_KEYWORDS.contains(&kind);
-    let (mut names, mut actions) = (Vec::new(), Vec::new());
+    let (mut names, mut routines) = (Vec::new(), Vec::new());
     loop {
         let name = source.object_name()?;
         match is_routine {
-            true => {
-                let name = RoutineName::parse(source, kind, name.text)?;
-                actions.push(SchemaAction::DropRoutine { name, if_exists });
-            }
+            true => routines.push(RoutineName::parse(source, kind, name.text)?),
             false => names.push(name),
         }
         if !source.parser.consume_token(&Token::Comma) {
@@ -205,7 +203,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     if !cascade {
         source.take_word("RESTRICT");
     }
-    if cascade && (is_routine || kind == "SEQUENCE") {
+    if cascade && kind == "SEQUENCE" {
         return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
     }
     let action = |name| match kind {
@@ -214,7 +212,8 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
         "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
-    actions.extend(names.into_iter().map(action));
+    let routines = routines.into_iter().map(|name| SchemaAction::DropRoutine { name, if_exists, cascade });
+    let actions = routines.chain(names.into_iter().map(action)).collect();
     Ok(SchemaStatement { is_one_drop: true, ..finish_multi_action_statement(source, actions)? })
 }
 

@@ -4,21 +4,21 @@ use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
 use crate::front::parse::ddl::column::compile_default;
 use crate::front::parse::ddl::finish_statement;
-use crate::front::parse::ddl::signature::parse_unnamed_parameter;
+use crate::front::parse::ddl::routine_attributes::take_attribute;
+use crate::front::parse::ddl::signature::{ParameterClause, parse_parameter, parse_type, row_type_name, value_type};
 use crate::front::parse::ddl::standard_body::parse_standard_body;
-use crate::front::program::AllowedSteps;
+use crate::front::program::{AllowedSteps, to_sql};
+use crate::front::statement::routines::{ColumnReference, DeferredDefinition, RoutineAttributes, WrittenType};
 use crate::front::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
-
-use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result};
+use generics::walk::{self, ReadingVisitor};
+use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind, Volatility};
+use model::{Code, ColumnType, Error, Result, sqlstate};
+use sqlparser::ast::{Expr, Query, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// The keywords that name a kind of routine.
 pub(in crate::front) const ROUTINE_KEYWORDS: [&str; 3] = ["PROCEDURE", "FUNCTION", "ROUTINE"];
-/// Function attributes that inform PostgreSQL's planner. They are ignored, because our planner sees the function's
-/// body.
-const IGNORED_ATTRIBUTES: [&str; 4] = ["IMMUTABLE", "STABLE", "VOLATILE", "LEAKPROOF"];
 
 /// Consumes `PROCEDURE` or `FUNCTION`.
 pub(in crate::front) fn routine_kind(source: &mut StatementParser) -> Option<RoutineKind> {
@@ -35,69 +35,19 @@ pub(in crate::front) fn create_routine(
     replace: bool,
 ) -> Result<SchemaStatement> {
     let name = source.object_name()?.text;
-    let parameters = parameters(source)?;
-    let returns = returns(source, kind)?;
-    let (mut language, mut body, mut as_owner, mut place) = (None::<Language>, None::<String>, false, None);
-    let mut is_strict = false;
-    loop {
-        let at = source.position();
-        if source.take_word("LANGUAGE") {
-            let written = match source.parser.next_token().token {
-                Token::Word(word) => word.value,
-                Token::SingleQuotedString(text) => text,
-                other => other.to_string(),
-            };
-            language = Some(Language::from_name(&written).ok_or_else(|| {
-                source
-                    .unsupported(&format!("LANGUAGE {written}"), at)
-                    .with_hint("the languages are sql, plpgsql and lua")
-            })?);
-        } else if IGNORED_ATTRIBUTES.into_iter().any(|word| source.take_word(word)) {
-            // The attribute is accepted and ignored.
-        } else if source.take_word("PARALLEL") || source.take_word("COST") || source.take_word("ROWS") {
-            source.parser.next_token();
-        } else if source.take_word("STRICT") {
-            is_strict = true;
-        } else if source.take_word("RETURNS") {
-            ["NULL", "ON", "NULL", "INPUT"].iter().try_for_each(|word| source.expect_word(word))?;
-            is_strict = true;
-        } else if source.take_word("CALLED") {
-            for word in ["ON", "NULL", "INPUT"] {
-                source.expect_word(word)?;
-            }
-        } else if source.take_word("EXTERNAL") {
-            // A noise word, as in `EXTERNAL SECURITY DEFINER`.
-        } else if source.take_word("SECURITY") {
-            as_owner = source.take_word("DEFINER");
-            if !as_owner {
-                source.expect_word("INVOKER")?;
-            }
-        } else if source.take_word("ON") {
-            source.expect_word("TABLE")?;
-            let table = source.object_name()?.text;
-            place =
-                Some(OnTableClause { table, parameters: in_parentheses(source, |source| Ok(source.name()?.text))? });
-        } else if source.take_word("AS") {
-            body = Some(match source.parser.next_token().token {
-                Token::DollarQuotedString(quoted) => quoted.value,
-                Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text,
-                _ => return source.expected("the body in $$ or quotes"),
-            });
-        } else {
-            break;
-        }
-    }
+    let mut signature = Signature::default();
+    in_parentheses(source, |source| signature.parse_parameter(source))?;
+    let returns = signature.parse_result(source, kind)?;
+    let RoutineClauses { mut language, mut body, place, attributes } = parse_clauses(source)?;
     if body.is_none() && language.is_none_or(|language| language == Language::Sql) {
         (body, language) = (parse_standard_body(source)?, Some(Language::Sql));
     }
+    let is_strict = attributes.is_strict == Some(true);
     source.reject_if(is_strict && kind == RoutineKind::Procedure, "STRICT for a procedure")?;
-    let has_unnamed = parameters.iter().any(|parameter| parameter.name.starts_with('$'));
+    let has_unnamed = signature.parameters.iter().any(|parameter| !parameter.is_named());
     source.reject_if(has_unnamed && language == Some(Language::Lua), "a parameter without a name in Lua")?;
     let Some(body) = body else { return source.expected("AS and the body") };
-    let language = match language {
-        Some(language) => language,
-        None => return source.expected("LANGUAGE"),
-    };
+    let Some(language) = language else { return source.expected("LANGUAGE") };
     if place.is_some() && language != Language::Lua {
         return Err(source
             .unsupported("ON TABLE without LANGUAGE lua", None)
@@ -106,52 +56,192 @@ pub(in crate::front) fn create_routine(
     if language == Language::Lua && kind == RoutineKind::Function {
         return Err(source.unsupported("a function in Lua", None).with_hint("create a procedure, and CALL it"));
     }
-    let needs = Vec::new();
     let routine = Routine {
         id: 0,
         name,
         kind,
         language,
-        parameters,
+        parameters: signature.parameters,
         returns,
         body,
         place,
         named_in_format: None,
-        as_owner,
+        as_owner: attributes.as_owner == Some(true),
         is_strict,
-        needs,
+        needs: Vec::new(),
         version: 0,
         overloads: None,
-        volatility: None,
+        volatility: (kind == RoutineKind::Function).then_some(attributes.volatility.unwrap_or(Volatility::Volatile)),
         settings: Vec::new(),
         is_interpreted: false,
     };
-    routine.validate()?;
-    finish_statement(source, SchemaAction::CreateRoutine { routine, replace })
+    if signature.column_types.is_empty() {
+        routine.validate()?;
+    }
+    let deferred = DeferredDefinition { column_types: signature.column_types, settings: attributes.settings };
+    finish_statement(source, SchemaAction::CreateRoutine { routine, replace, deferred })
 }
 
-fn returns(source: &mut StatementParser, kind: RoutineKind) -> Result<Returns> {
-    let at = source.position();
-    if !source.take_word("RETURNS") {
-        return match kind {
-            RoutineKind::Procedure => Ok(Returns::Nothing),
-            RoutineKind::Function => source.expected("RETURNS and a type"),
-        };
-    }
-    if source.take_word("TABLE") {
-        let column = |source: &mut StatementParser| Ok((source.name()?.text, data_type(source)?));
-        return in_parentheses(source, column).map(Returns::Rows);
-    }
-    if kind == RoutineKind::Procedure {
-        return Err(source.unsupported("a procedure that RETURNS anything but TABLE", at));
-    }
-    for word in ["SETOF", "TRIGGER", "VOID"] {
-        if source.is_word(word) {
-            let error = source.unsupported(&format!("RETURNS {word}"), at);
-            return Err(error.with_hint("use RETURNS type or RETURNS TABLE (...); to change data, use a procedure"));
+/// The clauses after the signature, which may come in any order.
+#[derive(Default)]
+struct RoutineClauses {
+    language: Option<Language>,
+    body: Option<String>,
+    place: Option<OnTableClause>,
+    attributes: RoutineAttributes,
+}
+
+fn parse_clauses(source: &mut StatementParser) -> Result<RoutineClauses> {
+    let mut clauses = RoutineClauses::default();
+    loop {
+        let at = source.position();
+        if source.take_word("LANGUAGE") {
+            let written = match source.parser.next_token().token {
+                Token::Word(word) => word.value,
+                Token::SingleQuotedString(text) => text,
+                other => other.to_string(),
+            };
+            clauses.language = Some(Language::from_name(&written).ok_or_else(|| {
+                source
+                    .unsupported(&format!("LANGUAGE {written}"), at)
+                    .with_hint("the languages are sql, plpgsql and lua")
+            })?);
+        } else if source.take_word("ON") {
+            source.expect_word("TABLE")?;
+            let table = source.object_name()?.text;
+            clauses.place =
+                Some(OnTableClause { table, parameters: in_parentheses(source, |source| Ok(source.name()?.text))? });
+        } else if source.take_word("AS") {
+            clauses.body = Some(match source.parser.next_token().token {
+                Token::DollarQuotedString(quoted) => quoted.value,
+                Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => text,
+                _ => return source.expected("the body in $$ or quotes"),
+            });
+        } else if !take_attribute(source, &mut clauses.attributes)? {
+            return Ok(clauses);
         }
     }
-    data_type(source).map(Returns::Value)
+}
+
+/// The part of a signature that has been parsed.
+#[derive(Default)]
+struct Signature {
+    parameters: Vec<Parameter>,
+    /// The types of the output parameters, which give the result if RETURNS is left out.
+    outputs: Vec<WrittenType>,
+    /// See `DeferredDefinition::column_types`.
+    column_types: Vec<(usize, ColumnReference)>,
+    type_count: usize,
+}
+
+impl Signature {
+    /// Resolves the next type. TEXT stands in for the type of a column.
+    fn add_type(&mut self, source: &StatementParser, written: &WrittenType) -> Result<ColumnType> {
+        self.type_count += 1;
+        match written {
+            WrittenType::Named(written) => value_type(source, written),
+            WrittenType::Known(ty) => Ok(*ty),
+            WrittenType::OfColumn(column) => {
+                self.column_types.push((self.type_count - 1, column.clone()));
+                Ok(ColumnType::Text)
+            }
+        }
+    }
+
+    fn parse_parameter(&mut self, source: &mut StatementParser) -> Result<()> {
+        let ParameterClause { name, written, default } = parse_parameter(source)?;
+        let mut parameter = Parameter {
+            name: name.map_or_else(|| format!("${}", self.parameters.len() + 1), |name| name.text),
+            ty: self.add_type(source, &written.ty)?,
+            default: None,
+            default_expression: None,
+            mode: written.mode.unwrap_or_default(),
+        };
+        if let Some(mut default) = default {
+            let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
+            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql)) {
+                Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
+                Some(Err(error)) if is_invalid_value(&error) => return Err(error),
+                // The default of a column cannot call all functions, but that of a parameter can.
+                _ => {
+                    walk::read(&default, &mut SelfContained)?;
+                    clauses::reject_unsupported(&mut default, &source.calls)?;
+                    parameter.default_expression = Some(to_sql(default)?);
+                }
+            }
+        }
+        self.outputs.extend(parameter.mode.is_output().then_some(written.ty));
+        self.parameters.push(parameter);
+        Ok(())
+    }
+
+    fn parse_result(&mut self, source: &mut StatementParser, kind: RoutineKind) -> Result<Returns> {
+        let at = source.position();
+        if source.is_word_at(1, "NULL") || !source.take_word("RETURNS") {
+            return match (kind, &std::mem::take(&mut self.outputs)[..]) {
+                (RoutineKind::Procedure, _) => Ok(Returns::Nothing),
+                (_, []) => source
+                    .expected("RETURNS and a type")
+                    .map_err(|error| error.with_sqlstate(sqlstate::INVALID_FUNCTION_DEFINITION)),
+                (_, [only]) => self.add_type(source, only).map(Returns::Value),
+                _ => Ok(Returns::Record { is_set: false }),
+            };
+        }
+        if source.take_word("TABLE") {
+            let column = |source: &mut StatementParser| {
+                let (name, written) = (source.name()?.text, parse_type(source)?);
+                Ok((name, self.add_type(source, &written)?))
+            };
+            return in_parentheses(source, column).map(Returns::Rows);
+        }
+        if kind == RoutineKind::Procedure {
+            return Err(source.unsupported("a procedure that RETURNS anything but TABLE", at));
+        }
+        let is_set = source.take_word("SETOF");
+        if source.take_word("RECORD") {
+            return Ok(Returns::Record { is_set });
+        }
+        if !is_set && source.take_word("VOID") {
+            return Ok(Returns::Nothing);
+        }
+        if !is_set && source.take_word("TRIGGER") {
+            return Ok(Returns::Trigger);
+        }
+        let written = parse_type(source)?;
+        if let WrittenType::Named(ty) = &written
+            && let Err(error) = source.type_of_parameter(ty)
+            && let Some(name) = row_type_name(source, ty, &error)
+        {
+            return Ok(Returns::RowOf { relation: source.unqualified_name(name)?.text, is_set });
+        }
+        let ty = self.add_type(source, &written)?;
+        Ok(if is_set { Returns::Values(ty) } else { Returns::Value(ty) })
+    }
+}
+
+fn is_invalid_value(error: &Error) -> bool {
+    matches!(error.code, Code::WrongType | Code::ValueOutOfRange | Code::DivisionByZero)
+}
+
+/// Rejects the parts of a default that would take their meaning from the statement which calls the routine.
+struct SelfContained;
+
+impl ReadingVisitor for SelfContained {
+    fn enter_query(&mut self, _: &Query) -> Result<()> {
+        Err(Error::new(Code::Unsupported, "a subquery in the DEFAULT of a parameter is not supported")
+            .with_hint("call a function that has the query"))
+    }
+
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        if !matches!(expr, Expr::Value(ValueWithSpan { value: Value::Placeholder(_), .. })) {
+            return Ok(());
+        }
+        Err(Error::new(
+            Code::Unsupported,
+            "a placeholder or CURRENT_USER in the DEFAULT of a parameter is not supported",
+        )
+        .with_hint("use DEFAULT NULL, and COALESCE in the body"))
+    }
 }
 
 fn in_parentheses<T>(
@@ -172,51 +262,22 @@ fn in_parentheses<T>(
     }
 }
 
-fn data_type(source: &mut StatementParser) -> Result<ColumnType> {
-    let written = source.parse_with(Parser::parse_data_type)?;
-    source.type_of_parameter(&written)
-}
-
-fn parameters(source: &mut StatementParser) -> Result<Vec<Parameter>> {
-    let mut number = 0;
-    in_parentheses(source, |source| {
-        let at = source.position();
-        source.take_word("IN");
-        if let Some(mode) = ["OUT", "INOUT", "VARIADIC"].into_iter().find(|mode| source.is_word(mode)) {
-            let error = source.unsupported(&format!("a parameter with {mode}"), at);
-            return Err(error.with_hint("declare RETURNS TABLE (...) and use RETURN QUERY"));
-        }
-        number += 1;
-        let (name, ty) = match source.parse_with(parse_unnamed_parameter)? {
-            Some(ty) => (format!("${number}"), source.type_of_parameter(&ty)?),
-            None => (source.name()?.text, data_type(source)?),
-        };
-        let mut default = None;
-        if source.take_word("DEFAULT") || source.parser.consume_token(&Token::Eq) {
-            let DefaultDraft::Constant(value) =
-                compile_default(&source.parse_with(Parser::parse_expr)?, ty, AllowedSteps::Sql)?
-            else {
-                return Err(source.unsupported("a parameter's DEFAULT that is not a constant", at));
-            };
-            default = Some(value);
-        }
-        Ok(Parameter { name, ty, default, mode: Default::default() })
-    })
-}
-
-/// Parses `ALTER PROCEDURE name RENAME TO name`, of which the first two words are consumed; `kind` is the second.
+/// Parses `ALTER PROCEDURE name` and RENAME TO or attributes. The first two words are consumed; `kind` is the second.
 pub(in crate::front) fn alter_routine(source: &mut StatementParser, kind: &str) -> Result<SchemaStatement> {
     let name = source.object_name()?.text;
     let name = RoutineName::parse(source, kind, name)?;
-    let at = source.position();
-    if !source.take_word("RENAME") {
-        return Err(source
-            .unsupported("ALTER of a procedure or function other than RENAME TO and OWNER TO", at)
-            .with_hint("use CREATE OR REPLACE"));
+    if source.take_word("RENAME") {
+        source.expect_word("TO")?;
+        let to = source.object_name()?;
+        return finish_statement(source, SchemaAction::RenameRoutine { name, to });
     }
-    source.expect_word("TO")?;
-    let to = source.object_name()?;
-    finish_statement(source, SchemaAction::RenameRoutine { name, to })
+    let mut attributes = RoutineAttributes::default();
+    if !take_attribute(source, &mut attributes)? {
+        return source.expected("RENAME TO, OWNER TO or an attribute such as STABLE");
+    }
+    while take_attribute(source, &mut attributes)? {}
+    source.take_word("RESTRICT");
+    finish_statement(source, SchemaAction::AlterRoutine { name, attributes })
 }
 
 /// Parses `CALL name(value, name => value, ...)`.

@@ -41,7 +41,7 @@ pub(in crate::front) fn only_creates_routines(statement: &Statement) -> bool {
 }
 
 /// The offset in bytes of a token's location.
-fn offset(text: &str, at: Location) -> Result<usize> {
+pub(super) fn offset(text: &str, at: Location) -> Result<usize> {
     let (Some(lines), Some(columns)) = (at.line.checked_sub(1), at.column.checked_sub(1)) else {
         return Err(Error::internal("a keyword has no position"));
     };

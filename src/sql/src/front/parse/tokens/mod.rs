@@ -3,6 +3,7 @@
 
 pub(super) mod array_types;
 pub(crate) mod catalog_names;
+pub(super) mod column_definitions;
 pub(super) mod conflict_targets;
 pub(crate) mod current_user;
 pub(crate) mod empty_select;

@@ -1,5 +1,5 @@
-//! Rewrites the named arguments in `make_interval(days => 10)` as positional ones, because the dialect has no named
-//! arguments.
+//! Rewrites the named arguments in `make_interval(days => 10)` as positional ones, because only user-defined
+//! functions take named arguments.
 
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

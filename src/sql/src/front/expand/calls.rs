@@ -1,0 +1,163 @@
+//! Recognises the calls of user-defined functions in a syntax tree.
+//!
+//! Once `overloads` has chosen among the functions of a name, the call has the catalog's name of that function, behind
+//! a mark in backquotes. The dialect has no such quotes, so no SQL text can contain the mark.
+
+use crate::cluster::Schema;
+use crate::functions;
+use crate::syntax::parts::quoted;
+use crate::syntax::{PUBLIC_SCHEMA, fold_case};
+use generics::walk::{self, RewritingVisitor};
+use model::Result;
+use model::routine::{Routine, RoutineKind};
+use sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, TableAlias,
+    TableFactor,
+};
+use std::sync::Arc;
+
+const CHOSEN_MARK: &str = "chosen";
+
+/// A call of a user-defined function.
+pub(super) struct WrittenCall<'a> {
+    /// The functions that the name can mean. There is at least one.
+    pub functions: Vec<Arc<Routine>>,
+    /// Whether the name alone tells the function's name in the catalog.
+    pub is_chosen: bool,
+    pub arguments: &'a [FunctionArg],
+}
+
+impl<'a> WrittenCall<'a> {
+    pub fn of_expr(expr: &'a Expr, schema: &dyn Schema) -> Option<Self> {
+        let (name, arguments) = call_in(expr)?;
+        Self::new(name, arguments, schema)
+    }
+
+    pub fn of_table(factor: &'a TableFactor, schema: &dyn Schema) -> Option<Self> {
+        let (name, arguments) = call_in_from(factor)?;
+        Self::new(name, arguments, schema)
+    }
+
+    fn new(name: &ObjectName, arguments: &'a [FunctionArg], schema: &dyn Schema) -> Option<Self> {
+        if let Some(chosen) = marked(name, CHOSEN_MARK) {
+            return Some(Self { functions: vec![schema.routine(chosen)?], is_chosen: true, arguments });
+        }
+        let mut functions = schema.routines_named(&sql_name(name)?);
+        functions.retain(|routine| routine.kind == RoutineKind::Function);
+        let is_chosen = functions.len() == 1 && functions.iter().all(|function| function.overloads.is_none());
+        (!functions.is_empty()).then_some(Self { functions, is_chosen, arguments })
+    }
+
+    pub fn sql_name(&self) -> &str {
+        self.functions.first().map_or("", |function| function.sql_name())
+    }
+}
+
+/// The name and the arguments of an expression that may call a user-defined function.
+fn call_in(expr: &Expr) -> Option<(&ObjectName, &[FunctionArg])> {
+    let Expr::Function(call) = expr else { return None };
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let has_clauses = !list.clauses.is_empty()
+        || list.duplicate_treatment.is_some()
+        || call.over.is_some()
+        || call.filter.is_some()
+        || !call.within_group.is_empty();
+    // The parser qualifies every call that may be user-defined. So an unqualified one means the engine's function, even
+    // if a user-defined function has the same name.
+    (!has_clauses && call.name.0.len() > 1).then_some((&call.name, &list.args[..]))
+}
+
+/// Like `call_in`, for an item of FROM.
+fn call_in_from(factor: &TableFactor) -> Option<(&ObjectName, &[FunctionArg])> {
+    match factor {
+        TableFactor::Table { name, args: Some(arguments), .. } => Some((name, &arguments.args[..])),
+        TableFactor::Function { name, args, .. } => Some((name, &args[..])),
+        _ => None,
+    }
+}
+
+/// The name under which the schema has the functions of a call; None for a built-in function.
+fn sql_name(name: &ObjectName) -> Option<String> {
+    match &name.0[..] {
+        [ObjectNamePart::Identifier(name)] => {
+            Some(fold_case(name).text).filter(|it| !functions::is_callable_by_users(it))
+        }
+        [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(name)] => {
+            (fold_case(schema).text == PUBLIC_SCHEMA).then(|| fold_case(name).text)
+        }
+        _ => None,
+    }
+}
+
+/// The name by which SQL text calls a function, whatever built-in function has it too.
+pub(super) fn qualified_name(function: &Routine) -> ObjectName {
+    ObjectName::from(vec![quoted(PUBLIC_SCHEMA), quoted(function.sql_name())])
+}
+
+/// The name of a call that means this function and no other.
+pub(super) fn chosen_name(function: &Routine) -> ObjectName {
+    with_mark(CHOSEN_MARK, &function.name)
+}
+
+pub(super) fn with_mark(mark: &str, name: &str) -> ObjectName {
+    ObjectName::from(vec![Ident::with_quote('`', mark), quoted(name)])
+}
+
+/// The inverse of `with_mark`.
+pub(super) fn marked<'n>(name: &'n ObjectName, mark: &str) -> Option<&'n str> {
+    let [ObjectNamePart::Identifier(first), ObjectNamePart::Identifier(name)] = &name.0[..] else { return None };
+    (first.quote_style == Some('`') && first.value == mark).then_some(name.value.as_str())
+}
+
+/// The parts of a call in FROM around its arguments.
+pub(super) struct TableCall<'a> {
+    pub name: &'a mut ObjectName,
+    pub alias: &'a mut Option<TableAlias>,
+    pub has_ordinality: bool,
+}
+
+impl<'a> TableCall<'a> {
+    pub fn of(factor: &'a mut TableFactor) -> Option<Self> {
+        match factor {
+            TableFactor::Table { name, args: Some(_), alias, with_ordinality, .. }
+            | TableFactor::Function { name, alias, with_ordinality, .. } => {
+                Some(Self { name, alias, has_ordinality: *with_ordinality })
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The arguments of a call in FROM that may be that of a user-defined function.
+pub(in crate::front) fn arguments_in_from(factor: &mut TableFactor) -> Vec<&mut Expr> {
+    let arguments = match factor {
+        TableFactor::Table { name, args: Some(arguments), .. } if sql_name(name).is_some() => &mut arguments.args,
+        TableFactor::Function { name, args, .. } if sql_name(name).is_some() => args,
+        _ => return Vec::new(),
+    };
+    let values = arguments.iter_mut().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
+        | FunctionArg::Named { arg: FunctionArgExpr::Expr(value), .. } => Some(value),
+        _ => None,
+    });
+    values.collect()
+}
+
+/// Whether a query calls a function of this name, which need not exist yet.
+pub(in crate::front) fn calls_name(query: &mut Query, name: &str) -> Result<bool> {
+    struct Names(Vec<String>);
+    impl RewritingVisitor for Names {
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            self.0.extend(call_in(expr).and_then(|(name, _)| sql_name(name)));
+            Ok(())
+        }
+
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            self.0.extend(call_in_from(factor).and_then(|(name, _)| sql_name(name)));
+            Ok(())
+        }
+    }
+    let mut names = Names(Vec::new());
+    walk::change(query, &mut names)?;
+    Ok(names.0.iter().any(|called| called == name))
+}

@@ -62,6 +62,7 @@ pub const UNDEFINED_OBJECT: &str = "42704";
 pub const DUPLICATE_OBJECT: &str = "42710";
 pub const DUPLICATE_ALIAS: &str = "42712";
 pub const DUPLICATE_FUNCTION: &str = "42723";
+pub const AMBIGUOUS_FUNCTION: &str = "42725";
 pub const GROUPING_ERROR: &str = "42803";
 pub const DATATYPE_MISMATCH: &str = "42804";
 pub const WRONG_OBJECT_TYPE: &str = "42809";

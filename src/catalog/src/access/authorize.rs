@@ -178,7 +178,12 @@ impl State {
             PrivilegeTarget::Routine(name) if self.programs.exports(name) => {
                 format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
             }
-            PrivilegeTarget::Routine(name) => format!("ROUTINE {}", qualified(name)),
+            PrivilegeTarget::Routine(name) => match self.schema.routines.get(name) {
+                Some(routine) if self.schema.routines_named(routine.sql_name()).len() > 1 => {
+                    format!("ROUTINE {}({})", qualified(routine.sql_name()), routine.input_types().join(", "))
+                }
+                _ => format!("ROUTINE {}", qualified(name)),
+            },
             other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
         };
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))

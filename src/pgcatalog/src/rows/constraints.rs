@@ -136,6 +136,8 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
                 add(rule, own, INTERNAL);
                 let used = view.uses.iter().filter_map(|name| catalog.class_of_stored_name(name));
                 used.for_each(|used| add(rule, (pg_class, used.oid, 0), NORMAL));
+                let called = view.calls.iter().filter_map(|name| catalog.state.schema.routines.get(name));
+                called.for_each(|called| add(rule, (pg_proc, oids::of_routine(called.id), 0), NORMAL));
             }
             _ => {}
         }
@@ -155,4 +157,7 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         }
     }
     objects.routines.iter().for_each(|(oid, routine)| add((pg_proc, *oid, 0), schema_of(&routine.name), NORMAL));
+    for (oid, routine) in objects.routines.iter().filter(|(_, routine)| routine.row_type_table().is_some()) {
+        add((pg_proc, *oid, 0), (pg_type, crate::definitions::result_type(catalog, routine).0, 0), NORMAL);
+    }
 }

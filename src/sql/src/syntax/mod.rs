@@ -21,6 +21,7 @@ mod set_subquery;
 mod string_prefixes;
 pub mod time_zone;
 pub mod types;
+pub mod variadic;
 pub mod whole_rows;
 
 use position::Position;

@@ -39,11 +39,8 @@ pub(super) fn comment_change(
             part_of(&names.table(table)?.name, ObjectPart::Constraint(name.text.clone()))
         }
         CommentDraft::Sequence(sequence) => whole(PrivilegeTarget::Sequence(sequence.text.clone())),
-        CommentDraft::Routine(routine) => {
-            routine.check(names.schema)?;
-            whole(PrivilegeTarget::Routine(routine.text.clone()))
-        }
         CommentDraft::Schema(name) => whole(PrivilegeTarget::of_schema(&name.text)),
+        CommentDraft::Routine(routine) => whole(PrivilegeTarget::Routine(routine.resolve(names)?)),
         CommentDraft::Extension(name) => {
             CommentTarget::Extension(Extension::from_name(&name.text).ok_or_else(|| missing_error(&name.text))?)
         }

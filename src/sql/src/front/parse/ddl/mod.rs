@@ -16,6 +16,7 @@ pub(crate) mod namespace;
 mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
+mod routine_attributes;
 pub(crate) mod sequence;
 mod signature;
 pub(crate) mod standard_body;
@@ -174,7 +175,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     }
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let is_routine = ROUTINE_KEYWORDS.contains(&kind);
-    let (mut names, mut actions) = (Vec::new(), Vec::new());
+    let (mut names, mut routines) = (Vec::new(), Vec::new());
     loop {
         let name = source.existing_name(match kind {
             "INDEX" => NameKind::Index,
@@ -182,10 +183,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
             _ => NameKind::Relation,
         })?;
         match is_routine {
-            true => {
-                let name = RoutineName::parse(source, kind, name.text)?;
-                actions.push(SchemaAction::DropRoutine { name, if_exists });
-            }
+            true => routines.push(RoutineName::parse(source, kind, name.text)?),
             false => names.push(name),
         }
         if !source.parser.consume_token(&Token::Comma) {
@@ -197,7 +195,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     if !cascade {
         source.take_word("RESTRICT");
     }
-    if cascade && (is_routine || kind == "SEQUENCE") {
+    if cascade && kind == "SEQUENCE" {
         return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
     }
     let action = |name| match kind {
@@ -206,7 +204,8 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
         "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
-    actions.extend(names.into_iter().map(action));
+    let routines = routines.into_iter().map(|name| SchemaAction::DropRoutine { name, if_exists, cascade });
+    let actions = routines.chain(names.into_iter().map(action)).collect();
     Ok(SchemaStatement { is_one_drop: true, ..finish_multi_action_statement(source, actions)? })
 }
 

@@ -18,12 +18,12 @@ impl SchemaChange {
     pub fn needs_format_13(&self) -> bool {
         self.parts().iter().any(|part| match part {
             _ if changes_bit_strings(part) => true,
-            SchemaChange::Namespace(_) => true,
+            SchemaChange::Namespace(_)
+            | SchemaChange::AlterTable { alteration: Alteration::Trigger(_), .. }
+            | SchemaChange::Comment { on: CommentTarget::Object(_, ObjectPart::Trigger(_)), .. } => true,
             SchemaChange::Comment { on: CommentTarget::Object(target, _), .. } => target.needs_format_13(),
             SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
             SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
-            SchemaChange::AlterTable { alteration: Alteration::Trigger(_), .. }
-            | SchemaChange::Comment { on: CommentTarget::Object(_, ObjectPart::Trigger(_)), .. } => true,
             _ => false,
         })
     }

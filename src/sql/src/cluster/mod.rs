@@ -22,7 +22,7 @@ pub use reader::{
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
 pub use sequence_calls::{SequenceCall, require_sequence};
-pub use server_calls::{AdvisoryLock, ServerCall};
+pub use server_calls::{AdvisoryLock, FunctionCaller, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};
 pub use writer::{DataWriter, LockRequest, Operation, RowLock, TableChanges, sequence_exhausted};
 

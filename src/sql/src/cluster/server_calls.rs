@@ -1,4 +1,26 @@
-//! The calls of SQL functions that act on sessions and advisory locks.
+//! The calls that a query makes on its statement's own instance: those of the SQL functions that act on sessions and
+//! advisory locks, and those of interpreted functions.
+
+use async_trait::async_trait;
+use model::{ColumnType, Result, Value};
+
+/// Runs interpreted functions for a query. The front end implements this, because they execute statements.
+#[async_trait]
+pub trait FunctionCaller: Sync {
+    /// Calls the function with this name in the catalog, with a value for each input. Returns rows of the types of
+    /// `columns`: exactly one, unless the function returns a set.
+    ///
+    /// Errors: those of the function.
+    async fn call_by_name(
+        &self,
+        function: &str,
+        arguments: Vec<Value>,
+        columns: &[(String, ColumnType)],
+    ) -> Result<Vec<Vec<Value>>>;
+
+    /// Called after a series of calls, before the query goes on.
+    async fn resume_query(&self) -> Result<()>;
+}
 
 /// An advisory lock in one of its two modes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -40,7 +40,7 @@ use crate::engine::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::engine::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::engine::plan::workarounds::window_keys;
 use crate::engine::resolve::{Output, resolve};
-use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, untyped, volatile};
+use crate::engine::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
 use crate::engine::run::provider::CatalogContext;
 use crate::engine::run::site::ExecutionSite;
 use crate::engine::run::yields::LimitYieldNesting;
@@ -209,6 +209,13 @@ impl Session {
         let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
         let planners = &name_subscripts::planners(&catalog, self.state.expr_planners());
         let (plan, outputs) = loop {
+            let mut query = Box::new(query.clone());
+            let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
+            if has_calls && placeholders.is_some() {
+                return Err(light::planner::unsupported("it calls a function that is interpreted"));
+            }
+            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), true)?;
+            let functions = if has_calls { interpreted::lower_calls(&mut query)? } else { Vec::new() };
             let scans = Arc::new(AtomicU32::new(0));
             let names = CatalogContext {
                 state: &self.state,
@@ -216,10 +223,9 @@ impl Session {
                 catalog: &catalog,
                 planners,
                 scans,
+                interpreted: &functions,
                 params,
             };
-            let mut query = Box::new(query.clone());
-            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), true)?;
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders)?;
             untyped::mark_literals(&mut query, placeholders)?;

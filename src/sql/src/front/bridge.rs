@@ -1,6 +1,6 @@
 //! Implements `QueryEngine` on top of `engine`. This is the only file of the front end that imports the engine.
 
-use crate::cluster::{Cluster, Schema};
+use crate::cluster::{Cluster, FunctionCaller, Schema};
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::limits::value_size::rows_within_copy_limit;
 use crate::engine::types::stored_type;
@@ -58,36 +58,44 @@ pub(super) fn planning_engine() -> &'static dyn QueryEngine {
 }
 
 impl EngineWithLimits {
-    fn input(&self, request: QueryRequest) -> QueryInput {
+    fn input<'a>(&self, request: QueryRequest<'_>, caller: &'a dyn FunctionCaller) -> QueryInput<'a> {
         let limits = Limits {
             rows_max: request.rows_max.min(self.limits.rows_max.load(Ordering::Relaxed)),
             memory_bytes_max: request.memory_bytes_max.min(self.limits.memory_bytes_max.load(Ordering::Relaxed)),
             deadline: request.deadline,
         };
-        QueryInput { query: *request.query, params: Vec::new(), limits, stop: request.stop }
+        QueryInput { query: *request.query, params: Vec::new(), limits, stop: request.stop, caller: Some(caller) }
+    }
+
+    /// Waits for the slot of a query.
+    async fn admit(&self, request: &QueryRequest<'_>) -> Result<HeldSlot<'_>> {
+        // Waits for advisory locks must not take all slots: their holders could not release them any more.
+        let slots = (!has_side_effects_without_from(&request.query)?).then_some(&self.limits.slots);
+        let held = HeldSlot { slots, slot: Mutex::new(None), deadline: request.deadline };
+        held.take().await?;
+        Ok(held)
     }
 }
 
 #[async_trait]
 impl QueryEngine for EngineWithLimits {
-    async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
-        // Waits for advisory locks must not take all slots: their holders could not release them any more.
-        let _slot = match has_side_effects_without_from(&request.query)? {
-            true => None,
-            false => Some(self.limits.slots.take(request.deadline).await?),
-        };
-        let output = self.engine.query(cluster.clone(), self.input(request)).await?;
+    async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest<'_>) -> Result<Box<dyn RowStream>> {
+        let slot = self.admit(&request).await?;
+        let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
+        let output = self.engine.query(cluster.clone(), self.input(request, &caller)).await?;
         Ok(Box::new(Batches::new(output)))
     }
 
-    async fn stream(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, sink: &dyn RowSink) -> Result<RowSet> {
-        let (slots, deadline, rows_max) = (&self.limits.slots, request.deadline, request.rows_max);
-        // As in `query`, a wait for an advisory lock takes no slot.
-        if has_side_effects_without_from(&request.query)? {
-            return self.engine.stream(cluster.clone(), self.input(request), rows_max, sink).await;
-        }
-        let sink = SlotReleasingSink { sink, slots, slot: Mutex::new(Some(slots.take(deadline).await?)), deadline };
-        self.engine.stream(cluster.clone(), self.input(request), rows_max, &sink).await
+    async fn stream(
+        &self,
+        cluster: &Arc<dyn Cluster>,
+        request: QueryRequest<'_>,
+        sink: &dyn RowSink,
+    ) -> Result<RowSet> {
+        let (slot, rows_max) = (self.admit(&request).await?, request.rows_max);
+        let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
+        let sink = SlotReleasingSink { sink, slot: &slot };
+        self.engine.stream(cluster.clone(), self.input(request, &caller), rows_max, &sink).await
     }
 
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>> {
@@ -125,9 +133,15 @@ impl QueryEngine for EngineWithLimits {
         self.engine.is_aggregate(name)
     }
 
-    async fn explain(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, analyze: bool) -> Result<Vec<String>> {
-        let _slot = self.limits.slots.take(request.deadline).await?;
-        let input = self.input(request);
+    async fn explain(
+        &self,
+        cluster: &Arc<dyn Cluster>,
+        request: QueryRequest<'_>,
+        analyze: bool,
+    ) -> Result<Vec<String>> {
+        let slot = self.admit(&request).await?;
+        let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
+        let input = self.input(request, &caller);
         if analyze {
             self.engine.explain_analyze(cluster.clone(), input).await
         } else {
@@ -136,23 +150,67 @@ impl QueryEngine for EngineWithLimits {
     }
 }
 
-/// Frees a query's slot while the query waits for its reader, so that idle cursors keep no other query from running.
+/// The slot of a running query, which it gives up while it does no work of its own.
 #[derive(Debug)]
-struct SlotReleasingSink<'s> {
-    sink: &'s dyn RowSink,
-    slots: &'s QuerySlots,
+struct HeldSlot<'s> {
+    /// None for a query that needs no slot.
+    slots: Option<&'s QuerySlots>,
     slot: Mutex<Option<QuerySlot<'s>>>,
     deadline: Instant,
 }
 
-#[async_trait]
-impl RowSink for SlotReleasingSink<'_> {
-    async fn send(&self, rows: RowSet) -> Result<()> {
+impl HeldSlot<'_> {
+    async fn take(&self) -> Result<()> {
         let mut slot = self.slot.lock().await;
-        *slot = None;
-        self.sink.send(rows).await?;
-        *slot = Some(self.slots.take(self.deadline).await?);
+        if let Some(slots) = self.slots
+            && slot.is_none()
+        {
+            *slot = Some(slots.take(self.deadline).await?);
+        }
         Ok(())
+    }
+
+    async fn release(&self) {
+        *self.slot.lock().await = None;
+    }
+}
+
+/// Frees a query's slot while its functions run. Their queries take slots too, and could else wait for it forever.
+struct SlotReleasingCaller<'a, 's> {
+    caller: &'a dyn FunctionCaller,
+    slot: &'a HeldSlot<'s>,
+}
+
+#[async_trait]
+impl FunctionCaller for SlotReleasingCaller<'_, '_> {
+    async fn call_by_name(
+        &self,
+        function: &str,
+        arguments: Vec<Value>,
+        columns: &[(String, ColumnType)],
+    ) -> Result<Vec<Vec<Value>>> {
+        self.slot.release().await;
+        self.caller.call_by_name(function, arguments, columns).await
+    }
+
+    async fn resume_query(&self) -> Result<()> {
+        self.slot.take().await
+    }
+}
+
+/// Frees a query's slot while the query waits for its reader, so that idle cursors keep no other query from running.
+#[derive(Debug)]
+struct SlotReleasingSink<'a, 's> {
+    sink: &'a dyn RowSink,
+    slot: &'a HeldSlot<'s>,
+}
+
+#[async_trait]
+impl RowSink for SlotReleasingSink<'_, '_> {
+    async fn send(&self, rows: RowSet) -> Result<()> {
+        self.slot.release().await;
+        self.sink.send(rows).await?;
+        self.slot.take().await
     }
 
     fn has_rows(&self) -> bool {

@@ -2,20 +2,21 @@
 //!
 //! The engine implements this; tests of the front implement it with canned rows.
 
-use crate::cluster::{Cluster, Schema};
+use crate::cluster::{Cluster, FunctionCaller, Schema};
 use crate::result::{ResultColumn, RowSet, RowSink};
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
-use model::{ColumnType, Result, Value};
+use model::{Code, ColumnType, Error, Result, Value};
 use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// A query for the engine, with all placeholders already substituted.
-#[derive(Clone, Debug)]
-pub struct QueryRequest {
+#[derive(Clone)]
+pub struct QueryRequest<'a> {
     pub query: Box<Query>,
     /// The maximum number of rows; exceeding it is `LimitExceeded`.
     pub rows_max: usize,
@@ -25,6 +26,51 @@ pub struct QueryRequest {
     pub deadline: Instant,
     /// Cancels the query, even in the middle of a long computation.
     pub stop: StopFlag,
+    /// Runs the interpreted functions that the query calls.
+    pub caller: &'a dyn FunctionCaller,
+}
+
+const UNREPEATABLE_MESSAGE: &str = "a row has changed or was locked after the statement's functions had written";
+
+/// Counts the calls in queries that have written. A statement may run a query again only if its calls have not.
+#[derive(Clone, Debug, Default)]
+pub struct WritingCalls(Arc<AtomicU64>);
+
+impl WritingCalls {
+    pub(super) fn record(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn mark(&self) -> CallMark<'_> {
+        CallMark { calls: self, count: self.0.load(Ordering::Relaxed) }
+    }
+}
+
+/// The state of `WritingCalls` before the first attempt of a statement.
+#[derive(Clone, Copy)]
+pub struct CallMark<'a> {
+    calls: &'a WritingCalls,
+    count: u64,
+}
+
+impl CallMark<'_> {
+    /// Whether a call has written since the mark.
+    pub(super) fn has_writes(self) -> bool {
+        self.calls.0.load(Ordering::Relaxed) != self.count
+    }
+
+    /// Errors: `Conflict` if another attempt would leave the effects of a call twice.
+    pub(super) fn check_repeatable(self) -> Result<()> {
+        match self.has_writes() {
+            true => Err(Error::new(Code::Conflict, UNREPEATABLE_MESSAGE).with_hint("run the transaction again")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Whether an error is that of `CallMark::check_repeatable`.
+pub(super) fn is_unrepeatable(error: &Error) -> bool {
+    error.code == Code::Conflict && error.message == UNREPEATABLE_MESSAGE
 }
 
 /// A running query. Dropping it ends the query everywhere.
@@ -50,10 +96,10 @@ pub trait QueryEngine: Send + Sync {
     /// Plans the query and begins to run it.
     ///
     /// Errors: name and type errors, before any row is read.
-    async fn query(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>>;
+    async fn query(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>) -> Result<Box<dyn RowStream>>;
 
     /// Runs a query, sends its rows to `sink`, and returns the last ones. Only the request limits their number.
-    async fn stream(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest, sink: &dyn RowSink) -> Result<RowSet>;
+    async fn stream(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>, sink: &dyn RowSink) -> Result<RowSet>;
 
     /// Fully qualifies every name in a query, so that its meaning does not depend on where it is used or on columns
     /// added later. Returns the internal and the user-visible name of each output column.
@@ -91,5 +137,5 @@ pub trait QueryEngine: Send + Sync {
     fn is_aggregate(&self, name: &str) -> bool;
 
     /// Returns the distributed plan, one line per step. With `analyze`, runs the query and includes the measured costs.
-    async fn explain(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest, analyze: bool) -> Result<Vec<String>>;
+    async fn explain(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>, analyze: bool) -> Result<Vec<String>>;
 }

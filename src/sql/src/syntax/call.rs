@@ -6,7 +6,7 @@
 
 use crate::syntax::parts::quoted;
 use crate::syntax::set_functions::returns_set;
-use crate::syntax::{fold_case, plain_select};
+use crate::syntax::{fold_case, interpreted, plain_select};
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{
@@ -110,11 +110,11 @@ pub fn builtin_call(name: &str, args: impl IntoIterator<Item = Expr>) -> Expr {
     function(ObjectName::from(vec![Ident::new(name)]), unnamed(args))
 }
 
-fn unnamed(values: impl IntoIterator<Item = Expr>) -> Vec<FunctionArg> {
+pub(super) fn unnamed(values: impl IntoIterator<Item = Expr>) -> Vec<FunctionArg> {
     values.into_iter().map(|value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value))).collect()
 }
 
-fn function(name: ObjectName, args: Vec<FunctionArg>) -> Expr {
+pub(super) fn function(name: ObjectName, args: Vec<FunctionArg>) -> Expr {
     Expr::Function(Function {
         name,
         uses_odbc_syntax: false,
@@ -178,6 +178,8 @@ pub struct ExprRewriteHazards {
     /// Whether the expression or one of its subqueries calls a volatile function.
     pub is_volatile: bool,
     pub has_subquery: bool,
+    /// A call of an interpreted function, which the planner cannot reduce to a constant.
+    pub has_interpreted_call: bool,
     /// An aggregate or a window function over the rows of the query that the expression is part of.
     pub reads_other_rows: bool,
     /// A set-returning function outside of subqueries.
@@ -218,6 +220,8 @@ impl walk::ReadingVisitor for ContentsReader<'_> {
         let name = fold_case(name).text;
         self.found.is_volatile |=
             VOLATILE.contains(&name.as_str()) || super::server_functions::effect_of(&name).is_some();
+        self.found.is_volatile |= interpreted::is_volatile_call(&function.name);
+        self.found.has_interpreted_call |= interpreted::is_call(&function.name);
         if self.depth == 0 {
             self.found.reads_other_rows |= function.over.is_some() || (self.is_aggregate)(&name);
             self.found.returns_rows |= returns_set(&name);

@@ -63,7 +63,7 @@ fn number(digits: &str) -> Result<Value> {
     }
 }
 
-fn hex(digits: &str) -> Option<Vec<u8>> {
+pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
     let nibbles: Option<Vec<u8>> = digits.chars().map(|c| c.to_digit(16).map(|n| n as u8)).collect();
     let nibbles = nibbles.filter(|n| n.len() % 2 == 0)?;
     Some(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())

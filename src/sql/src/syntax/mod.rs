@@ -6,6 +6,7 @@ pub mod collation;
 pub mod dialect;
 pub mod extension_calls;
 pub mod index_matching;
+pub mod interpreted;
 pub mod json_rows;
 pub mod jsonb;
 pub mod literal;

@@ -32,6 +32,7 @@ pub use build_side::ChooseBuildSides;
 
 use crate::cluster::{BucketRange, Schema};
 use crate::engine::functions::catalog::Operation;
+use crate::engine::functions::interpreted::callee_of;
 use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::plan::physical::partitions::to_one_partition;
 use crate::engine::plan::physical::sorts::window_functions;
@@ -140,7 +141,7 @@ impl DistributionPlanner<'_> {
         }
         let children: Vec<Arc<dyn ExecutionPlan>> = plan.children().into_iter().cloned().collect();
         let children = children.into_iter().map(|child| self.place(child)).collect::<DfResult<Vec<_>>>()?;
-        if calls_catalog_function(&plan)? {
+        if calls_function_of_router(&plan)? {
             let inputs = children.into_iter().map(|child| self.at_router(child)).collect::<DfResult<_>>()?;
             return Ok(PlacedPlan::router(rebuild(plan, inputs)?));
         }
@@ -359,13 +360,13 @@ fn is_deterministic(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
     Ok(!volatile)
 }
 
-/// Whether a node needs the catalog as the query's user sees it, which only the router has.
-fn calls_catalog_function(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
+/// Whether a node needs the catalog as the query's user sees it, which only the router has. The plans that EXPLAIN
+/// shows also have the calls of interpreted functions, which the router makes.
+fn calls_function_of_router(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
+    let is_local = |call: &ScalarFunctionExpr| Operation::of(call.fun()).is_some() || callee_of(call.fun()).is_some();
     let mut is_found = false;
     plan.apply_expressions(&mut |expr| {
-        is_found |= expr.exists(&mut |part| {
-            Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| Operation::of(call.fun()).is_some()))
-        })?;
+        is_found |= expr.exists(&mut |part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_local)))?;
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(is_found)

@@ -24,6 +24,7 @@ mod growing_strings;
 mod hashtext;
 mod identifiers;
 pub mod inet;
+pub mod interpreted;
 mod interval_average;
 pub mod intervals;
 mod json;

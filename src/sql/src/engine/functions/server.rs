@@ -29,12 +29,15 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     .collect()
 }
 
-/// Returns the field of a function's result. PostgreSQL's type `void` is an empty string.
+/// Returns the field of PostgreSQL's type `void`, whose value is an empty string.
+pub fn void_field() -> Field {
+    nullable(DataType::Utf8View).with_metadata([("picodata.pg_type".to_owned(), "2278".to_owned())].into())
+}
+
+/// Returns the field of a function's result.
 pub fn result_field(effect: Effect) -> Field {
     match effect {
-        Effect::Lock { waits: true, .. } | Effect::UnlockAll | Effect::Sleep => {
-            nullable(DataType::Utf8View).with_metadata([("picodata.pg_type".to_owned(), "2278".to_owned())].into())
-        }
+        Effect::Lock { waits: true, .. } | Effect::UnlockAll | Effect::Sleep => void_field(),
         Effect::SetConfig | Effect::ReadSetting => nullable(DataType::Utf8View),
         Effect::Sequence(_) => nullable(DataType::Int64),
         _ => nullable(DataType::Boolean),

@@ -51,6 +51,7 @@ pub fn scalar_of(value: &Value, ty: &DataType) -> Option<ScalarValue> {
         (Value::Double(value), T::Float64) => S::Float64(Some(*value)),
         (Value::Text(value), T::Utf8) => S::Utf8(Some(value.clone())),
         (Value::Text(value), T::Utf8View) => S::Utf8View(Some(value.clone())),
+        (Value::Uuid(_), T::Utf8View) => S::Utf8View(Some(value.to_string())),
         (Value::Text(value), T::LargeUtf8) => S::LargeUtf8(Some(value.clone())),
         (Value::Bytes(value), T::Binary) => S::Binary(Some(value.clone())),
         (Value::Bytes(value), T::BinaryView) => S::BinaryView(Some(value.clone())),

@@ -1,6 +1,7 @@
 //! Uncorrelated scalar subqueries. Each runs once, before its statement is optimised, and is replaced by its value. So
 //! `WHERE id = (SELECT max(id) FROM t)` can use an index. A subquery that returns two rows is an error.
 
+use crate::engine::plan::server_calls::{is_server_call, plan_calls};
 use crate::engine::plan::unnest::outer_columns_of;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
@@ -9,7 +10,8 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
 
-/// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one.
+/// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one. Leaves out those with
+/// calls, which run only if a row reaches them.
 pub fn find_uncorrelated(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     let mut found = Vec::new();
     plan.apply_deep(&mut |node| {
@@ -17,6 +19,7 @@ pub fn find_uncorrelated(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
             expr.apply(&mut |part| {
                 if let Expr::ScalarSubquery(subquery) = part
                     && outer_columns_of(&subquery.subquery)?.is_empty()
+                    && !plan_calls(&subquery.subquery, is_server_call)
                     && !found.contains(subquery)
                 {
                     found.push(subquery.clone());

@@ -1,7 +1,9 @@
 //! Takes a query through its steps: the logical plan, the parts that must run first, the physical plan and the rows.
 //!
-//! `streaming` passes the rows on instead of collecting them, and `server_calls` makes the calls that have effects.
+//! `streaming` passes the rows on instead of collecting them, and `calls` makes the calls that have effects.
 
+mod calls;
+mod interpreted_calls;
 mod sequence_calls;
 mod server_calls;
 mod streaming;
@@ -11,6 +13,7 @@ use super::errors::from_datafusion_error;
 use super::limits::value_size::size_of_scalar;
 use super::limits::{depth, function_memory};
 use super::plan::semantics::materialize;
+use super::plan::server_calls::{is_interpreted, plan_calls};
 use super::plan::{scalar_subqueries, unnest};
 use super::resolve::Output;
 use super::run::fragment::FrameStream;
@@ -21,7 +24,7 @@ use super::run::spill::{ResultFile, SpillFolder};
 use super::run::{cancellation, fragment, lookups, provider, read_views, spill, split_batches};
 use super::session::Session;
 use super::{distribution, explain, functions, lowering, types};
-use crate::cluster::{DataReader, Schema};
+use crate::cluster::{DataReader, FunctionCaller, Schema};
 use crate::result::ResultColumn;
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
@@ -62,14 +65,16 @@ pub struct Limits {
 }
 
 /// A query to run.
-#[derive(Clone, Debug)]
-pub struct QueryInput {
+#[derive(Clone)]
+pub struct QueryInput<'a> {
     pub query: Query,
     /// Values for the placeholders (`$1` and so on) that are still in the query.
     pub params: Vec<Value>,
     pub limits: Limits,
     /// Cancels the query, even in the middle of a poll.
     pub stop: StopFlag,
+    /// Runs the interpreted functions that the query calls.
+    pub caller: Option<&'a dyn FunctionCaller>,
 }
 
 /// The rows of a result, with the column names and types that users see.
@@ -108,6 +113,7 @@ struct RunningQuery {
     reservations: Vec<MemoryReservation>,
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
+    calls: calls::MadeCalls,
 }
 
 impl RunningQuery {
@@ -179,7 +185,7 @@ impl Engine {
     }
 
     /// Runs a query. Dropping the future cancels it everywhere.
-    pub async fn query(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<QueryOutput> {
+    pub async fn query(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<QueryOutput> {
         let limits = input.limits;
         let query = async {
             let mut running = self.start(cluster, &input, false);
@@ -258,13 +264,16 @@ impl Engine {
     }
 
     /// Describes the plan of a query. Its scalar subqueries do run, since the plan depends on their values.
-    pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<Vec<String>> {
+    pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
         let limits = input.limits;
         let explain = async {
             let mut running = self.start(cluster, &input, false);
             let (logical, _) = self.logical_plan(&mut running, &input)?;
             server_calls::check_explainable(&logical)?;
-            let logical = self.run_first_parts(&mut running, logical).await?;
+            let logical = match plan_calls(&logical, is_interpreted) {
+                true => self.keep_calls(&running, logical).await?,
+                false => self.run_first_parts(&mut running, logical, None).await?,
+            };
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
             let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
@@ -274,7 +283,7 @@ impl Engine {
     }
 
     /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
-    pub async fn explain_analyze(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<Vec<String>> {
+    pub async fn explain_analyze(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
         let (limits, began) = (input.limits, Instant::now());
         let analyze = async {
             let mut running = self.start(cluster, &input, true);
@@ -302,7 +311,7 @@ impl Engine {
         FrameStream::start(&request.plan, context, &site)
     }
 
-    fn start(&self, cluster: Arc<dyn DataReader>, input: &QueryInput, analyze: bool) -> RunningQuery {
+    fn start(&self, cluster: Arc<dyn DataReader>, input: &QueryInput<'_>, analyze: bool) -> RunningQuery {
         let limits = input.limits;
         let site = ExecutionSite {
             schema: cluster.schema(),
@@ -326,6 +335,7 @@ impl Engine {
             has_snapshot_for_all_parts: AtomicBool::new(false),
             reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
+            calls: calls::MadeCalls::default(),
         }
     }
 
@@ -333,11 +343,11 @@ impl Engine {
     async fn run(
         &self,
         running: &mut RunningQuery,
-        input: &QueryInput,
+        input: &QueryInput<'_>,
     ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
         let (logical, outputs) = self.logical_plan(running, input)?;
         let declared = Arc::clone(logical.schema().inner());
-        let logical = self.run_first_parts(running, logical).await?;
+        let logical = self.run_first_parts(running, logical, input.caller).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = types::with_type_marks_of(&declared, &plan.schema());
         let columns = result_columns(outputs, &schema);
@@ -348,7 +358,7 @@ impl Engine {
     }
 
     /// Builds the logical plan, with parameters replaced by literals.
-    fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
+    fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput<'_>) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check_depth(&input.query)?;
         let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
         running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
@@ -357,11 +367,16 @@ impl Engine {
     }
 
     /// Runs shared subplans and uncorrelated scalar subqueries, and puts their results into the plan.
-    async fn run_first_parts(&self, running: &mut RunningQuery, plan: LogicalPlan) -> Result<LogicalPlan> {
+    async fn run_first_parts(
+        &self,
+        running: &mut RunningQuery,
+        plan: LogicalPlan,
+        caller: Option<&dyn FunctionCaller>,
+    ) -> Result<LogicalPlan> {
         let plan = running.prepare_server_calls(plan).await?;
-        let plan = self.materialize_shared_subplans(running, plan).await?;
+        let plan = self.materialize_shared_subplans(running, plan, caller).await?;
         let plan = self.inline_scalar_subqueries(running, plan).await?;
-        self.make_server_calls(running, plan).await
+        self.make_server_calls(running, plan, caller).await
     }
 
     /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.
@@ -369,11 +384,12 @@ impl Engine {
         &self,
         running: &mut RunningQuery,
         mut plan: LogicalPlan,
+        caller: Option<&dyn FunctionCaller>,
     ) -> Result<LogicalPlan> {
         while let Some(part) = materialize::next_subplan(&plan).map_err(from_datafusion_error)? {
             running.share_read_views();
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
-            let inner = self.make_server_calls(running, inner).await?;
+            let inner = self.make_server_calls(running, inner, caller).await?;
             let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
             plan = part

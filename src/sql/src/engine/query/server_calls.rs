@@ -1,14 +1,13 @@
-//! Makes the calls that `plan::server_calls` takes out of a plan.
+//! Makes the calls of the built-in functions that have effects, for the rows that `calls` has collected.
 
-use super::{CollectedRows, Engine, RunningQuery};
+use super::RunningQuery;
 use crate::cluster::{AdvisoryLock, ServerCall};
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::server::result_field;
-use crate::engine::plan::server_calls::{self, PendingCall};
+use crate::engine::plan::server_calls::{self, unused};
 use crate::syntax::server_functions::{BLOCKING_PIDS, Effect};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result};
@@ -19,13 +18,13 @@ use std::time::Duration;
 const SLEEP_MAX_S: f64 = 1e7;
 
 impl RunningQuery {
-    /// Checks the places of a plan's calls, and resolves those of `pg_blocking_pids`.
-    pub(super) async fn prepare_server_calls(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        server_calls::check_call_positions(&plan).map_err(from_datafusion_error)?;
-        if server_calls::find_call_in_plan(&plan, &|name| name == BLOCKING_PIDS)
-            .map_err(from_datafusion_error)?
-            .is_none()
-        {
+    /// Checks the places of a plan's calls, drops those that no row reaches, and resolves those of `pg_blocking_pids`.
+    pub(super) async fn prepare_server_calls(&self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
+        if server_calls::plan_calls(&plan, server_calls::is_server_call) {
+            server_calls::check_call_positions(&plan).map_err(from_datafusion_error)?;
+            plan = unused::drop_unreached_calls(plan).map_err(from_datafusion_error)?;
+        }
+        if !server_calls::plan_calls(&plan, |call| call.name() == BLOCKING_PIDS) {
             return Ok(plan);
         }
         let blockers = self.site.cluster.blocking_pids().await?;
@@ -33,15 +32,19 @@ impl RunningQuery {
     }
 
     /// Makes a call for each row of a batch that reaches it with arguments that are not NULL.
-    async fn call_for_rows(&self, call: &PendingCall, batch: &RecordBatch) -> Result<ArrayRef> {
-        let (reached, mut results) = (reached_rows(batch), Vec::with_capacity(batch.num_rows()));
-        let columns = &batch.columns()[call.width..batch.num_columns() - 1];
-        if matches!(call.effect, Effect::SetConfig | Effect::ReadSetting) {
-            return self.call_on_settings(call.effect, columns, reached);
+    pub(super) async fn call_for_rows(
+        &self,
+        effect: Effect,
+        columns: &[ArrayRef],
+        reached: &BooleanArray,
+    ) -> Result<ArrayRef> {
+        let mut results = Vec::with_capacity(reached.len());
+        if matches!(effect, Effect::SetConfig | Effect::ReadSetting) {
+            return self.call_on_settings(effect, columns, reached);
         }
-        if let Effect::Sequence(function) = call.effect {
-            let mut values = Vec::with_capacity(batch.num_rows());
-            for row in 0..batch.num_rows() {
+        if let Effect::Sequence(function) = effect {
+            let mut values = Vec::with_capacity(reached.len());
+            for row in 0..reached.len() {
                 values.push(match arguments_of_row(columns, reached, row)? {
                     Some(arguments) => Some(self.call_on_sequence(function, &arguments).await?),
                     None => None,
@@ -49,13 +52,13 @@ impl RunningQuery {
             }
             return Ok(Arc::new(Int64Array::from(values)));
         }
-        for row in 0..batch.num_rows() {
+        for row in 0..reached.len() {
             results.push(match arguments_of_row(columns, reached, row)? {
-                Some(arguments) => Some(self.call(call.effect, &arguments).await?),
+                Some(arguments) => Some(self.call(effect, &arguments).await?),
                 None => None,
             });
         }
-        Ok(match result_field(call.effect).data_type() {
+        Ok(match result_field(effect).data_type() {
             DataType::Boolean => Arc::new(BooleanArray::from(results)),
             _ => Arc::new(results.into_iter().map(|result| result.map(|_| "")).collect::<StringViewArray>()),
         })
@@ -129,40 +132,9 @@ fn arguments_of_row(columns: &[ArrayRef], reached: &BooleanArray, row: usize) ->
     Ok(is_called.then_some(arguments))
 }
 
-/// The last column of `PendingCall::rows`, which is never NULL.
-fn reached_rows(batch: &RecordBatch) -> &BooleanArray {
-    batch.column(batch.num_columns() - 1).as_boolean()
-}
-
-impl Engine {
-    /// Makes all calls with effects, and returns the plan that reads their results.
-    pub(super) async fn make_server_calls(
-        &self,
-        running: &mut RunningQuery,
-        mut plan: LogicalPlan,
-    ) -> Result<LogicalPlan> {
-        while let Some(call) =
-            server_calls::next_call(&plan, running.reservations.len()).map_err(from_datafusion_error)?
-        {
-            running.share_read_views();
-            let (CollectedRows { batches, reservation }, _) = self.execute(running, &call.rows, usize::MAX).await?;
-            running.reservations.push(reservation);
-            let count = batches.iter().map(|batch| reached_rows(batch).true_count()).sum();
-            call.check_count(count).map_err(from_datafusion_error)?;
-            let mut done = Vec::with_capacity(batches.len());
-            for batch in batches {
-                let results = running.call_for_rows(&call, &batch).await?;
-                done.push((batch, results));
-            }
-            plan = call.finish(plan, done).map_err(from_datafusion_error)?;
-        }
-        Ok(plan)
-    }
-}
-
 /// Errors: `Unsupported` if the plan has a call with an effect. EXPLAIN runs parts of a plan, and must make none.
 pub(super) fn check_explainable(plan: &LogicalPlan) -> Result<()> {
-    match server_calls::find_call_in_plan(plan, &server_calls::has_effect).map_err(from_datafusion_error)? {
+    match server_calls::find_call_in_plan(plan, server_calls::has_effect).map_err(from_datafusion_error)? {
         Some(name) => {
             Err(Error::new(Code::Unsupported, format!("EXPLAIN of a query that calls {name} is not supported")))
         }

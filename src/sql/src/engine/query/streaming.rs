@@ -24,7 +24,7 @@ impl Engine {
     pub async fn stream(
         &self,
         cluster: Arc<dyn DataReader>,
-        input: QueryInput,
+        input: QueryInput<'_>,
         rows_max: usize,
         sink: &dyn RowSink,
     ) -> Result<RowSet> {
@@ -32,7 +32,7 @@ impl Engine {
             let mut running = self.start(cluster, &input, false);
             let (logical, outputs) = self.logical_plan(&mut running, &input)?;
             let declared = Arc::clone(logical.schema().inner());
-            let logical = self.run_first_parts(&mut running, logical).await?;
+            let logical = self.run_first_parts(&mut running, logical, input.caller).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let mut allow_broadcast = true;
             loop {

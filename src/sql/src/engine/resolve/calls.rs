@@ -149,6 +149,7 @@ impl Resolver<'_> {
     fn is_varying(&self, argument: &Expr) -> Result<bool> {
         let contents = ExprRewriteHazards::of(argument, self.is_aggregate);
         Ok(contents.has_subquery
+            || contents.has_interpreted_call
             || contents.is_volatile
             || contents.returns_rows
             || contents.reads_other_rows

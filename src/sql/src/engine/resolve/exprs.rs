@@ -3,6 +3,7 @@
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::array_query;
 use crate::engine::resolve::from::row_present_column_of;
+use crate::engine::resolve::interpreted::select_field_of_call;
 use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
@@ -202,6 +203,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         self.call = FunctionCall::take_from(expr);
         self.array = array_query::take_array_subquery(expr);
+        select_field_of_call(expr)?;
         match expr {
             Expr::Subquery(query) => self.scalar = Some(scalar_subquery_column_name(query)),
             Expr::CompoundFieldAccess { root, access_chain } => {

@@ -82,6 +82,9 @@ impl Resolver<'_> {
         if let Some(scope) = self.resolve_call_in_from(factor, before)? {
             return Ok(scope.mark_as_function_calls());
         }
+        if let Some(scope) = self.resolve_interpreted_table(factor, before)? {
+            return Ok(scope.mark_as_function_calls());
+        }
         catalog_function_as_table(factor);
         if let Some(scope) = self.resolve_table_function(factor, before)? {
             return Ok(scope.mark_as_function_calls());

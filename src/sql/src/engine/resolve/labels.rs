@@ -2,6 +2,7 @@
 
 use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::fold_case;
+use crate::syntax::interpreted::Callee;
 use crate::syntax::types::{column_type, user_type_name};
 use model::ColumnType;
 use sqlparser::ast::{
@@ -21,6 +22,9 @@ enum NameStrength {
 }
 
 fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
+    if let Some(callee) = Callee::of(expr) {
+        return Some((callee.function, NameStrength::Strong));
+    }
     let word = match expr {
         Expr::Identifier(name) => return Some((fold_case(name).text, NameStrength::Strong)),
         Expr::CompoundIdentifier(names) => {

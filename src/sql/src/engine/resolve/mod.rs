@@ -27,6 +27,7 @@ mod clause_checks;
 mod exprs;
 mod from;
 mod groups;
+mod interpreted;
 mod key_columns;
 mod labels;
 mod order;

@@ -9,6 +9,7 @@ use crate::engine::resolve::whole_rows::columns_of_row;
 use crate::engine::resolve::{Resolver, groups, key_columns};
 use crate::engine::rewrite::call;
 use crate::syntax::fold_case;
+use crate::syntax::interpreted::expanded_row;
 use crate::syntax::parts::quoted;
 use generics::walk;
 use model::{Code, Error, Result, sqlstate};
@@ -82,6 +83,10 @@ impl Resolver<'_> {
         for item in items {
             match item {
                 SelectItem::UnnamedExpr(mut expr) => {
+                    if let Some(row) = expanded_row(&expr) {
+                        columns.extend(self.resolve_all_fields(row)?);
+                        continue;
+                    }
                     strip_column_parentheses(&mut expr);
                     let name = default_column_name(&expr);
                     self.resolve_exprs(&mut expr)?;

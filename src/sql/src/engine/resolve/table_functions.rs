@@ -31,7 +31,7 @@ use sqlparser::ast::{
 };
 
 /// The default name of the column that WITH ORDINALITY adds.
-const ORDINALITY_COLUMN: &str = "ordinality";
+pub const ORDINALITY_COLUMN: &str = "ordinality";
 /// Returns the elements of an array of `name=value` as rows with the columns `OPTION_COLUMNS`.
 const OPTIONS_TO_TABLE: &str = "pg_options_to_table";
 const OPTION_COLUMNS: [&str; 2] = ["option_name", "option_value"];
@@ -117,8 +117,9 @@ impl Resolver<'_> {
         let read = ArgumentNames::of(&mut called.arguments)?;
         let mut is_constant = !read.reads_outer_column();
         for value in &called.arguments {
-            is_constant &= !ExprRewriteHazards::of(value, self.is_aggregate).has_subquery
-                && !self.reads_varying_parameter(value)?;
+            let contents = ExprRewriteHazards::of(value, self.is_aggregate);
+            is_constant &=
+                !contents.has_subquery && !contents.has_interpreted_call && !self.reads_varying_parameter(value)?;
         }
         // The table of a series is built before types are known, and so cannot be given the session's time zone.
         let has_number_step = called

@@ -25,6 +25,7 @@ mod arrays;
 mod calls;
 mod catalog_casts;
 mod grouping;
+pub mod interpreted;
 mod interval;
 mod jsonb;
 mod lateral;

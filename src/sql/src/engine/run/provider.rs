@@ -122,6 +122,8 @@ pub struct CatalogContext<'a> {
     pub catalog: &'a Arc<QueryCatalog>,
     pub planners: &'a [Arc<dyn ExprPlanner>],
     pub scans: Arc<AtomicU32>,
+    /// The interpreted functions that the statement calls.
+    pub interpreted: &'a [Arc<ScalarUDF>],
     /// The statement's parameters, in their order.
     pub params: &'a [Value],
 }
@@ -198,7 +200,8 @@ impl ContextProvider for CatalogContext<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.state.scalar_functions().get(name).cloned().or_else(|| self.catalog.function(name))
+        let interpreted = || self.interpreted.iter().find(|function| function.name() == name);
+        self.state.scalar_functions().get(name).or_else(interpreted).cloned().or_else(|| self.catalog.function(name))
     }
 
     fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {

@@ -69,7 +69,7 @@ impl Fixture {
         fixture
     }
 
-    pub fn run_at(&self, node: usize, input: QueryInput) -> Result<QueryOutput> {
+    pub fn run_at(&self, node: usize, input: QueryInput<'static>) -> Result<QueryOutput> {
         let (engine, cluster) = (self.engine.clone(), self.cluster.node(node));
         threads().block_on(async { threads().spawn(async move { engine.query(cluster, input).await }).await.unwrap() })
     }
@@ -97,8 +97,8 @@ pub fn limits() -> Limits {
     Limits { rows_max: 100_000, memory_bytes_max: 128 << 20, deadline: Instant::now() + Duration::from_secs(60) }
 }
 
-pub fn input(sql: &str) -> QueryInput {
-    QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: StopFlag::default() }
+pub fn input(sql: &str) -> QueryInput<'static> {
+    QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: StopFlag::default(), caller: None }
 }
 
 pub fn rows_as_strings(output: &QueryOutput) -> Vec<Vec<String>> {

@@ -8,7 +8,9 @@ use super::rules::{
     is_float, is_integer, is_known, operand_type, text_if_untyped,
 };
 use crate::syntax::fold_case;
-use model::Result;
+use crate::syntax::interpreted::typed_result;
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{ColumnType, Result};
 use postgres::types::Type;
 use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, ObjectName,
@@ -173,6 +175,12 @@ fn values_of(arguments: &[FunctionArg]) -> impl Iterator<Item = &Expr> {
 
 impl Inference<'_> {
     pub fn function(&mut self, function: &Function) -> Result<InferredType> {
+        if let Some((ty, value)) = typed_result(function) {
+            self.expr(value)?;
+            // As for a column, NUMERIC without a precision has a fixed scale only in the engine.
+            let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
+            return Ok(InferredType { is_padded, ..InferredType::of(Type::of_column(ty).0) });
+        }
         let mut keys: Vec<&Expr> = Vec::new();
         let arguments = match &function.args {
             FunctionArguments::None => &[][..],

@@ -42,9 +42,9 @@ pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 
-use crate::cluster::{Cluster, RowChange};
+use crate::cluster::{Cluster, FunctionCaller, RowChange};
 use crate::front::expand::{nextval, views};
-use crate::front::queries::{QueryEngine, QueryRequest};
+use crate::front::queries::{CallMark, QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
 use crate::result::{ResultColumn, RowSet};
 use crate::stop::StopFlag;
@@ -75,6 +75,9 @@ impl Default for DmlLimits {
 /// One execution of a statement that changes rows.
 pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
+    /// Runs the interpreted functions that the statement calls.
+    pub caller: &'a dyn FunctionCaller,
+    pub calls: CallMark<'a>,
     pub cluster: &'a Arc<dyn Cluster>,
     pub text: &'a str,
     pub params: &'a [Value],
@@ -148,7 +151,7 @@ impl DmlExecution<'_> {
         };
         match written {
             Ok(count) => Ok(Some(DmlResult { count, returned: plan.returned })),
-            Err(error) => retries.check(error).map(|()| None),
+            Err(error) => retries.check(error).and_then(|()| self.calls.check_repeatable()).map(|()| None),
         }
     }
 
@@ -166,13 +169,14 @@ impl DmlExecution<'_> {
         if table.is_global() { self.cluster.catch_up(self.deadline).await } else { Ok(()) }
     }
 
-    fn request(&self, query: Box<Query>) -> QueryRequest {
+    fn request(&self, query: Box<Query>) -> QueryRequest<'_> {
         QueryRequest {
             query,
             rows_max: self.limits.rows_max,
             memory_bytes_max: self.memory_bytes_max,
             deadline: self.deadline,
             stop: self.stop.clone(),
+            caller: self.caller,
         }
     }
 

@@ -10,6 +10,7 @@ use crate::front::expand::views;
 use crate::front::params::substitute;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
+use crate::syntax::interpreted::expanded_row;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
@@ -49,7 +50,7 @@ impl Returning {
                     return Err(Error::new(Code::InvalidStatement, message));
                 }
             },
-            SelectItem::UnnamedExpr(expr) => match self.position(expr) {
+            SelectItem::UnnamedExpr(expr) if expanded_row(expr).is_none() => match self.position(expr) {
                 Some(at) => self.outputs.push(Output::Column { at, name: self.table.columns[at].name.clone() }),
                 None => self.add_computed(item, params),
             },
@@ -183,6 +184,10 @@ impl DmlExecution<'_> {
 
     async fn compute_returned(&self, returning: &Returning, rows: &[Vec<Value>], set: &mut RowSet) -> Result<()> {
         let mut query = returning.query(rows)?;
+        if rows.is_empty() {
+            // No function may be called for the row of NULLs that the query then has.
+            query = views::with_limit_zero(&query)?;
+        }
         views::expand(&mut query, &*self.cluster.schema())?;
         let request = self.request(query);
         let mut stream = self.engine.query(self.cluster, request).await?;

@@ -34,7 +34,9 @@ impl Execution<'_> {
         self.check_unused_queries(compound, &order)?;
         let tables = tables_of(statement, &*self.cluster.schema())?;
         let mut retries = Retries::new(RETRIES_MAX);
+        let calls = self.context.writing_calls.mark();
         loop {
+            calls.check_repeatable()?;
             let mut pending = PendingWrites::default();
             self.cluster.share_snapshot(Some(tables.clone()));
             let computed = self.compute_parts(compound, &order, &mut pending).await;

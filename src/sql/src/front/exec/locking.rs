@@ -110,8 +110,17 @@ impl Execution<'_> {
         if on_change != OnChange::RunAgain {
             locking.use_rechecks();
         }
-        let mut types = Vec::new();
+        let (mut types, calls) = (Vec::new(), self.context.writing_calls.mark());
+        let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
         loop {
+            if skips && calls.has_writes() {
+                // The query has also called them for rows that it will not return.
+                let error = Error::new(Code::Unsupported, "SKIP LOCKED is not supported with functions that write");
+                return Err(error.with_hint("lock the rows in a subquery, and call the function outside it"));
+            }
+            if matches!(step, Step::Query(_) | Step::Recheck(_)) {
+                calls.check_repeatable()?;
+            }
             step = match step {
                 Step::Query(limit) => {
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));

@@ -4,6 +4,7 @@
 //! (`prepare`). One that cannot be finished there arrives like any other statement, and runs on DataFusion.
 
 pub(crate) mod access;
+mod calls;
 mod compound;
 pub(crate) mod explain;
 mod locking;
@@ -33,7 +34,7 @@ use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::shadowing;
 use crate::front::parse::{Parsed, needs_user_types, parse_in_schema, parse_with};
-use crate::front::queries::{QueryEngine, QueryRequest};
+use crate::front::queries::{QueryEngine, QueryRequest, WritingCalls};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
@@ -85,6 +86,8 @@ pub struct StatementContext {
     pub memory_bytes_max: usize,
     /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
     pub began_writing: Arc<AtomicBool>,
+    /// Counts the calls in queries that have written.
+    pub writing_calls: WritingCalls,
     /// Explains a timeout of a statement that was retried.
     pub retry_cause: RetryCause,
     /// Cancels the statement's queries.
@@ -103,6 +106,7 @@ impl StatementContext {
             rows_max: usize::MAX,
             memory_bytes_max: usize::MAX,
             began_writing: Arc::default(),
+            writing_calls: WritingCalls::default(),
             retry_cause: RetryCause::default(),
             stop: StopFlag::default(),
             executor: ExecutorChoice::Auto,
@@ -183,7 +187,10 @@ impl Executor {
         loop {
             match run.execute_statement(&parsed.statement).await {
                 Err(error) if context.row_sink.as_ref().is_some_and(|sink| sink.has_rows()) => return Err(error),
-                Err(error) if is_transient(error.code) && Instant::now() < deadline => {
+                Err(error)
+                    if (is_transient(error.code) || calls::needs_restart(&parsed.statement, &error, attempt))
+                        && Instant::now() < deadline =>
+                {
                     attempt += 1;
                     context.retry_cause.record(&error);
                     cluster.undo_call(deadline).await?;
@@ -371,13 +378,14 @@ impl Execution<'_> {
         Ok(query)
     }
 
-    pub(super) fn query_request(&self, query: Box<Query>) -> QueryRequest {
+    pub(super) fn query_request(&self, query: Box<Query>) -> QueryRequest<'_> {
         QueryRequest {
             query,
             rows_max: self.executor.limits.result_rows_max.min(self.context.rows_max),
             memory_bytes_max: self.context.memory_bytes_max,
             deadline: self.deadline,
             stop: self.context.stop.clone(),
+            caller: self,
         }
     }
 
@@ -388,6 +396,8 @@ impl Execution<'_> {
             zone: schema.time_zone(),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
+            caller: self,
+            calls: self.context.writing_calls.mark(),
             cluster: self.cluster,
             text: self.text,
             params: self.params,

@@ -34,17 +34,21 @@ impl Execution<'_> {
         without_waits: BoxFuture<'_, Result<T>>,
         in_snapshot: BoxFuture<'_, Result<T>>,
     ) -> Result<Option<T>> {
+        let calls = self.context.writing_calls.mark();
         self.cluster.avoid_lock_waits(true);
         let result = without_waits.await;
         self.cluster.avoid_lock_waits(false);
         if !result.as_ref().is_err_and(|error| matches!(error.code, Code::LockNotAvailable | Code::Conflict)) {
             return result.map(Some);
         }
+        calls.check_repeatable()?;
         self.cluster.share_snapshot(Some(tables_of(statement, &*self.cluster.schema())?));
         let result = in_snapshot.await;
         self.cluster.share_snapshot(None);
         match result {
-            Err(error) if matches!(error.code, Code::LimitExceeded | Code::Unsupported | Code::Conflict) => Ok(None),
+            Err(error) if matches!(error.code, Code::LimitExceeded | Code::Unsupported | Code::Conflict) => {
+                calls.check_repeatable().map(|()| None)
+            }
             result => result.map(Some),
         }
     }

@@ -30,6 +30,7 @@ use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::parse_call;
 use crate::front::parse::scan::{TextLimits, TokenizedSql, scan};
+use crate::front::parse::tokens::all_fields;
 use crate::front::parse::tokens::array_types;
 use crate::front::parse::tokens::catalog_names;
 use crate::front::parse::tokens::conflict_targets::take_conflict_targets;
@@ -207,6 +208,7 @@ pub(super) fn parse_tokens(
     catalog_names::unquote_types(&mut tokens);
     array_types::array_keyword_to_brackets(&mut tokens);
     empty_select::add_column(&mut tokens);
+    all_fields::quote_stars(&mut tokens);
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);

@@ -30,6 +30,7 @@
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::concat::concatenated;
+use crate::engine::functions::interpreted::callee_of;
 use crate::engine::functions::{
     arithmetic, byte_length, catalog, convert, floats, interval_length, is_own_function, json_build, markers,
     quantified, wrong_types_error,
@@ -346,7 +347,7 @@ fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema
         _ => args.collect(),
     };
     // DataFusion's planner inserts its own function instances, which have no size limit yet.
-    let is_own = is_own_function(func.name()) || catalog::Operation::of(&func).is_some();
+    let is_own = is_own_function(func.name()) || catalog::Operation::of(&func).is_some() || callee_of(&func).is_some();
     let func = if is_own { func } else { with_size_limit(&func) };
     let function = Expr::ScalarFunction(ScalarFunction { func, args });
     Ok(restore_type_mark(arithmetic::replan_arithmetic(function, schema)?.data, mark))

@@ -7,6 +7,7 @@
 //! table of the plan.
 
 use crate::engine::plan::unnest::outer_columns_of;
+use crate::syntax::interpreted::is_volatile_call;
 use crate::syntax::server_functions::effect_of;
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -60,7 +61,7 @@ impl walk::ReadingVisitor for NondeterminismFinder {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if let Expr::Function(function) = expr {
-            self.may_differ |= is_nondeterministic_call(function);
+            self.may_differ |= is_nondeterministic_call(function) || is_volatile_call(&function.name);
         }
         Ok(())
     }

@@ -45,6 +45,11 @@ pub fn split_at_barrier(plan: LogicalPlan) -> DfResult<BarrierSplit> {
     Ok(BarrierSplit::Blocked(Transformed::yes(LogicalPlan::Filter(Filter::try_new(held, Arc::new(inner))?))))
 }
 
+/// Whether a condition on the rows of a node may be moved into it.
+pub fn may_pass_into(condition: &Expr, node: &LogicalPlan) -> bool {
+    !is_barrier(node) || stays_leakproof(condition, node)
+}
+
 fn is_barrier(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::SubqueryAlias(view) => view.alias.table().starts_with(SECURITY_BARRIER_ALIAS),

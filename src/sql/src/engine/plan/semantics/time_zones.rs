@@ -16,6 +16,7 @@
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::{self, dimensions_and_element_type};
+use crate::engine::functions::interpreted::callee_of;
 use crate::engine::functions::local_time::{add_in_zone, convert_in_zone, is_instant, zone_conversion_type};
 use crate::engine::functions::{convert, json_build, series, templates, temporal};
 use crate::engine::plan::replace::rewrite_expressions;
@@ -202,6 +203,7 @@ impl Rules {
         let has_instant = |arg: &Expr| type_contains(&type_of(arg, schema), is_instant);
         if !type_contains(result, is_instant) && !call.args.iter().any(has_instant)
             || INDEPENDENT_FUNCTIONS.contains(&name)
+            || callee_of(&call.func).is_some()
         {
             return Ok(None);
         }

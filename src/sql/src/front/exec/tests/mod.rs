@@ -55,13 +55,13 @@ impl QueryEngine for MockEngine {
     async fn stream(
         &self,
         _: &Arc<dyn Cluster>,
-        _: QueryRequest,
+        _: QueryRequest<'_>,
         _: &dyn crate::result::RowSink,
     ) -> Result<crate::result::RowSet> {
         unreachable!("these tests have no sink")
     }
 
-    async fn query(&self, _: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>> {
+    async fn query(&self, _: &Arc<dyn Cluster>, input: QueryRequest<'_>) -> Result<Box<dyn RowStream>> {
         self.asked.lock().unwrap().push(input.query.to_string());
         let rows = self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Vec::new()))?;
         let width = rows.first().map_or(1, Vec::len);
@@ -98,7 +98,7 @@ impl QueryEngine for MockEngine {
         false
     }
 
-    async fn explain(&self, _: &Arc<dyn Cluster>, input: QueryRequest, _: bool) -> Result<Vec<String>> {
+    async fn explain(&self, _: &Arc<dyn Cluster>, input: QueryRequest<'_>, _: bool) -> Result<Vec<String>> {
         Ok(vec![format!("plan of {}", input.query)])
     }
 }

@@ -1,6 +1,7 @@
 //! Rewrites of the token stream that run before the parser. Each turns valid SQL that sqlparser would reject or misread
 //! into an equivalent form that it accepts.
 
+pub(super) mod all_fields;
 pub(super) mod array_types;
 pub(crate) mod catalog_names;
 pub(super) mod conflict_targets;

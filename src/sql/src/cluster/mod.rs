@@ -25,7 +25,7 @@ pub use reader::{
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, TypeInference};
 pub use sequence_calls::{SequenceCall, require_sequence};
-pub use server_calls::{AdvisoryLock, ServerCall};
+pub use server_calls::{AdvisoryLock, FunctionCaller, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};
 pub use write_groups::{
     GroupWriter, ReferentialWrite, RowVersions, WriteGroup, check_fires_no_trigger, matching_triggers,

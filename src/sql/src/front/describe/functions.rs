@@ -9,7 +9,9 @@ use super::rules::{
 };
 use crate::front::expand::probe::probed_call;
 use crate::syntax::fold_case;
-use model::Result;
+use crate::syntax::interpreted::typed_result;
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{ColumnType, Result};
 use postgres::types::Type;
 use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, ObjectName,
@@ -183,6 +185,12 @@ impl Inference<'_> {
             let types = arguments.into_iter().map(|argument| Ok(self.expr(argument)?.ty)).collect::<Result<_>>()?;
             self.probed_calls.insert(number, types);
             return Ok(InferredType::of(NOT_INFERRED));
+        }
+        if let Some((ty, value)) = typed_result(function) {
+            self.expr(value)?;
+            // As for a column, NUMERIC without a precision has a fixed scale only in the engine.
+            let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
+            return Ok(InferredType { is_padded, ..InferredType::of(Type::of_column(ty).0) });
         }
         let mut keys: Vec<&Expr> = Vec::new();
         let arguments = match &function.args {

@@ -13,6 +13,7 @@ use crate::front::statement::returning::ExtraColumn;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
 use model::{Code, ColumnType, Error, Result, Table, Value};
+use crate::syntax::interpreted::expanded_row;
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -64,7 +65,7 @@ impl Returning {
                     return Err(Error::new(Code::InvalidStatement, message));
                 }
             },
-            SelectItem::UnnamedExpr(expr) => match self.position(expr) {
+            SelectItem::UnnamedExpr(expr) if expanded_row(expr).is_none() => match self.position(expr) {
                 Some(at) => self.outputs.push(Output::Column { at, name: self.table.columns[at].name.clone() }),
                 None => self.add_computed(item, params),
             },
@@ -207,6 +208,10 @@ impl DmlExecution<'_> {
 
     async fn compute_returned(&self, returning: &Returning, rows: &[Vec<Value>], set: &mut RowSet) -> Result<()> {
         let mut query = returning.query(rows)?;
+        if rows.is_empty() {
+            // No function may be called for the row of NULLs that the query then has.
+            query = views::with_limit_zero(&query)?;
+        }
         views::expand(&mut query, &*self.cluster.schema())?;
         let request = self.request(query);
         let mut stream = self.engine.query(self.cluster, request).await?;

@@ -31,12 +31,6 @@ pub trait DataReader: Authorizer + 'static {
     /// Makes the following queries, which read only these tables, see the snapshot of the first. None ends that.
     fn share_snapshot(&self, _tables: Option<Vec<TableId>>) {}
 
-    /// Whether a query has called the routine that runs these statements. They take no query slots, because a query that
-    /// held one while it waited for another could deadlock.
-    fn is_within_query(&self) -> bool {
-        false
-    }
-
     /// A key for a new query.
     fn query_key(&self) -> QueryKey;
 

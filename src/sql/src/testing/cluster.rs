@@ -146,12 +146,11 @@ pub struct MemoryNode {
     pub(super) shared: Arc<Shared>,
     pub(super) at: usize,
     pub(super) trigger_depth: usize,
-    pub(super) is_within_query: bool,
 }
 
 impl MemoryNode {
     fn new(shared: &Arc<Shared>, at: usize) -> Self {
-        Self { shared: Arc::clone(shared), at, trigger_depth: 0, is_within_query: false }
+        Self { shared: Arc::clone(shared), at, trigger_depth: 0 }
     }
 }
 
@@ -357,10 +356,6 @@ impl DataReader for MemoryNode {
             replicaset: self.shared.replicasets[self.at].clone(),
             trigger_depth: self.trigger_depth,
         })
-    }
-
-    fn is_within_query(&self) -> bool {
-        self.is_within_query
     }
 
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {

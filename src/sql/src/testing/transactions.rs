@@ -85,7 +85,6 @@ impl NestedExecution for MemoryNode {
             shared: Arc::clone(&self.shared),
             at: self.at,
             trigger_depth: body.trigger_depth,
-            is_within_query: self.is_within_query || body.is_function,
         }))
     }
 

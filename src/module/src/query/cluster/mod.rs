@@ -51,8 +51,6 @@ pub struct ClusterAdapter {
     call: Arc<SharedCall>,
     /// Whether it runs the body of a routine, rather than a client's own statement.
     is_for_body: bool,
-    /// Whether that routine is a function, or runs within one.
-    is_within_query: bool,
     called: Mutex<CalledRoutines>,
     /// The rows that a fragment sees, if they are not just the newest ones.
     fragment_context: Option<Context>,

@@ -79,7 +79,6 @@ impl NestedExecution for ClusterAdapter {
         Ok(Arc::new(Self {
             caller: self.caller.filter(|_| body.owner.is_none()),
             is_for_body: true,
-            is_within_query: self.is_within_query || body.is_function,
             ..self.with_admission(admission.with_trigger_depth(body.trigger_depth))
         }))
     }

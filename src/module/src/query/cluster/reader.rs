@@ -52,10 +52,6 @@ impl DataReader for ClusterAdapter {
         self.set_shared_tables(tables);
     }
 
-    fn is_within_query(&self) -> bool {
-        self.is_within_query
-    }
-
     fn query_key(&self) -> QueryKey {
         let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
         QueryKey { router, number: read_views::next_query_number() }

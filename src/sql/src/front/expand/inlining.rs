@@ -26,7 +26,7 @@ pub(in crate::front) fn inlinable_query(function: &Routine, schema: &dyn Schema)
     // A function that returns one row gives the first of its query, or NULLs.
     let is_one_row = !function.returns.is_set() && !matches!(function.returns, Returns::Value(_));
     let has_right_rows = !is_one_row || !function.is_strict && has_one_row(&query);
-    let is_inlinable = highest.0 <= function.inputs().count() && has_right_rows && reject_locks(&query).is_ok();
+    let is_inlinable = highest.0 <= function.inputs().count() && has_right_rows && reject_locks(&query)  .is_ok();
     Ok(is_inlinable.then_some(query))
 }
 

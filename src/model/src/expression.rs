@@ -44,6 +44,11 @@ impl SqlExpression {
         Self { text, inputs, evaluator: OnceLock::new() }
     }
 
+    /// The same expression with a plan of the caller's, such as one for another time zone than UTC.
+    pub fn with_evaluator(&self, evaluator: Arc<dyn Evaluator>) -> Self {
+        Self { text: self.text.clone(), inputs: self.inputs.clone(), evaluator: OnceLock::from(evaluator) }
+    }
+
     pub fn text(&self) -> &str {
         &self.text
     }

@@ -313,19 +313,15 @@ pub(super) fn compile_over_variables(
     variables: &[ColumnType],
     form: AllowedSteps,
 ) -> Option<CompiledExpression> {
-    compile_assigned_over_variables(expr, None, variables, form)
+    let scope = Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form };
+    let (program, _) = compile(expr, scope).ok()?;
+    check_casts(&program).is_ok().then_some(program)
 }
 
-/// Like `compile_over_variables`, for a value that is assigned to the type `to`, if that is given.
-pub(super) fn compile_assigned_over_variables(
-    expr: &Expr,
-    to: Option<ColumnType>,
-    variables: &[ColumnType],
-    form: AllowedSteps,
-) -> Option<CompiledExpression> {
-    let scope = Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form };
-    let (program, _) = compile(&with_assignment_cast(expr.clone(), to, scope).ok()?, scope).ok()?;
-    check_casts(&program).is_ok().then_some(program)
+/// Like `compile_over_variables`, without the basic steps. Returns the steps and the type of their result.
+pub(super) fn plan_over_variables(expr: &Expr, variables: &[ColumnType]) -> Option<(Vec<Step>, Option<ColumnType>)> {
+    let scope = Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form: AllowedSteps::Sql };
+    sql::compile(expr, None, scope).ok()
 }
 
 fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {

@@ -2,8 +2,7 @@
 //! key.
 
 use crate::cluster::Schema;
-use crate::front::body;
-use crate::front::body::{Body, IntoTarget};
+use crate::front::body::basic::{self, Body, IntoTarget};
 use crate::front::expand::arguments::order_arguments;
 use crate::front::expand::function;
 use crate::front::names::{NameResolver, Relation};
@@ -152,16 +151,16 @@ impl<'a> Compiler<'a> {
     }
 
     /// The recursion depth is the nesting depth of IFs, which the parser limits.
-    fn steps(&mut self, steps: &[body::Step], frame: &mut Frame<'_>) -> Result<()> {
+    fn steps(&mut self, steps: &[basic::Step], frame: &mut Frame<'_>) -> Result<()> {
         for step in steps {
             match step {
-                body::Step::Statement { statement, into } => self.statement(statement, into.as_ref(), frame)?,
-                body::Step::Assign { to, value } => {
+                basic::Step::Statement { statement, into } => self.statement(statement, into.as_ref(), frame)?,
+                basic::Step::Assign { to, value } => {
                     self.expression_rights(value)?;
                     let value = self.assigned(value, Some(frame.types[*to]), None, frame)?;
                     self.push(Step::Assign { to: frame.offset + to, value })?;
                 }
-                body::Step::If { branches, otherwise } => {
+                basic::Step::If { branches, otherwise } => {
                     let mut ends = Vec::with_capacity(branches.len());
                     for (holds, steps) in branches {
                         self.expression_rights(holds)?;
@@ -175,7 +174,7 @@ impl<'a> Compiler<'a> {
                     let end = self.script.steps.len();
                     ends.into_iter().for_each(|at| self.go_to(at, end));
                 }
-                body::Step::Raise(raise) => {
+                basic::Step::Raise(raise) => {
                     raise.expressions().try_for_each(|value| self.expression_rights(value))?;
                     let arguments = raise.arguments.iter().map(|value| self.program(value, None, frame));
                     let arguments = arguments.collect::<Result<_>>()?;
@@ -185,11 +184,11 @@ impl<'a> Compiler<'a> {
                     }
                     self.push(Step::Raise { texts: raise.texts.clone(), arguments, options })?;
                 }
-                body::Step::Return => {
+                basic::Step::Return => {
                     let end = self.push(Step::Go { to: 0 })?;
                     frame.ends.push(end);
                 }
-                body::Step::ReturnQuery(query) => {
+                basic::Step::ReturnQuery(query) => {
                     let taken = frame.returned.clone().map_or(RowDestination::Discard, RowDestination::Returned);
                     self.rights(&Statement::Query(query.clone()))?;
                     self.select(query, taken, frame)?;

@@ -2,34 +2,41 @@
 //!
 //! A procedure that writes is one transaction. If its statements address rows by primary key, it is compiled to a
 //! [`Script`], which the master of its rows runs locally; if they also submit tasks, it runs like `BEGIN; ...; COMMIT`
-//! (`tasks`). Any other procedure is interpreted on the instance that received the call (`exec::routine`).
+//! (`tasks`). Any other routine is interpreted on the instance that received the call (`exec::routine`), from a
+//! `compiled` body, its expressions (`formula`) and their `values`.
 
 mod compile;
+pub(super) mod compiled;
+pub(super) mod formula;
 pub mod lua;
 mod script;
 mod tasks;
 pub(super) mod typed;
+pub(super) mod values;
 
 pub use script::{Script, ScriptStorage};
 
 use crate::cluster::Schema;
-use crate::front::body::{Body, Step};
-use crate::front::expand::variables;
+use crate::front::body::basic::{Body, Step};
+use crate::front::expand::variables::bind_basic;
 use crate::front::parse::body::parse_body;
-use crate::front::parse::shadowing;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
+use compiled::CompiledBody;
+use formula::BodyKind;
 use model::error::closest_name;
-use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result, Value, text};
+use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Routine, RoutineKind};
+use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use std::sync::Arc;
 
-/// A procedure, ready to be called at one version of the schema.
+/// A procedure or an interpreted function, ready to be called at one version of the schema.
 #[derive(Debug)]
 pub struct Procedure {
     pub routine: Arc<Routine>,
-    pub(super) body: Body,
+    pub(super) compiled: CompiledBody,
+    /// The body with its variables bound, if it is a basic one.
+    pub(super) basic: Option<Body>,
     /// The compiled form of a procedure that runs as one transaction on the master of its rows; None for other
     /// procedures.
     pub script: Option<Script>,
@@ -46,20 +53,33 @@ impl Procedure {
     ///
     /// Errors: `Syntax` and any other error in the body.
     pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
-        let body = read(&routine, schema)?;
+        let named = |error| with_routine_name(error, &routine);
+        let parsed = parse(&routine, schema)?;
+        let Some(body) = bind_basic(&routine, &parsed, schema).map_err(named)? else {
+            let compiled = CompiledBody::new(parsed, BodyKind::General, schema).map_err(named)?;
+            return Ok(Self::interpreted(routine, compiled));
+        };
         let mut counts = Counts::default();
         counts.add(&body, schema, &routine.name, 0)?;
         let is_single = counts.steps == 1;
         let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema) };
         let script = match compile::compile_procedure(&routine, schema) {
-            _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
+            _ if transaction.is_some() || counts.has_general_callee => None,
+            _ if counts.writes == 0 && counts.statements != 1 => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
             Err(error) if error.code == Code::Unsupported => None,
             result => Some(result?),
         };
         let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
-        Ok(Procedure { routine, body, script, transaction, is_single, writes_in_steps })
+        let compiled = CompiledBody::new(parsed, BodyKind::Basic, schema)?;
+        Ok(Procedure { routine, compiled, basic: Some(body), script, transaction, is_single, writes_in_steps })
+    }
+
+    /// A routine that only the interpreter can run.
+    pub(super) fn interpreted(routine: Arc<Routine>, compiled: CompiledBody) -> Procedure {
+        let writes_in_steps = compiled.body.may_write;
+        Procedure { routine, compiled, basic: None, script: None, transaction: None, is_single: false, writes_in_steps }
     }
 
     /// The script for a caller in this time zone. A script computes in UTC, so for others the body is interpreted.
@@ -73,36 +93,32 @@ impl Procedure {
     }
 }
 
-/// Parses a body and resolves its names.
-///
-/// Errors: `Unsupported` for a Lua procedure, and any error in the body.
-fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
+/// Errors: `Unsupported` for a Lua procedure, and any syntax error in the body.
+pub(super) fn parse(routine: &Routine, schema: &dyn Schema) -> Result<crate::front::body::Body> {
     if routine.language == Language::Lua {
         return Err(Error::new(Code::Unsupported, format!("procedure \"{}\" is in Lua, not in SQL", routine.name)));
     }
-    let in_routine = |mut error: Error| {
-        error.message = format!("{} \"{}\": {}", routine.kind, routine.name, error.message);
-        error
-    };
-    let shadowed = shadowing::shadowed_in_body(routine, schema);
-    let mut body = parse_body(&routine.body, routine.language, &routine.parameters, &shadowed).map_err(in_routine)?;
-    if routine.language == Language::Sql && matches!(routine.returns, Returns::Rows(_)) {
-        return_last_query(&mut body);
-    }
-    if !schema.supports_jsonb() {
-        body.variables.iter_mut().for_each(|variable| variable.ty = variable.ty.with_jsonb_as_json());
-    }
-    variables::bind(&mut body, &routine.name, schema).map_err(in_routine)?;
-    Ok(body)
+    parse_body(routine, schema).map_err(|error| with_routine_name(error, routine))
 }
 
-/// Makes the last query return its rows, as LANGUAGE sql requires.
-fn return_last_query(body: &mut Body) {
-    if let Some(step) = body.steps.last_mut()
-        && let Step::Statement { statement, into: None } = step
-        && let Statement::Query(query) = &**statement
-    {
-        *step = Step::ReturnQuery(query.clone());
+/// Parses a body and resolves its names. Returns None unless it is a basic one.
+fn read_if_basic(routine: &Routine, schema: &dyn Schema) -> Result<Option<Body>> {
+    bind_basic(routine, &parse(routine, schema)?, schema).map_err(|error| with_routine_name(error, routine))
+}
+
+/// Like `read_if_basic`, for a script.
+///
+/// Errors: `Unsupported` for any other body.
+fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
+    let general = || Error::new(Code::Unsupported, format!("procedure \"{}\" must be interpreted", routine.name));
+    read_if_basic(routine, schema)?.ok_or_else(general)
+}
+
+/// Names the routine in an error of its body. A DO block has no name.
+fn with_routine_name(error: Error, routine: &Routine) -> Error {
+    match routine.sql_name() {
+        "" => error,
+        name => error.with_subject(format_args!("{} \"{name}\"", routine.kind)),
     }
 }
 
@@ -137,6 +153,8 @@ struct Counts {
     statements: usize,
     writes: usize,
     bodies: usize,
+    /// Whether it calls a procedure whose statements are not counted. Such a call counts as one write.
+    has_general_callee: bool,
 }
 
 impl Counts {
@@ -164,17 +182,13 @@ impl Counts {
                     }
                     Step::ReturnQuery(_) => self.statements += 1,
                     Step::Statement { statement, .. } => match &**statement {
-                        Statement::Call(call) => {
-                            let callee = find_procedure(&call.name, "", schema)?;
-                            if callee.name == outermost {
-                                return Err(recursive_call_error("procedure", outermost));
-                            }
-                            if callee.language == Language::Lua {
+                        Statement::Call(call) => match basic_callee(&call.name, schema, outermost)? {
+                            Some(callee) => self.add(&callee, schema, outermost, depth + 1)?,
+                            None => {
                                 (self.steps, self.writes) = (self.steps + 1, self.writes + 1);
-                                continue;
+                                self.has_general_callee = true;
                             }
-                            self.add(&read(&callee, schema)?, schema, outermost, depth + 1)?;
-                        }
+                        },
                         other => {
                             self.statements += 1;
                             self.writes += usize::from(!matches!(other, Statement::Query(_)));
@@ -186,6 +200,23 @@ impl Counts {
         }
         Ok(())
     }
+}
+
+/// The body of a called procedure; None unless the name identifies one, and that has a basic body.
+fn basic_callee(name: &Name, schema: &dyn Schema, outermost: &str) -> Result<Option<Body>> {
+    if schema.routines_named(&name.text).iter().any(|routine| routine.overloads.is_some()) {
+        return Ok(None);
+    }
+    let callee = find_procedure(name, "", schema)?;
+    if callee.name == outermost {
+        return Err(recursive_call_error("procedure", outermost));
+    }
+    if callee.language == Language::Lua { Ok(None) } else { read_if_basic(&callee, schema) }
+}
+
+/// The error of INTO STRICT without a row.
+pub(super) fn no_rows_error() -> Error {
+    Error::precise(Code::Procedure, sqlstate::NO_DATA_FOUND, "query returned no rows")
 }
 
 /// Converts an argument to its parameter's type.

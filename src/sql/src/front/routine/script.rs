@@ -4,9 +4,9 @@
 //! terminates. The procedures that it calls are inlined.
 
 use crate::cluster::ScriptInput;
-use crate::front::body::{Raise, RaiseOption};
+use crate::front::body::raise::{RaiseOption, raised_error};
 use crate::front::dml::coerce_to_column;
-use crate::front::routine::{coerce_variable, unpadded};
+use crate::front::routine::{coerce_variable, no_rows_error, unpadded};
 use crate::result::{ResultColumns, RowSet, StatementResult};
 use crud::wire::{self, OpKind};
 use crud::{Layout, RowWriter, update};
@@ -312,7 +312,7 @@ impl ScriptRun<'_> {
                     for (option, value) in options {
                         given.push((*option, self.value(value, None)?));
                     }
-                    return Err(Raise::error(texts, &values, &given));
+                    return Err(raised_error(texts, &values, &given));
                 }
                 Step::Statement { found, action } => {
                     let is_found = self.action(action)?;
@@ -395,7 +395,7 @@ impl ScriptRun<'_> {
         let is_found = values.is_some();
         match (into, values) {
             (RowDestination::Into { is_strict: true, .. }, None) => {
-                return Err(Error::new(Code::Procedure, "SELECT INTO STRICT found no row"));
+                return Err(no_rows_error());
             }
             (RowDestination::Into { variables, .. }, values) => {
                 let values = values.unwrap_or_else(|| vec![Value::Null; variables.len()]);

@@ -3,7 +3,7 @@
 //! variables.
 
 use crate::cluster::Schema;
-use crate::front::body::{Body, Step};
+use crate::front::body::basic::{Body, Step};
 use crate::front::parse::Parsed;
 use crate::front::point::recognise;
 use crate::front::program::{AllowedSteps, compile_over_variables, variable_of_placeholder};

@@ -9,7 +9,7 @@ use crate::front::expand::function::cast;
 use crate::front::program::variable_of_placeholder;
 use crate::front::statement::traversal::walk_statement;
 pub(in crate::front) use crate::front::statement::traversal::walk_whole_statement;
-use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
+use crate::front::statement::{Assignment, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::syntax::{Name, literal};
 use generics::walk::{self, RewritingVisitor};
 use model::{ColumnType, Result, Table, Value};
@@ -22,8 +22,17 @@ pub(in crate::front) fn with_variable_casts(
     values: &[Value],
 ) -> Result<Statement> {
     let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
+    let inner = match &mut statement {
+        Statement::Explain { statement, .. } => &mut **statement,
+        other => other,
+    };
+    if let Statement::Schema(change) = &mut *inner
+        && let [SchemaAction::CreateTableAs { query, .. }] = &mut change.actions[..]
+    {
+        walk::change(query, &mut casts)?;
+    }
     // A variable that is assigned directly needs no CAST, because it takes the type of its target.
-    let assigned = walk_statement(&mut statement, &mut casts)?;
+    let assigned = walk_statement(inner, &mut casts)?;
     let mut computed = assigned.into_iter().filter(|value| variable_of_placeholder(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
     Ok(statement)

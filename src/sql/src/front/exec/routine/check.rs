@@ -1,7 +1,8 @@
-//! Validates an interpreted procedure by planning its statements at creation, so that a wrong name is reported then and
-//! not at a call.
+//! Validates an interpreted routine at its creation. The statements of a basic body are planned, so that a wrong name is
+//! reported then and not at a call. Any other body may create its own tables, so only its syntax and the types of its
+//! variables are checked, as in PostgreSQL.
 
-use crate::front::body::Step;
+use crate::front::body::basic::Step;
 use crate::front::exec::Execution;
 use crate::front::parse::template::select_expression;
 use crate::front::program::{AllowedSteps, compile_over_variables};
@@ -10,7 +11,7 @@ use crate::front::routine::Procedure;
 use crate::front::statement::Statement;
 use crate::front::submission::as_task_insert;
 use model::routine::Routine;
-use model::{Code, ColumnType, Decimal, Result, Value};
+use model::{Code, ColumnType, Decimal, Result, Value, sqlstate};
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 
@@ -19,16 +20,23 @@ impl Execution<'_> {
     ///
     /// Errors: invalid names and clauses. Errors that depend on values are left to the calls.
     pub(in crate::front) async fn check_body(&self, routine: &Routine) -> Result<()> {
-        let procedure = Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema())?;
+        let procedure = match Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema()) {
+            // An unknown type may be the row type of a table that is created later.
+            Err(error) if error.sqlstate() == sqlstate::UNDEFINED_OBJECT && !self.checks_function_bodies() => {
+                return Ok(());
+            }
+            compiled => compiled?,
+        };
+        let Some(body) = procedure.basic else { return Ok(()) };
         if let Some(script) = procedure.script {
             return script.creation_error.map_or(Ok(()), Err);
         }
-        let types: Vec<ColumnType> = procedure.body.variables.iter().map(|variable| variable.ty).collect();
+        let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
         let params: Vec<Value> = types.iter().map(|ty| sample_value(*ty)).collect();
         let inner = Execution { text: &routine.body, params: &params, ..*self };
         let mut statements = Vec::new();
-        let mut exprs: Vec<&Expr> = procedure.body.variables.iter().filter_map(|v| v.initial.as_ref()).collect();
-        let mut left: Vec<&Vec<Step>> = vec![&procedure.body.steps];
+        let mut exprs: Vec<&Expr> = body.variables.iter().filter_map(|v| v.initial.as_ref()).collect();
+        let mut left: Vec<&Vec<Step>> = vec![&body.steps];
         while let Some(steps) = left.pop() {
             for step in steps {
                 match step {

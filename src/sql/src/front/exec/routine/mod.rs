@@ -2,6 +2,8 @@
 
 mod check;
 mod check_function;
+mod interpreter;
+mod invoke;
 mod lua;
 mod run;
 mod unchecked;

@@ -1,0 +1,195 @@
+//! The scalar expressions of an interpreted body, and the values of their placeholders.
+//!
+//! An expression without subqueries and user-defined functions is compiled to a program, once for each combination of
+//! a time zone and the types of its inputs. Any other runs as a query.
+
+use super::compiled::Variants;
+use super::values::{PADDED_SCALE, record_json, record_text};
+use crate::expression::plan_in_zone;
+use crate::front::body::datum::{Datum, Record, Scalar};
+use crate::front::expand::variables::{Input, RecordView};
+use crate::front::program::{AllowedSteps, compile_over_variables, plan_over_variables};
+use crate::front::statement::Statement;
+use crate::syntax::parts::select;
+use crate::syntax::time_zone::defer_instant_literal;
+use crate::syntax::types::is_plain_numeric;
+use crate::syntax::{fold_case, literal};
+use generics::walk::{self, ReadingVisitor};
+use model::program::Step;
+use model::{ColumnType, CompiledExpression, Error, Result, Value};
+use sqlparser::ast::{Expr, SelectItem};
+use std::sync::Arc;
+use zones::TimeZone;
+
+/// The functions that read the state of a session or of a statement, which a program does not have.
+const SESSION_FUNCTIONS: [&str; 6] =
+    ["clock_timestamp", "current_schema", "current_setting", "pg_trigger_depth", "statement_timestamp", "version"];
+
+/// The values of `$1`, `$2`, ... and their types.
+#[derive(Clone, Debug, Default)]
+pub(in crate::front) struct Inputs {
+    pub values: Vec<Value>,
+    pub types: Vec<ColumnType>,
+}
+
+impl Inputs {
+    pub fn read(inputs: &[Input], variables: &[Datum], zone: TimeZone) -> Result<Self> {
+        let mut read = Self::default();
+        for input in inputs {
+            let Scalar { value, ty } = read_input(*input, variables, zone)?;
+            read.values.push(value);
+            read.types.push(ty);
+        }
+        Ok(read)
+    }
+
+    /// Rounds long fractions, so that a product of them fits a decimal. Returns None if there are none.
+    pub fn with_shorter_fractions(&self) -> Option<Self> {
+        let is_long = |value: &Value| matches!(value, Value::Decimal(number) if number.scale > PADDED_SCALE);
+        let mut rounded = self.values.iter().any(is_long).then(|| self.clone())?;
+        for (value, ty) in rounded.values.iter_mut().zip(&mut rounded.types) {
+            if let Value::Decimal(number) = *value
+                && number.scale > PADDED_SCALE
+            {
+                let shorter = Scalar::new(Value::Decimal(number.rescaled(PADDED_SCALE)?), *ty);
+                (*value, *ty) = (shorter.value, shorter.ty);
+            }
+        }
+        Some(rounded)
+    }
+}
+
+fn read_input(input: Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
+    let missing = || Error::internal("a body reads a variable that does not exist");
+    let scalar = |at: usize| variables.get(at).and_then(Datum::as_scalar).ok_or_else(missing);
+    let record = |at: usize| variables.get(at).and_then(Datum::as_record).ok_or_else(missing);
+    Ok(match input {
+        Input::Variable(variable) => scalar(variable)?.clone(),
+        Input::Field { record: variable, position } => record(variable)?.field(position),
+        Input::Element { array, index, offset } => {
+            let subscript = match index.map(scalar).transpose()?.map(|index| &index.value) {
+                None => Some(offset),
+                Some(Value::Integer(number)) => number.checked_add(offset),
+                Some(_) => None,
+            };
+            let (array, position) = (scalar(array)?, subscript.and_then(|at| usize::try_from(at).ok()?.checked_sub(1)));
+            let items: &[Value] = if let Value::Array(items) = &array.value { items } else { &[] };
+            Scalar::new(position.and_then(|at| items.get(at)).cloned().unwrap_or(Value::Null), array.ty.scalar())
+        }
+        Input::Record(variable, view) => view_of(record(variable)?, view, zone)?,
+    })
+}
+
+fn view_of(record: &Record, view: RecordView, zone: TimeZone) -> Result<Scalar> {
+    let written = |text: Option<String>, ty| Scalar { value: text.map_or(Value::Null, Value::Text), ty };
+    let truth = |holds| Scalar::literal(Value::Boolean(holds));
+    let mut values = record.values.iter().flatten();
+    Ok(match view {
+        RecordView::Text => written(record_text(record, zone)?, ColumnType::Text),
+        RecordView::Json => written(record_json(record, zone)?, ColumnType::Json),
+        RecordView::IsAbsent => truth(record.values.is_none()),
+        RecordView::IsNull => truth(values.all(Value::is_null)),
+        RecordView::IsNotNull => truth(record.values.is_some() && !values.any(Value::is_null)),
+    })
+}
+
+/// A scalar expression over placeholders.
+#[derive(Debug)]
+pub(in crate::front) struct Formula {
+    expr: Expr,
+    programs: Variants<Program>,
+}
+
+/// A formula as it is compiled for one time zone and these types of its inputs.
+#[derive(Debug)]
+pub(in crate::front) struct Program {
+    zone: TimeZone,
+    inputs: Vec<ColumnType>,
+    /// None if the formula must run as a query.
+    pub steps: Option<CompiledExpression>,
+    /// The type of the result; None if that follows from its value.
+    pub ty: Option<ColumnType>,
+}
+
+/// The body that a formula is part of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::front) enum BodyKind {
+    /// See `body::basic`. It gives the results of its script, whether or not it runs as one.
+    Basic,
+    General,
+}
+
+impl Formula {
+    pub fn new(expr: Expr) -> Self {
+        Self { expr, programs: Variants::default() }
+    }
+
+    /// `SELECT expression`
+    pub fn query(&self) -> Statement {
+        Statement::Query(Box::new(select(vec![SelectItem::UnnamedExpr(self.expr.clone())], Vec::new(), None)))
+    }
+
+    pub fn program(&self, inputs: &[ColumnType], zone: TimeZone, kind: BodyKind) -> Arc<Program> {
+        self.programs.find(|known| known.zone == zone && known.inputs == inputs).unwrap_or_else(|| {
+            let (steps, ty) = self.compile(inputs, zone, kind).unzip();
+            let steps = steps.map(|steps| CompiledExpression { text: String::new(), steps });
+            self.programs.add(Program { zone, inputs: inputs.to_vec(), steps, ty: ty.flatten() })
+        })
+    }
+
+    fn compile(
+        &self,
+        inputs: &[ColumnType],
+        zone: TimeZone,
+        kind: BodyKind,
+    ) -> Option<(Vec<Step>, Option<ColumnType>)> {
+        let mut expr = self.expr.clone();
+        defer_instant_literal(&mut expr, zone);
+        if let Some(Ok(value)) = literal::constant_value(&expr) {
+            return Some((vec![Step::Constant(value)], None));
+        }
+        let is_as_script = kind == BodyKind::Basic && zone.is_utc();
+        let mut needs = SessionNeeds::default();
+        walk::read(&expr, &mut needs).ok()?;
+        if needs.reads_state || needs.has_client_types && !is_as_script {
+            return None;
+        }
+        let Some((mut steps, ty)) = plan_over_variables(&expr, inputs) else {
+            let program = is_as_script.then(|| compile_over_variables(&expr, inputs, AllowedSteps::Sql))??;
+            return Some((program.steps, None));
+        };
+        if let Some(Step::Sql(planned)) = steps.last_mut().filter(|_| !zone.is_utc()) {
+            **planned = planned.with_evaluator(plan_in_zone(planned.text(), planned.inputs(), zone).ok()?);
+        }
+        Some((steps, ty))
+    }
+}
+
+/// Finds the parts of an expression that a program would evaluate otherwise than a query does.
+#[derive(Default)]
+struct SessionNeeds {
+    reads_state: bool,
+    /// Whether a part has another type for a PostgreSQL client: see `engine::rewrite`.
+    has_client_types: bool,
+    depth: usize,
+}
+
+impl ReadingVisitor for SessionNeeds {
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        let called = if let Expr::Function(function) = expr { function.name.0.last() } else { None };
+        let name = called.and_then(|name| name.as_ident()).map(|name| fold_case(name).text).unwrap_or_default();
+        self.reads_state |= SESSION_FUNCTIONS.contains(&name.as_str());
+        self.has_client_types |= match expr {
+            Expr::Cast { data_type, .. } => is_plain_numeric(data_type),
+            // The type of a date's part matters only to the arithmetic around it.
+            _ => self.depth > 0 && (name == "date_part" || matches!(expr, Expr::Extract { .. })),
+        };
+        self.depth += 1;
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, _: &Expr) -> Result<()> {
+        self.depth -= 1;
+        Ok(())
+    }
+}

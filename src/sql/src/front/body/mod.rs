@@ -38,7 +38,7 @@ pub struct Body {
     pub conflict: VariableConflict,
     /// The number of expressions and SQL statements.
     pub fragment_count: usize,
-    /// Whether the body has a statement that changes rows, or a CALL. EXECUTE does not count.
+    /// Whether the body has a statement that changes or locks rows, or a CALL. EXECUTE does not count.
     pub may_write: bool,
 }
 

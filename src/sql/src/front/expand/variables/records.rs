@@ -313,11 +313,11 @@ impl Binder<'_> {
             () => return Ok(None),
         };
         let FunctionArguments::List(list) = &mut function.args else { return Ok(None) };
-        let Some(mut values) = list.args.iter().map(argument_value).collect::<Option<Vec<Expr>>>() else {
+        let Some(values) = list.args.iter().map(argument_value).collect::<Option<Vec<Expr>>>() else {
             return Ok(None);
         };
         let (mut has_changed, is_single) = (false, values.len() == 1);
-        for (value, argument) in values.iter_mut().zip(&mut list.args) {
+        for (value, argument) in values.iter().zip(&mut list.args) {
             let lowered = match view {
                 Some(RecordView::Json) if self.is_record(value) => {
                     let json = cast(self.part_of(value, Part::View(RecordView::Json))?, DataType::JSON);

@@ -194,7 +194,7 @@ impl BodyParser<'_> {
         let is_set = routine.returns.is_set();
         let is_keyword = !matches!(self.token_at(1), Token::Period);
         // The rows of RETURN QUERY are discarded in a procedure without a result.
-        if is_keyword && self.is("query") && (is_set || routine.kind == RoutineKind::Procedure) {
+        if is_keyword && self.is("query") && (is_set || routine.kind == RoutineKind::Procedure && !has_outputs) {
             self.at += 1;
             return Ok(Action::Run { source: self.source(&[])?, destination: Destination::Result });
         }

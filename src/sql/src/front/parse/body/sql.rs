@@ -89,7 +89,8 @@ impl BodyParser<'_> {
 
     pub(super) fn sql_fragment(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Fragment<Statement>> {
         let statement = self.parsed(tokens)?;
-        self.may_write |= is_change(&statement) || matches!(statement, Statement::Call(_));
+        let has_locks = matches!(&statement, Statement::Query(query) if !query.locks.is_empty());
+        self.may_write |= has_locks || is_change(&statement) || matches!(statement, Statement::Call(_));
         Ok(self.fragment(statement))
     }
 

@@ -3,6 +3,8 @@
 pub(super) mod call_state;
 mod check;
 mod check_function;
+mod interpreter;
+mod invoke;
 mod lua;
 mod nested_statements;
 mod run;

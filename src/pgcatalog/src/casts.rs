@@ -122,7 +122,8 @@ impl Catalog {
 
     fn procedures_named<'a>(&self, schema: Option<&'a str>, name: &'a str) -> impl Iterator<Item = u32> + 'a {
         let is_in = move |wanted: &str| schema.is_none_or(|schema| schema == wanted);
-        let own = self.state.schema.routines_named(name).into_iter().filter(|_| is_in(relations::PUBLIC));
+        let candidates = self.candidates(schema, name);
+        let own = candidates.iter().flat_map(|stored| self.state.schema.routines_named(stored));
         let own: Vec<u32> = own.map(|routine| oids::of_routine(routine.id)).collect();
         let builtin =
             builtins::PROCEDURES.iter().filter(move |known| known.name == name && is_in(relations::PG_CATALOG));
@@ -184,6 +185,11 @@ impl Catalog {
         }
     }
 
+    /// Prints the name of a built-in function or a routine.
+    fn procedure_name(&self, oid: u32, name: &str) -> String {
+        if self.objects().routines.contains_key(&oid) { self.routine_name(name) } else { identifier(name) }
+    }
+
     /// Prints the name of an object, or the OID if there is none.
     pub(crate) fn print_oid(&self, oid: u32, ty: Type) -> String {
         let name = match ty {
@@ -192,11 +198,11 @@ impl Catalog {
             Type::REGTYPE => self.type_name(oid, None),
             Type::REGNAMESPACE => self.schema_name(oid).map(identifier),
             Type::REGROLE => self.role(oid).map(|role| identifier(&role.name)),
-            Type::REGPROC => self.signature(oid).map(|(name, _)| identifier(name)),
+            Type::REGPROC => self.signature(oid).map(|(name, _)| self.procedure_name(oid, name)),
             _ => self.signature(oid).map(|(name, types)| {
                 format!(
                     "{}({})",
-                    identifier(name),
+                    self.procedure_name(oid, name),
                     types.iter().map(|ty| self.sql_name(*ty)).collect::<Vec<_>>().join(",")
                 )
             }),

@@ -222,7 +222,7 @@ fn setting_text(name: &str, value: &str) -> String {
 
 /// The statement that creates the routine.
 pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
-    let (name, kind) = (identifier(routine.sql_name()), routine.kind.to_string());
+    let (name, kind) = (catalog.qualified_name(routine.sql_name()), routine.kind.to_string());
     let mut tag = format!("${kind}");
     while routine.body.contains(&tag) {
         tag.push('x');
@@ -241,7 +241,7 @@ pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
     let attributes: String = attributes.into_iter().filter_map(|(is_set, words)| is_set.then_some(words)).collect();
     let lines = [
         Some(format!(
-            "CREATE OR REPLACE {} public.{name}({})",
+            "CREATE OR REPLACE {} {name}({})",
             kind.to_uppercase(),
             parameters_text(catalog, routine, Defaults::Shown)
         )),

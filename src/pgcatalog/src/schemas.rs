@@ -125,6 +125,6 @@ impl Catalog {
     }
 
     fn has_routine(&self, stored: &str) -> bool {
-        self.state.schema.routines.values().any(|routine| routine.sql_name() == stored)
+        !self.state.schema.routines_named(stored).is_empty()
     }
 }

@@ -58,11 +58,11 @@ impl Catalog {
     pub(crate) fn trigger_text(&self, table: &Table, trigger: &Trigger, form: TextForm) -> String {
         let spellings = Spellings {
             table: match form {
-                TextForm::Plain => format!("public.{}", identifier(&table.name)),
+                TextForm::Plain => self.qualified_name(&table.name),
                 TextForm::Pretty => self.public_name(&table.name),
             },
             condition: self.trigger_condition_text(table, trigger, form),
-            function: self.public_name(function_name(&self.state, trigger)),
+            function: self.routine_name(function_name(&self.state, trigger)),
         };
         create_trigger_text(trigger, &spellings)
     }

@@ -5,7 +5,9 @@ import subprocess
 import psycopg
 import pytest
 
-from harness import pg
+from harness import FORMAT, cli, pg, wait_until
+from harness.backups import back_up, succeed
+from harness.errors import expect_error
 
 PASSWORD = "the Passw0rd of a tenant"
 
@@ -106,6 +108,102 @@ def test_usage_and_create_are_enforced(cluster):
         admin.execute("DROP TABLE red.later, blue.later")
 
 
+def test_a_body_follows_the_path_of_each_call(cluster):
+    with in_path(cluster[0], "public") as admin:
+        admin.execute("CREATE TABLE item (id INT PRIMARY KEY, shade TEXT, n INT)")
+        admin.execute("INSERT INTO item VALUES (100, 'plain', 0)")
+        query = "SELECT shade::text FROM item WHERE id = 100"
+        admin.execute(f"CREATE FUNCTION inlined() RETURNS TEXT LANGUAGE sql AS $$ {query} $$")
+        admin.execute(f"CREATE FUNCTION stepped() RETURNS TEXT LANGUAGE plpgsql AS $$ BEGIN RETURN ({query}); END $$")
+        admin.execute("""CREATE PROCEDURE put(v INT) LANGUAGE plpgsql AS $$
+            BEGIN UPDATE item SET n = v WHERE id = 100; UPDATE item SET n = n + 1 WHERE id = 100; END $$""")
+        admin.execute(f"""CREATE FUNCTION visit() RETURNS TEXT LANGUAGE plpgsql AS $$
+            DECLARE path TEXT; seen TEXT := '';
+            BEGIN
+                FOREACH path IN ARRAY ARRAY['red', 'blue', 'public'] LOOP
+                    PERFORM set_config('search_path', path, true);
+                    seen := seen || ({query});
+                END LOOP;
+                RETURN seen;
+            END $$""")
+        admin.execute("""CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$
+            DECLARE found_row item%ROWTYPE;
+            BEGIN SELECT * INTO found_row FROM item WHERE id = 100; NEW.shade := found_row.shade; RETURN NEW; END $$""")
+        admin.execute("CREATE TABLE stamped (id SERIAL PRIMARY KEY, shade TEXT)")
+        admin.execute("CREATE TRIGGER stamp BEFORE INSERT ON stamped FOR EACH ROW EXECUTE FUNCTION stamp()")
+        for number, (path, shade) in enumerate([("public", "plain"), ("red", "red"), ("blue", "blue")] * 2):
+            with in_path(cluster[0], f"{path}, public") as connection:
+                assert connection.execute("SELECT inlined(), stepped()").fetchone() == (shade, shade)
+                assert value(connection, "INSERT INTO stamped DEFAULT VALUES RETURNING shade") == shade
+                connection.execute(f"CALL put({number})")
+                assert value(admin, f"SELECT n FROM {path}.item WHERE id = 100") == number + 1
+        assert value(admin, "SELECT visit()") == "redblueplain"
+        cluster[0].sql("CALL put(50)")
+        assert value(admin, "SELECT n FROM item WHERE id = 100") == 51
+        admin.execute("DROP TABLE stamped, item")
+
+
+def test_definitions_bind_the_functions_of_the_path(cluster):
+    with in_path(cluster[0], "red") as red, in_path(cluster[0], "blue") as blue:
+        for connection, factor in [(red, 2), (blue, 3)]:
+            connection.execute(f"CREATE FUNCTION scaled(n INT) RETURNS INT IMMUTABLE RETURN n * {factor}")
+        red.execute("CREATE FUNCTION label(s shade) RETURNS TEXT RETURN s::text")
+        red.execute("DROP FUNCTION label(shade)")
+        red.execute("CREATE TABLE crate (id INT PRIMARY KEY, n INT DEFAULT scaled(1) CHECK (scaled(n) < 9))")
+        red.execute("CREATE UNIQUE INDEX ON crate (scaled(n))")
+        red.execute("CREATE FUNCTION negate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.n = -1; RETURN NEW; END'")
+        red.execute("""CREATE TRIGGER negate BEFORE INSERT ON crate FOR EACH ROW WHEN (scaled(NEW.id) = 6)
+            EXECUTE FUNCTION negate()""")
+        blue.execute("INSERT INTO red.crate VALUES (1, DEFAULT), (2, 4), (3, 0)")
+        red.execute("INSERT INTO crate VALUES (4, 4) ON CONFLICT (scaled(n)) DO NOTHING")
+        assert red.execute("SELECT n FROM crate ORDER BY id").fetchall() == [(2,), (4,), (-1,)]
+        assert "scaled(n)" in pg.psql(cluster[0], "-c", r"\d red.crate").stdout
+
+
+def test_a_routine_is_authorized_for_the_objects_that_it_reaches(cluster):
+    with in_path(cluster[0], "public") as admin:
+        admin.execute(f"CREATE USER bob PASSWORD '{PASSWORD}'")
+        admin.execute("CREATE SCHEMA AUTHORIZATION bob")
+        admin.execute("CREATE TABLE item AS SELECT 100 AS id, 'plain' AS shade; CREATE SEQUENCE item_id_seq")
+        query = "SELECT shade::text FROM item WHERE id = 100"
+        for name, clauses, body in [
+            ("as_caller", "", query),
+            ("as_owner", "SECURITY DEFINER", query),
+            ("pinned", 'SECURITY DEFINER SET search_path = "$user", blue', query),
+            ("red.own", "", query),
+            ("advance", "", "SELECT nextval('item_id_seq')::text"),
+        ]:
+            admin.execute(f"CREATE FUNCTION {name}() RETURNS TEXT LANGUAGE sql {clauses} AS $$ {body} $$")
+            admin.execute(f"GRANT EXECUTE ON FUNCTION {name} TO bob")
+        admin.execute("GRANT USAGE ON SCHEMA red TO bob")
+        admin.execute("GRANT SELECT ON item TO bob")
+        admin.execute("GRANT USAGE ON SEQUENCE item_id_seq TO bob")
+        with in_path(cluster[0], '"$user", public', user="bob", password=PASSWORD) as bob:
+            bob.execute("CREATE TABLE item AS SELECT 100 AS id, 'own' AS shade")
+            calls = "SELECT as_caller(), as_owner(), pinned(), red.own()"
+            assert bob.execute(calls).fetchone() == ("own", "plain", "blue", "own")
+            bob.execute("SET search_path = red, public")
+            for denied in ["SELECT as_caller()", "SELECT own()", "SELECT advance()"]:
+                assert sqlstate(bob, denied) == "42501"
+            assert value(bob, "SELECT as_owner()") == "red"
+            admin.execute("GRANT SELECT ON red.item TO bob")
+            admin.execute("REVOKE SELECT ON item FROM bob")
+            assert value(bob, "SELECT own()") == "red"
+        admin.execute("DROP OWNED BY bob")
+        admin.execute("DROP USER bob")
+        admin.execute("DROP TABLE item")
+
+
+def test_a_backup_restores_schemas(cluster, factory, tmp_path):
+    back_up(cluster[0], tmp_path / "backup")
+    other = factory.cluster(1).start()[0]
+    succeed("restore", tmp_path / "backup", cli.address(other))
+    succeed("restore", tmp_path / "backup", cli.address(other), "--table", "red.crate", "--as", "blue.crate")
+    assert other.sql("SELECT shade::text, blue.scaled(1) FROM red.shades") == [["red", 3]]
+    assert other.sql("SELECT count(*) FROM blue.crate") == [[3]]
+    assert other.sql("INSERT INTO blue.item (n) VALUES (1) RETURNING id")[0][0] > 500
+
+
 def test_a_dump_restores_after_the_schemas_are_dropped(cluster):
     def dump():
         command = ["pg_dump", "--schema", "red", "--schema", "blue"]
@@ -131,3 +229,18 @@ def test_public_can_be_dropped_and_created_again(cluster):
         connection.execute("CREATE SCHEMA public")
         connection.execute("CREATE TABLE leftover (id SERIAL PRIMARY KEY)")
         assert value(connection, "SELECT has_schema_privilege('public', 'public', 'USAGE')") is False
+
+
+def test_schemas_wait_for_format_13(factory):
+    instance = factory.cluster(1, env={"PICODATA_FORMAT": "12"}).start()[0]
+    instance.sql("CREATE SCHEMA IF NOT EXISTS public")
+    instance.sql('CREATE TABLE "shop.item" (id INT PRIMARY KEY)')
+    for text in ["CREATE SCHEMA other", "DROP SCHEMA public CASCADE"]:
+        assert "upgraded" in expect_error("NOT_READY", instance.sql, text)
+    instance.stop()
+    instance.env = {}
+    instance.start()
+    wait_until(lambda: instance.status()["format"] == FORMAT, "the new format")
+    expect_error("IN_USE", instance.sql, "CREATE SCHEMA shop")
+    instance.sql("CREATE SCHEMA other")
+    assert instance.sql('SELECT count(*) FROM "shop.item"') == [[0]]

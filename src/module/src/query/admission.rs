@@ -9,7 +9,7 @@ use crate::access::Caller;
 use catalog::access::{AuthorizedTables, Identity};
 use model::{Code, Error, RequiredRights, Result, Rights, TableId};
 use postgres::session::ClientSession;
-use sql::cluster::RequiredPrivilegesFn;
+use sql::cluster::{BodyOptions, PathOverrides, RequiredPrivilegesFn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The authorization state of one statement. The default, for `admin` and internal statements, allows everything.
@@ -20,6 +20,7 @@ pub struct StatementAuthorization {
     client: Option<Arc<ClientSession>>,
     /// The number of triggers within which the statement runs.
     trigger_depth: usize,
+    path_overrides: PathOverrides,
     admitted: Mutex<Option<Admitted>>,
 }
 
@@ -65,6 +66,11 @@ impl StatementAuthorization {
         Self { trigger_depth, ..self }
     }
 
+    /// Sets the effects on the search path within a body that a statement with the state `caller` runs.
+    pub fn with_path_of_body(self, caller: &Self, body: BodyOptions<'_>) -> Self {
+        Self { path_overrides: caller.path_overrides.within(body), ..self }
+    }
+
     /// Returns the state for another statement of the same user, which leaves this one's permits as they are.
     pub fn for_next_statement(&self) -> Self {
         Self::of(self.user.clone()).with_client(self.client.clone())
@@ -94,14 +100,15 @@ impl StatementAuthorization {
         }
         let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
         match (self.restricted(), self.client.as_ref()) {
-            (None, None) if self.trigger_depth == 0 => schema,
+            (None, None) if self.trigger_depth == 0 && self.path_overrides.setting.is_none() => schema,
             _ => self.visible(&schema),
         }
     }
 
     fn visible(&self, schema: &CatalogSchema) -> Arc<CatalogSchema> {
         let identity = self.restricted().map(|user| &user.identity);
-        Arc::new(schema.visible_to(identity, self.client.as_ref()).with_trigger_depth(self.trigger_depth))
+        let visible = schema.visible_to(identity, self.client.as_ref());
+        Arc::new(visible.with_trigger_depth(self.trigger_depth).with_path_overrides(self.path_overrides.clone()))
     }
 
     /// Authorizes a statement in the newest schema, and drops the permits of the previous statement.

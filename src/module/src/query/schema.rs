@@ -19,7 +19,7 @@ use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
 use postgres::session::ClientSession;
 use postgres::variables::split_names;
-use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows, TypeInference};
+use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -35,12 +35,21 @@ pub struct CatalogSchema {
     /// The caller's session, if it uses the PostgreSQL protocol.
     client: Option<Arc<ClientSession>>,
     trigger_depth: usize,
+    path_overrides: PathOverrides,
 }
 
 impl CatalogSchema {
     /// The empty schema, used before this instance has joined a cluster.
     pub fn empty() -> Self {
-        Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None, client: None, trigger_depth: 0 }
+        Self {
+            state: Arc::default(),
+            me: "".into(),
+            rows: Arc::default(),
+            by: None,
+            client: None,
+            trigger_depth: 0,
+            path_overrides: PathOverrides::default(),
+        }
     }
 
     fn has_tasks(&self) -> bool {
@@ -61,6 +70,10 @@ impl CatalogSchema {
         Self { trigger_depth, ..self }
     }
 
+    pub fn with_path_overrides(self, path_overrides: PathOverrides) -> Self {
+        Self { path_overrides, ..self }
+    }
+
     pub fn with_state(&self, state: State) -> Self {
         Self { state: Arc::new(state), ..self.clone() }
     }
@@ -76,8 +89,15 @@ static ROWS: RwLock<Option<Arc<HashMap<TableId, u64>>>> = RwLock::new(None);
 /// Publishes a new catalog version. Called on the tx thread.
 pub fn publish(state: &Arc<State>, me: &InstanceName) {
     let rows = ROWS.read().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default();
-    let schema =
-        CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None, client: None, trigger_depth: 0 };
+    let schema = CatalogSchema {
+        state: Arc::clone(state),
+        me: me.clone(),
+        rows,
+        by: None,
+        client: None,
+        trigger_depth: 0,
+        path_overrides: PathOverrides::default(),
+    };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
 }
 
@@ -88,7 +108,15 @@ pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
     if let Some(schema) = current.as_ref() {
         let (state, me) = (Arc::clone(&schema.state), schema.me.clone());
-        *current = Some(Arc::new(CatalogSchema { state, me, rows, by: None, client: None, trigger_depth: 0 }));
+        *current = Some(Arc::new(CatalogSchema {
+            state,
+            me,
+            rows,
+            by: None,
+            client: None,
+            trigger_depth: 0,
+            path_overrides: PathOverrides::default(),
+        }));
     }
 }
 
@@ -151,13 +179,22 @@ impl Schema for CatalogSchema {
         &self.state.schema.namespaces
     }
 
-    fn search_path_of(&self, value: &str) -> SearchPath {
+    fn path_overrides(&self) -> &PathOverrides {
+        &self.path_overrides
+    }
+
+    fn search_path_of(&self, value: &str, role: Option<&str>) -> SearchPath {
+        let (names, access) = (split_names(value).unwrap_or_default(), &self.state.access);
+        if let Some((role, identity)) = role.and_then(|role| Some((role, access.identity(access.find_role(role)?.id)?)))
+        {
+            return self.state.search_path(&names, &identity, role);
+        }
         // An administrator has no identity here, but its session knows its name.
         let user = match (&self.by, &self.client) {
             (None, Some(client)) => client.identity.user.clone(),
             _ => self.user_name(),
         };
-        self.state.search_path(&split_names(value).unwrap_or_default(), &self.caller(), &user)
+        self.state.search_path(&names, &self.caller(), &user)
     }
 
     fn database_name(&self) -> &str {

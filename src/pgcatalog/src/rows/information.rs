@@ -69,7 +69,7 @@ fn not_null_constraints(catalog: &Catalog) -> impl Iterator<Item = (String, &Tab
 /// The routines, each with its specific name.
 fn callable(catalog: &Catalog) -> impl Iterator<Item = (String, &Routine)> {
     let routines = catalog.objects().routines.iter().filter(|(_, routine)| catalog.may_execute(routine));
-    routines.map(|(oid, routine)| (format!("{}_{oid}", routine.sql_name()), &**routine))
+    routines.map(|(oid, routine)| (format!("{}_{oid}", catalog.bare_name(routine.sql_name())), &**routine))
 }
 
 fn data_type(ty: Type) -> String {
@@ -293,7 +293,8 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
     for (specific_name, routine) in callable(catalog) {
         row!(rows,
             specific_catalog: catalog.database(), specific_name: specific_name, routine_catalog: catalog.database(),
-            routine_name: routine.sql_name(), routine_type: routine.kind.to_string().to_uppercase(),
+            specific_schema: catalog.schema_of(&routine.name), routine_schema: catalog.schema_of(&routine.name),
+            routine_name: catalog.bare_name(routine.sql_name()), routine_type: routine.kind.to_string().to_uppercase(),
             routine_body: if routine.language == Language::Sql { "SQL" } else { "EXTERNAL" },
             routine_definition: &routine.body, external_language: routine.language.name().to_uppercase(),
             security_type: if routine.as_owner { "DEFINER" } else { "INVOKER" },
@@ -307,7 +308,8 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
             );
         }
         if let Some(table) = routine.row_type_table() {
-            set!(rows, data_type: "USER-DEFINED", type_udt_schema: crate::relations::PUBLIC, type_udt_name: table);
+            set!(rows, data_type: "USER-DEFINED", type_udt_schema: catalog.schema_of(table),
+                type_udt_name: catalog.bare_name(table));
         }
     }
 }
@@ -322,6 +324,7 @@ fn parameters(catalog: &Catalog, rows: &mut Rows) {
         let returned = routine.table_columns().iter().map(|(name, ty)| ("OUT", Some(name), *ty, None));
         for ((mode, name, ty, default), number) in given.chain(returned).zip(1_i32..) {
             row!(rows,
+                specific_schema: catalog.schema_of(&routine.name),
                 specific_catalog: catalog.database(), specific_name: &specific_name, ordinal_position: number,
                 parameter_mode: mode, parameter_name: name, data_type: data_type(type_without_modifier(ty)),
                 udt_catalog: catalog.database(), udt_name: udt_name(type_without_modifier(ty)), dtd_identifier: number.to_string(),
@@ -366,8 +369,10 @@ fn routine_privileges(catalog: &Catalog, rows: &mut Rows) {
     for (specific_name, routine) in callable(catalog) {
         add_privileges(catalog, rows, &Object::Routine(routine.id), |rows, _| {
             set!(rows,
+                specific_schema: catalog.schema_of(&routine.name),
                 specific_catalog: catalog.database(), specific_name: &specific_name,
-                routine_catalog: catalog.database(), routine_name: routine.sql_name(),
+                routine_catalog: catalog.database(), routine_schema: catalog.schema_of(&routine.name),
+                routine_name: catalog.bare_name(routine.sql_name()),
             );
         });
     }

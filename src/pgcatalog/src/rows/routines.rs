@@ -29,7 +29,8 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
         let defaults: Vec<String> =
             parameters.iter().filter_map(|it| definitions::parameter_default(catalog, it)).collect();
         row!(rows,
-            oid: *oid, proname: routine.sql_name(), pronamespace: oids::PUBLIC, proacl: catalog.acl(&object),
+            oid: *oid, proname: catalog.bare_name(routine.sql_name()),
+            pronamespace: catalog.namespace_of(&routine.name), proacl: catalog.acl(&object),
             proowner: oids::of_role(catalog.state.access.owner(&object)), prosecdef: routine.as_owner,
             prolang: builtins::language_oid(routine.language), procost: 100.0, proparallel: 'u',
             prokind: if routine.kind == RoutineKind::Procedure { 'p' } else { 'f' },

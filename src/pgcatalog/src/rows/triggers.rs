@@ -55,6 +55,7 @@ pub(super) fn add_to_pg_constraint(catalog: &Catalog, rows: &mut Rows) {
         if trigger.is_constraint {
             row!(rows,
                 oid: *oid, conname: &trigger.name, contype: 't', conrelid: oids::of_table(table), connoinherit: true,
+                connamespace: catalog.namespace_of(&table.name),
                 confupdtype: ' ', confdeltype: ' ', confmatchtype: ' ',
             );
         }
@@ -89,7 +90,7 @@ pub(super) fn fill_information_schema(catalog: &Catalog, rows: &mut Rows) {
         }
         for (at, trigger) in table.triggers.iter().enumerate() {
             let condition = catalog.trigger_condition_text(table, trigger, TextForm::Plain).filter(|_| is_owner);
-            let action = action_text(trigger, &catalog.public_name(function_name(state, trigger)));
+            let action = action_text(trigger, &catalog.routine_name(function_name(state, trigger)));
             for event in trigger.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
                 let fires_with = |other: &&Trigger| {
                     (other.timing, other.level) == (trigger.timing, trigger.level) && other.events.contains(event)

@@ -17,13 +17,17 @@ mod writer;
 pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use crud::change::RowChange;
-pub use nesting::{BodyOptions, NestedExecution, TransactionBoundary, UndoPoint, invalid_termination_error};
+pub use nesting::{
+    BodyOptions, NestedExecution, PathOverrides, TransactionBoundary, UndoPoint, invalid_termination_error,
+};
 pub use reader::{
     Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, QueryReads, ReadView,
     Scan, ScanRequest, TupleBatch,
 };
 pub use routines::{RoutineRunner, ScriptInput};
-pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, TypeInference};
+pub use schema::{
+    HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, TypeInference, own_search_path,
+};
 pub use sequence_calls::{SequenceCall, require_sequence};
 pub use server_calls::{AdvisoryLock, FunctionCaller, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};

@@ -45,6 +45,27 @@ pub struct BodyOptions<'a> {
     pub trigger_depth: usize,
     /// Whether an expression calls it, and so calls it again when its statement is computed again.
     pub is_function: bool,
+    /// Its `SET search_path`, if there is no PostgreSQL session to hold that.
+    pub search_path: Option<&'a str>,
+}
+
+/// The effects of the running routines on the search path.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PathOverrides {
+    /// The owner of the innermost SECURITY DEFINER routine, for whom `"$user"` stands.
+    pub owner: Option<Arc<str>>,
+    /// The innermost `BodyOptions::search_path`.
+    pub setting: Option<Arc<str>>,
+}
+
+impl PathOverrides {
+    /// The overrides within a further routine.
+    pub fn within(&self, body: BodyOptions<'_>) -> Self {
+        Self {
+            owner: body.owner.map(Arc::from).or_else(|| self.owner.clone()),
+            setting: body.search_path.map(Arc::from).or_else(|| self.setting.clone()),
+        }
+    }
 }
 
 /// The reason why a transaction ends in the middle of a call.

@@ -1,5 +1,6 @@
 //! One version of the catalog, as a statement sees it.
 
+use super::PathOverrides;
 use futures::future::BoxFuture;
 use model::domain::Domain;
 use model::namespace::{Namespaces, SearchPath};
@@ -12,12 +13,12 @@ use pgcatalog::Catalog;
 use pgcatalog::relations::Relation;
 use postgres::dialect::Dialect;
 use postgres::session::ClientSession;
-use postgres::variables::split_names;
 use postgres::types::Type;
+use postgres::variables::split_names;
 use sharding::OwnedRange;
-use std::sync::{Arc, LazyLock};
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 use zones::TimeZone;
 
 /// The schema name under which internal queries see a table with its hidden columns.
@@ -25,6 +26,11 @@ pub const HIDDEN_COLUMNS_SCHEMA: &str = "pico$whole";
 
 /// The standard SQL schema that describes tables.
 pub const INFORMATION_SCHEMA: &str = "information_schema";
+
+/// The value of a routine's `SET search_path`.
+pub fn own_search_path(routine: &Routine) -> Option<&str> {
+    routine.settings.iter().find(|(name, _)| name == "search_path").map(|(_, value)| value.as_str())
+}
 
 /// The names and types of a system table's columns.
 #[derive(Clone, Copy, Debug)]
@@ -91,18 +97,40 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn split_name<'n>(&self, name: &'n str) -> (&'n str, &'n str) {
         self.namespaces().split_name(name)
     }
-    /// Resolves a value of `search_path` for the caller.
-    fn search_path_of(&self, value: &str) -> SearchPath {
-        SearchPath::new(&split_names(value).unwrap_or_default(), &self.user_name(), |it| self.namespaces().contains(it))
+    fn path_overrides(&self) -> &PathOverrides {
+        static NONE: PathOverrides = PathOverrides { owner: None, setting: None };
+        &NONE
     }
-    /// The caller's search path. Other protocols than PostgreSQL's have only `public`.
+    /// Resolves a value of `search_path` for a role, or else for the caller.
+    fn search_path_of(&self, value: &str, role: Option<&str>) -> SearchPath {
+        let user = role.map_or_else(|| self.user_name(), str::to_owned);
+        SearchPath::new(&split_names(value).unwrap_or_default(), &user, |it| self.namespaces().contains(it))
+    }
+    /// The value of `search_path`. Other protocols than PostgreSQL's have one only within a routine that sets it.
+    fn search_path_setting(&self) -> Option<String> {
+        match self.client_session() {
+            Some(client) => Some(client.variables().search_path().to_owned()),
+            None => self.path_overrides().setting.as_deref().map(str::to_owned),
+        }
+    }
+    /// The caller's search path.
     fn search_path(&self) -> SearchPath {
-        let value = self.client_session().map(|client| client.variables().search_path().to_owned());
-        value.map_or_else(SearchPath::public, |value| self.search_path_of(&value))
+        let role = self.path_overrides().owner.as_deref();
+        self.search_path_setting().map_or_else(SearchPath::public, |value| self.search_path_of(&value, role))
+    }
+    /// The search path with which the body of a routine begins, if the caller calls it.
+    fn search_path_in(&self, routine: &Routine) -> SearchPath {
+        let owner = routine.as_owner.then(|| self.owner_of_routine(&routine.name));
+        // A routine that is being created has no owner yet.
+        let owner = owner.filter(|_| self.routine(&routine.name).is_some());
+        let role = owner.as_deref().or(self.path_overrides().owner.as_deref());
+        let value = own_search_path(routine).map(str::to_owned).or_else(|| self.search_path_setting());
+        value.map_or_else(SearchPath::public, |value| self.search_path_of(&value, role))
     }
     /// Whether every name of the caller means an object of `public`, so that a text can be parsed without the catalog.
     fn has_plain_names(&self) -> bool {
         self.namespaces().has_only_public()
+            && self.path_overrides().setting.is_none()
             && self.client_session().is_none_or(|client| !client.variables().current().path_omits_public)
     }
     /// The name of the database that the caller has connected to.

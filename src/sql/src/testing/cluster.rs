@@ -8,8 +8,8 @@ use super::store::Store;
 use super::transactions::Journal;
 use crate::cluster::{
     BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LockRequest, Operation,
-    OwnedRange, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
-    Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup, require_sequence,
+    OwnedRange, PathOverrides, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner, RowChange, RowLock, Scan,
+    ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup, require_sequence,
 };
 use crate::front::routine::Procedure;
 use crate::result::StatementResult;
@@ -146,11 +146,12 @@ pub struct MemoryNode {
     pub(super) shared: Arc<Shared>,
     pub(super) at: usize,
     pub(super) trigger_depth: usize,
+    pub(super) path_overrides: PathOverrides,
 }
 
 impl MemoryNode {
     fn new(shared: &Arc<Shared>, at: usize) -> Self {
-        Self { shared: Arc::clone(shared), at, trigger_depth: 0 }
+        Self { shared: Arc::clone(shared), at, trigger_depth: 0, path_overrides: PathOverrides::default() }
     }
 }
 
@@ -355,6 +356,7 @@ impl DataReader for MemoryNode {
             bucket_count: BUCKET_COUNT,
             replicaset: self.shared.replicasets[self.at].clone(),
             trigger_depth: self.trigger_depth,
+            path_overrides: self.path_overrides.clone(),
         })
     }
 

@@ -1,6 +1,6 @@
 //! The schema of an in-memory cluster, and a builder of table definitions for tests.
 
-use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows, TypeInference};
+use crate::cluster::{OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
 use model::domain::Domain;
@@ -26,6 +26,7 @@ pub struct MemorySchema {
     pub bucket_count: u32,
     pub replicaset: ReplicasetName,
     pub trigger_depth: usize,
+    pub path_overrides: PathOverrides,
 }
 
 impl Schema for MemorySchema {
@@ -35,6 +36,10 @@ impl Schema for MemorySchema {
 
     fn definitions_version(&self) -> u64 {
         self.version()
+    }
+
+    fn path_overrides(&self) -> &PathOverrides {
+        &self.path_overrides
     }
 
     fn trigger_depth(&self) -> usize {

@@ -85,6 +85,7 @@ impl NestedExecution for MemoryNode {
             shared: Arc::clone(&self.shared),
             at: self.at,
             trigger_depth: body.trigger_depth,
+            path_overrides: self.path_overrides.within(body),
         }))
     }
 

@@ -79,7 +79,9 @@ impl NestedExecution for ClusterAdapter {
         Ok(Arc::new(Self {
             caller: self.caller.filter(|_| body.owner.is_none()),
             is_for_body: true,
-            ..self.with_admission(admission.with_trigger_depth(body.trigger_depth))
+            ..self.with_admission(
+                admission.with_trigger_depth(body.trigger_depth).with_path_of_body(&self.admission, body),
+            )
         }))
     }
 

@@ -19,6 +19,8 @@ use crate::front::statement::{DeclaredType, Statement};
 use names::{Names, Scope};
 use raise::{Condition, Raise};
 use sqlparser::ast::{DataType, Expr};
+use sqlparser::tokenizer::TokenWithSpan;
+use std::collections::BTreeSet;
 
 /// A parsed body. Within its SQL, `$1` is the first variable.
 #[derive(Debug)]
@@ -40,6 +42,18 @@ pub struct Body {
     pub fragment_count: usize,
     /// Whether the body has a statement that changes or locks rows, or a CALL. EXECUTE does not count.
     pub may_write: bool,
+    /// None if its names do not depend on the search path.
+    pub written: Option<WrittenBody>,
+}
+
+/// The context in which the tokens of a `Fragment` can be parsed again.
+#[derive(Debug)]
+pub struct WrittenBody {
+    pub text: String,
+    /// The names of built-in functions that mean user-defined ones.
+    pub shadowed: BTreeSet<String>,
+    /// Whether the names in the trees were looked up in a search path.
+    pub has_used_path: bool,
 }
 
 /// The meaning of a name that both a variable and a column have.
@@ -97,7 +111,10 @@ pub struct Fragment<T> {
     /// Its number within the body, under which its compiled forms are cached.
     pub id: usize,
     pub scope: Scope,
+    /// Its names are those of the search path and the catalog at the beginning of the call.
     pub tree: Box<T>,
+    /// The statement that `tree` was parsed from; a SELECT for an expression.
+    pub tokens: Vec<TokenWithSpan>,
 }
 
 pub type Expression = Fragment<Expr>;

@@ -2,6 +2,7 @@
 
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::version_checked_batch;
+use crate::front::ddl::triggers::drop_triggers;
 use crate::front::ddl::{extensions, user_types};
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::syntax::Name;
@@ -48,7 +49,7 @@ pub(super) fn namespace_change(change: &NamespaceChange, schema: &dyn Schema, us
     Ok(SchemaChange::Namespace(change))
 }
 
-/// Builds the batch that drops a schema with its objects, and the views and foreign keys that depend on those.
+/// Builds the batch that drops a schema with its objects, and the views, foreign keys and triggers that use those.
 ///
 /// Errors: `NoSuchTable`, `AccessDenied`, `LimitExceeded`; `InUse` if another schema needs one of them otherwise.
 pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<SchemaChange> {
@@ -56,8 +57,11 @@ pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<Sche
         return Err(missing_error(name));
     }
     schema.require_ownership(&PrivilegeTarget::of_schema(name))?;
-    let (mut left, mut changes) = (contents(name, schema), Vec::new());
+    let (mut left, mut changes) = (contents(name, schema), drop_outside_triggers(name, schema));
     let mut after: Option<Arc<dyn Schema>> = None;
+    for change in &changes {
+        after = Some(after.as_deref().unwrap_or(schema).with_change(change)?);
+    }
     // An object that another one uses, such as the enum of a domain, waits for the next round.
     while !left.is_empty() {
         let (count, mut blocked, mut refusal) = (left.len(), Vec::new(), None);
@@ -86,6 +90,14 @@ pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<Sche
     }
     changes.push(SchemaChange::Namespace(NamespaceChange::Drop { name: name.to_owned() }));
     Ok(version_checked_batch(changes, schema))
+}
+
+/// The changes that drop the triggers of other schemas which call a function of this one.
+fn drop_outside_triggers(namespace: &str, schema: &dyn Schema) -> Vec<SchemaChange> {
+    let is_inside = |name: &str| schema.split_name(name).0 == namespace;
+    let tables =
+        schema.table_names().into_iter().filter(|name| !is_inside(name)).filter_map(|name| schema.table(&name));
+    tables.flat_map(|table| drop_triggers(&table, |trigger| trigger.functions().any(|name| is_inside(name)))).collect()
 }
 
 fn names_in(namespace: &str, mut names: Vec<String>, schema: &dyn Schema) -> Vec<String> {

@@ -9,8 +9,14 @@ use std::sync::{Arc, PoisonError};
 
 /// The key of a compiled body, whose names depend on the caller's search path. No routine has a NUL in its name.
 pub(super) fn key_of_body<'r>(routine: &'r Routine, schema: &dyn Schema) -> Cow<'r, str> {
-    let path = (!schema.has_plain_names()).then(|| schema.search_path()).filter(|path| !path.is_only_public());
-    path.map_or(Cow::Borrowed(routine.name.as_str()), |path| Cow::Owned(format!("{}\0{path:?}", routine.name)))
+    if schema.has_plain_names() {
+        return Cow::Borrowed(&routine.name);
+    }
+    // The procedures that it calls may resolve the same setting for other owners.
+    match (schema.search_path_setting(), schema.search_path_in(routine)) {
+        (None, own) if own.is_only_public() => Cow::Borrowed(&routine.name),
+        (setting, own) => Cow::Owned(format!("{}\0{setting:?}{:?}{own:?}", routine.name, schema.search_path())),
+    }
 }
 
 impl Executor {

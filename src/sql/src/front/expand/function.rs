@@ -8,7 +8,7 @@ use crate::cluster::Schema;
 use crate::front::expand::arguments::{Arguments, default_argument};
 use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
-use crate::front::expand::inlining::{as_body_of_call, inlinable_query, reaches_routine};
+use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
 use crate::front::expand::views;
 use crate::front::parse::template::{parse_query_template, select_expression};
@@ -355,7 +355,12 @@ impl<'a> Expansion<'a> {
         }
         self.budget.take_call(function.body.len())?;
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
-        // The statement was authorized with the function's stored privileges, which lack the overloads created since.
+        // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
+        let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
+        if searches_others && !is_same_in_path(&query, function, PUBLIC_SCHEMA, schema)? {
+            return Ok(None);
+        }
+        // They also lack the overloads created since.
         let chosen = overloads::choose(&mut query, CallSite::Body(function), schema, self.budget)?;
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);

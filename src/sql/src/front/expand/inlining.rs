@@ -26,8 +26,21 @@ pub(in crate::front) fn inlinable_query(function: &Routine, schema: &dyn Schema)
     // A function that returns one row gives the first of its query, or NULLs.
     let is_one_row = !function.returns.is_set() && !matches!(function.returns, Returns::Value(_));
     let has_right_rows = !is_one_row || !function.is_strict && has_one_row(&query);
-    let is_inlinable = highest.0 <= function.inputs().count() && has_right_rows && reject_locks(&query)  .is_ok();
+    let is_inlinable = highest.0 <= function.inputs().count() && has_right_rows && reject_locks(&query).is_ok();
     Ok(is_inlinable.then_some(query))
+}
+
+/// Whether the `inlinable_query` of a function names the same objects with this value of `search_path`.
+///
+/// Errors: those of parsing the body.
+pub(in crate::front) fn is_same_in_path(
+    query: &Query,
+    function: &Routine,
+    path: &str,
+    schema: &dyn Schema,
+) -> Result<bool> {
+    let with_path = Routine { settings: vec![("search_path".into(), path.into())], ..function.clone() };
+    Ok(inlinable_query(&with_path, schema)?.is_some_and(|other| *other == *query))
 }
 
 /// Whether a query is a select list of plain values and nothing else.

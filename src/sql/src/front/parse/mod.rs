@@ -125,7 +125,7 @@ fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) ->
                 begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true, types));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
-                _ => Statement::Do(Arc::new(body::parse_do_block(text)?)),
+                _ => Statement::Do(Arc::new(body::parse_do_block(text, types)?)),
             };
             Ok(Parsed { statement, params_count, uses_current_user: false })
         }
@@ -173,7 +173,7 @@ fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
 /// Parses a DO block as an anonymous procedure; None when the text is not a valid block.
 pub(super) fn parse_as_do_block(text: &str) -> Option<Arc<Routine>> {
     let scanned = scan(text, &TextLimits::default()).ok()?;
-    body::parse_do_block(block(&scanned.tokens)?).ok().map(Arc::new)
+    body::parse_do_block(block(&scanned.tokens)?, None).ok().map(Arc::new)
 }
 
 /// Like `parse`, for text that `scan` has accepted.

@@ -39,11 +39,19 @@ pub struct NameScope<'a> {
     changed_schemas: RefCell<BTreeMap<String, bool>>,
     /// The stored names of the objects that it has created.
     created: RefCell<BTreeSet<(NameKind, String)>>,
+    /// The names of a trigger's transition tables, which hide the tables of all schemas.
+    pub transition_tables: BTreeSet<String>,
 }
 
 impl<'a> NameScope<'a> {
     pub fn new(schema: &'a dyn Schema, path: SearchPath) -> Self {
-        Self { schema, path: RefCell::new(path), changed_schemas: RefCell::default(), created: RefCell::default() }
+        Self {
+            schema,
+            path: RefCell::new(path),
+            changed_schemas: RefCell::default(),
+            created: RefCell::default(),
+            transition_tables: BTreeSet::new(),
+        }
     }
 
     pub fn path(&self) -> SearchPath {
@@ -94,7 +102,7 @@ impl<'a> NameScope<'a> {
             let columns = self.schema.system_columns(PUBLIC_SCHEMA, name);
             matches!(columns, Some(SystemColumns::Own(_) | SystemColumns::Catalog(_)))
         };
-        if self.searches_only_public() || name.starts_with(SYSTEM_PREFIX) {
+        if self.searches_only_public() || name.starts_with(SYSTEM_PREFIX) || self.transition_tables.contains(name) {
             return name.to_owned();
         }
         self.find(kind, name).unwrap_or_else(|| match kind {
@@ -114,10 +122,23 @@ impl<'a> NameScope<'a> {
 
     /// Returns a type with the stored name of its enum or domain, if it has one.
     pub fn resolve_type(&self, written: &DataType) -> DataType {
+        self.resolve_type_among(written, &[NameKind::Type])
+    }
+
+    /// Like `resolve_type`, for a type that may also be the row type of a table.
+    pub fn resolve_type_or_row(&self, written: &DataType) -> DataType {
+        self.resolve_type_among(written, &[NameKind::Type, NameKind::Relation])
+    }
+
+    fn resolve_type_among(&self, written: &DataType, kinds: &[NameKind]) -> DataType {
+        let find = |name: &str| {
+            let first = self.path.borrow().find(name, |stored| kinds.iter().any(|kind| self.exists(*kind, stored)));
+            first.or_else(|| kinds.iter().find_map(|kind| self.find(*kind, name)))
+        };
         let (dimensions, element) = dimensions_and_element(written);
         let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
         let name = user_type_name(written).filter(|_| !is_qualified);
-        let Some(stored) = name.and_then(|name| self.find(NameKind::Type, &name).filter(|it| *it != name)) else {
+        let Some(stored) = name.and_then(|name| find(&name).filter(|it| *it != name)) else {
             return written.clone();
         };
         array_type(DataType::Custom(ObjectName::from(vec![parts::quoted(&stored)]), Vec::new()), dimensions)

@@ -4,14 +4,14 @@
 //! type, it is parsed again with the types of the schema, as its own earlier statements change them.
 
 use super::StatementParser;
-use crate::cluster::Schema;
+use crate::cluster::{Schema, own_search_path};
 use crate::front::parse::name_scope::NameScope;
 use crate::front::parse::shadowing;
 use crate::front::statement::DeclaredType;
 use crate::syntax::types::{column_type, column_type_among, dimensions_and_element, spelling, user_type_name};
 use model::namespace::{PUBLIC_SCHEMA, SearchPath};
 use model::user_type::{TypeChange, UserType};
-use model::{ColumnType, Error, Result, enums, sqlstate};
+use model::{ColumnType, Error, Result, Routine, enums, sqlstate};
 use sqlparser::ast::DataType;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,12 @@ impl<'a> TypeScope<'a> {
         let searches_public = path.searched().any(|name| name == PUBLIC_SCHEMA);
         let shadowed = if searches_public { shadowing::shadowed_in_statement(text, schema) } else { BTreeSet::new() };
         Self { shadowed, ..Self::in_path(schema, path) }
+    }
+
+    /// The scope in which the body of a routine begins. None if all its names mean objects of `public`.
+    pub fn of_body(routine: &Routine, schema: &'a dyn Schema) -> Option<Self> {
+        let is_plain = schema.has_plain_names() && own_search_path(routine).is_none();
+        (!is_plain).then(|| Self::in_path(schema, schema.search_path_in(routine)))
     }
 
     /// A scope in which no built-in function is shadowed.

@@ -1,16 +1,18 @@
 //! A body that is ready for the interpreter: the types of its variables, and a cache of its bound SQL.
 //!
-//! An expression or a statement is bound when it first runs, and again only if the schema or the fields of a record
-//! that it reads have changed. All calls share the results.
+//! An expression or a statement is bound when it first runs, and again only if the schema, the search path or the
+//! fields of a record that it reads have changed. All calls share the results.
 
 use super::formula::{BodyKind, Formula};
 use crate::cluster::Schema;
 use crate::front::body::datum::{Datum, Record, RowType, Scalar, plain_type, row_type_of};
 use crate::front::body::{Body, Expression, Fragment, VariableType};
 use crate::front::expand::variables::{Binder, Computation, Environment, Expected, Reads};
+use crate::front::parse::body::search_path::{CurrentNames, current_path};
 use crate::front::statement::{DeclaredType, Statement};
 use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::types::{column_type, column_type_among, dimensions_and_element, user_type_name};
+use model::namespace::SearchPath;
 use model::user_type::UserType;
 use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::DataType;
@@ -69,6 +71,7 @@ pub(in crate::front) struct Bound<T> {
     pub tree: T,
     pub reads: Reads,
     definitions_version: u64,
+    path: Option<SearchPath>,
 }
 
 #[derive(Debug)]
@@ -116,7 +119,8 @@ impl CompiledBody {
     ) -> Result<Arc<Bound<Computation<Formula>>>> {
         bound(&self.expressions[expression.id], environment, || {
             let mut binder = Binder::new(environment, expression.scope);
-            let tree = binder.computation(&expression.tree, expected, Formula::new)?;
+            let expr = with_current_names(environment, |names| names.expression(expression))?;
+            let tree = binder.computation(&expr, expected, Formula::new)?;
             Ok((tree, binder.reads))
         })
     }
@@ -132,9 +136,16 @@ pub(in crate::front) fn bind_statement(
     sql: &Fragment<Statement>,
     environment: Environment<'_>,
 ) -> Result<(Statement, Reads)> {
-    let (mut binder, mut statement) = (Binder::new(environment, sql.scope), Statement::clone(&sql.tree));
+    let mut statement = with_current_names(environment, |names| names.statement(sql))?;
+    let mut binder = Binder::new(environment, sql.scope);
     binder.statement(&mut statement)?;
     Ok((statement, binder.reads))
+}
+
+fn with_current_names<T>(environment: Environment<'_>, parse: impl FnOnce(CurrentNames<'_>) -> T) -> T {
+    let Environment { body, schema, transition_tables, .. } = environment;
+    let is_transition_table = |name: &str| transition_tables.is_some_and(|find| !matches!(find(name), Ok(None)));
+    parse(CurrentNames { body, schema, is_transition_table: &is_transition_table })
 }
 
 fn bound<T>(
@@ -143,11 +154,14 @@ fn bound<T>(
     bind: impl FnOnce() -> Result<(T, Reads)>,
 ) -> Result<Arc<Bound<T>>> {
     let definitions_version = environment.schema.definitions_version();
+    let path = current_path(environment.body, environment.schema);
     let has_same_fields = |(variable, ty): &(usize, Option<RowType>)| {
         environment.variables.get(*variable).and_then(Datum::as_record).is_some_and(|it| it.has_type(ty.as_ref()))
     };
     let fits = |known: &Bound<T>| {
-        known.definitions_version == definitions_version && known.reads.row_types.iter().all(has_same_fields)
+        known.definitions_version == definitions_version
+            && known.path == path
+            && known.reads.row_types.iter().all(has_same_fields)
     };
     // The rows of a transition table become part of the statement, and its name may mean a table to other calls.
     let is_shared = environment.transition_tables.is_none();
@@ -155,7 +169,7 @@ fn bound<T>(
         return Ok(known);
     }
     let (tree, reads) = bind()?;
-    let bound = Bound { tree, reads, definitions_version };
+    let bound = Bound { tree, reads, definitions_version, path };
     Ok(if is_shared || !bound.reads.has_tables { cache.add(bound) } else { Arc::new(bound) })
 }
 

@@ -111,7 +111,15 @@ fn read_if_basic(routine: &Routine, schema: &dyn Schema) -> Result<Option<Body>>
 /// Errors: `Unsupported` for any other body.
 fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     let general = || Error::new(Code::Unsupported, format!("procedure \"{}\" must be interpreted", routine.name));
+    // A master compiles the script again, with `public` as its search path.
+    if !searches_only_public(routine, schema) {
+        return Err(general());
+    }
     read_if_basic(routine, schema)?.ok_or_else(general)
+}
+
+fn searches_only_public(routine: &Routine, schema: &dyn Schema) -> bool {
+    schema.has_plain_names() || schema.search_path().is_only_public() && schema.search_path_in(routine).is_only_public()
 }
 
 /// Names the routine in an error of its body. A DO block has no name.

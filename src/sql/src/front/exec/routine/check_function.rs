@@ -8,7 +8,7 @@ use crate::front::exec::routine::unchecked::add_missing_functions;
 use crate::front::expand::arguments::default_argument;
 use crate::front::expand::calls::calls_name;
 use crate::front::expand::function::{ExpansionBudget, convert_to_type, expand_call, with_columns};
-use crate::front::expand::inlining::{inlinable_query, reaches_routine};
+use crate::front::expand::inlining::{inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
 use crate::front::expand::{nextval, views};
 use crate::front::parse::template::select_expression;
@@ -18,12 +18,15 @@ use crate::front::routine::column_count_error;
 use crate::front::statement::Statement;
 use crate::functions;
 use crate::syntax::call::{ExprRewriteHazards, FunctionCall, expression_of};
-use crate::syntax::literal;
 use crate::syntax::parts::{alias, column, select, without_joins};
+use crate::syntax::{PUBLIC_SCHEMA, literal};
 use model::routine::{Language, Routine, RoutineKind};
-use model::{Code, Error, RequiredRights, Result, sqlstate};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, sqlstate};
 use sqlparser::ast::{Expr, SelectItem};
 use std::sync::Arc;
+
+/// A search path that changes the meaning of every name without a schema. No schema has a period in its name.
+const PATH_WITHOUT_OBJECTS: &str = "\".\"";
 
 impl Execution<'_> {
     /// Validates a new routine without reading rows. Returns it with the privileges that its calls need.
@@ -95,6 +98,12 @@ impl Execution<'_> {
         {
             return Ok(None);
         }
+        let is_outside_public =
+            schema.split_name(&routine.name).0 != PUBLIC_SCHEMA || !schema.search_path().is_only_public();
+        // The privileges of its calls cannot be stored, because each caller's path may lead to other objects.
+        if is_outside_public && !is_same_in_path(&query, routine, PATH_WITHOUT_OBJECTS, schema)? {
+            return Ok(None);
+        }
         if let Err(error) =
             overloads::choose(&mut query, CallSite::Body(routine), schema, &mut ExpansionBudget::default())
         {
@@ -103,6 +112,14 @@ impl Execution<'_> {
         let mut needs = rights::required_rights(&Statement::Query(query.clone()), schema)?;
         if !self.checks_function_bodies() {
             add_missing_functions(&query, schema, &mut needs)?;
+        }
+        // A dump restores with an empty path, in which the function that an unqualified call means is not found.
+        let is_missing_in_public = |need: &RequiredRights| {
+            matches!(&need.on, PrivilegeTarget::Routine(name)
+                if schema.routine(name).is_none() && schema.split_name(name).0 == PUBLIC_SCHEMA)
+        };
+        if is_outside_public && needs.iter().any(is_missing_in_public) {
+            return Ok(None);
         }
         // The schema may hold the version that this one replaces.
         let is_recursive = reaches_routine(&needs, schema, &|called| called == routine.name);

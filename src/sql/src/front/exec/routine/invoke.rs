@@ -9,6 +9,7 @@ use crate::cluster::Schema;
 use crate::front::body::Action;
 use crate::front::body::datum::{Datum, Record, Scalar, row_type_of};
 use crate::front::exec::Execution;
+use crate::front::exec::search_path::key_of_body;
 use crate::front::expand::variables::{Binder, Computation, Environment, Expected, Input};
 use crate::front::expand::{nextval, views};
 use crate::front::params::substitute;
@@ -91,7 +92,7 @@ impl Execution<'_> {
             let function = self.cluster.schema().routine(name).ok_or_else(missing)?;
             let scope = self.enter_routine(&function, RoutineEntry::Trigger).await?;
             let schema = scope.execution("", &[]).cluster.schema();
-            let key = format!("{}\0function\0{name}", call.table.name);
+            let key = format!("{}\0function\0{}", call.table.name, key_of_body(&function, &*schema));
             let procedure =
                 self.compiled_for_table(&key, call.table, &|known| known.version == function.version, &|| {
                     let compiled = CompiledBody::for_table(routine::parse(&function, &*schema)?, call.table, &*schema)?;

@@ -6,7 +6,7 @@
 //! statements of a body, and `transaction_control` has its subtransactions and commits.
 
 use super::call_state::Counted;
-use crate::cluster::{BodyOptions, Cluster, UndoPoint};
+use crate::cluster::{BodyOptions, Cluster, UndoPoint, own_search_path};
 use crate::front::exec::{Execution, StatementContext};
 use model::routine::{Language, NESTING_DEPTH_MAX};
 use model::{Code, Error, Result, Routine, TransactionModes, Value, sqlstate};
@@ -112,6 +112,7 @@ impl Execution<'_> {
             owner: owner.as_deref(),
             trigger_depth: nesting.triggers,
             is_function: entry == RoutineEntry::Function,
+            search_path: own_search_path(routine).filter(|_| self.cluster.client_session().is_none()),
         })?;
         // The client's limit on rows is meant for the result that it receives.
         let rows_max = if is_procedure { self.context.rows_max } else { usize::MAX };
@@ -178,7 +179,7 @@ impl RoutineScope<'_> {
 }
 
 /// Other protocols than PostgreSQL's have no run-time parameters, so they can call a routine only if its SET clauses
-/// change no result.
+/// change no result. `search_path` is the exception: see `BodyOptions`.
 fn check_settings_without_session(routine: &Routine) -> Result<()> {
     let changes_results = |(name, value): &&(String, String)| match name.to_ascii_lowercase().as_str() {
         "timezone" => !TimeZone::parse(value).is_some_and(|zone| zone.is_utc()),

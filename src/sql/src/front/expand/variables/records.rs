@@ -10,6 +10,7 @@
 use super::binder::{Binder, Input, RecordView, shifted};
 use super::queries::name_parts;
 use crate::front::body::datum::{RowType, row_type_of};
+use crate::front::parse::name_scope::NameScope;
 use crate::front::statement::Statement;
 use crate::syntax::literal;
 use crate::syntax::parts::{select, without_joins};
@@ -146,7 +147,9 @@ impl Binder<'_> {
         }
         let (row, ty) = match unnested(expr) {
             Expr::Cast { expr: row, data_type, .. } => {
-                match user_type_name(data_type).and_then(|name| self.environment.schema.table(&name)) {
+                let schema = self.environment.schema;
+                let ty = NameScope::new(schema, schema.search_path()).resolve_type_or_row(data_type);
+                match user_type_name(&ty).and_then(|name| schema.table(&name)) {
                     Some(table) => (&**row, Some(row_type_of(&table))),
                     None => (expr, None),
                 }

@@ -5,6 +5,7 @@ use super::{BodyParser, scalar_variable};
 use crate::front::body::datum::plain_type;
 use crate::front::body::names::catalog_name;
 use crate::front::body::{BoundCursor, Source, Target, Variable, VariableType};
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::tokens::{array_types, catalog_names};
 use crate::front::statement::DeclaredType;
 use crate::syntax::collation::check_collation;
@@ -120,7 +121,7 @@ impl BodyParser<'_> {
         if !parts.is_empty() && *self.token_at(2 * parts.len() - 1) == Token::Mod {
             self.at += 2 * parts.len();
             if self.take("rowtype") {
-                return Ok(VariableType::Row(catalog_name(&parts)));
+                return Ok(VariableType::Row(self.table_name(&parts)));
             }
             return self.require("type").and_then(|()| self.copied_type(&parts));
         }
@@ -143,7 +144,15 @@ impl BodyParser<'_> {
         if parser.peek_token_ref().token != Token::EOF {
             return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
-        variable_type(ty)
+        variable_type(self.types.map(|types| types.names.resolve_type_or_row(&ty)).unwrap_or(ty))
+    }
+
+    /// The catalog's name of a table, from the parts of the name that is written.
+    fn table_name(&self, parts: &[String]) -> String {
+        match (parts, self.types) {
+            ([name], Some(types)) => types.names.look_up(NameKind::Relation, name),
+            _ => catalog_name(parts),
+        }
     }
 
     /// The type of `name%TYPE`, where the name is that of a variable, a field or a column.
@@ -158,7 +167,7 @@ impl BodyParser<'_> {
                 };
                 (table.ok_or_else(|| self.unsupported("%TYPE of a field of a RECORD", "name a table's column"))?, field)
             }
-            (None, Some((column, table))) if !table.is_empty() => (catalog_name(table), column.clone()),
+            (None, Some((column, table))) if !table.is_empty() => (self.table_name(table), column.clone()),
             (None, _) => return Err(self.syntax_error(&format!("there is no variable \"{}\"", parts.join(".")))),
         };
         Ok(VariableType::Column { table, column })

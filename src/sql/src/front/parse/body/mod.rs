@@ -9,6 +9,7 @@
 //! | `declarations` | variables and their types |
 //! | `control`, `loops` | blocks, assignments, conditions, RETURN; all loops |
 //! | `cursors`, `errors` | OPEN, FETCH and MOVE; RAISE, handlers and diagnostics |
+//! | `search_path` | parses an expression or a statement again, in the search path with which it runs |
 //! | `sql` | expressions, SQL statements, INTO and EXECUTE |
 
 mod control;
@@ -17,15 +18,19 @@ mod declarations;
 mod errors;
 mod loops;
 mod reader;
+pub(in crate::front) mod search_path;
 mod sql;
 
 use crate::cluster::Schema;
 use crate::front::body::datum::{PLAIN_NUMERIC, plain_type, unconstrained_type};
 use crate::front::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
-use crate::front::body::{Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType};
+use crate::front::body::{
+    Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
+};
 use crate::front::parse::scan::{TextLimits, scan};
 use crate::front::parse::shadowing;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
+use crate::front::parse::type_scope::TypeScope;
 use crate::front::statement::{DeclaredType, Statement};
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, sqlstate};
@@ -42,15 +47,22 @@ const STEPS_MAX: usize = 10_000;
 /// Errors: `Syntax` with the position in the body, `InvalidStatement`, `Unsupported`, `LimitExceeded`.
 pub(in crate::front) fn parse_body(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     let (_, label) = schema.split_name(routine.sql_name());
-    parse_routine(routine, label, &shadowing::shadowed_in_body(routine, schema))
+    let types = TypeScope::of_body(routine, schema);
+    parse_routine(routine, label, &shadowing::shadowed_in_body(routine, schema), types.as_ref())
 }
 
-fn parse_routine(routine: &Routine, label: &str, shadowed: &BTreeSet<String>) -> Result<Body> {
+fn parse_routine(
+    routine: &Routine,
+    label: &str,
+    shadowed: &BTreeSet<String>,
+    types: Option<&TypeScope<'_>>,
+) -> Result<Body> {
     // In LANGUAGE sql, only the inputs have names and numbers.
     let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
     let parameters: Vec<&Parameter> = parameters.collect();
     let variable = |it: &&Parameter| Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind)));
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
+    parser.types = types;
     let block = match routine.language {
         Language::Sql => parser.sql_body()?,
         Language::Plpgsql => {
@@ -81,7 +93,8 @@ pub(in crate::front) fn parse_trigger_condition(routine: &Routine) -> Result<Bod
     parser.declare_rows();
     let action = Action::Return(Some(parser.expression(&[])?));
     parser.require_end()?;
-    Ok(parser.finish(block_of(vec![Step { line: 1, action }])))
+    // The text has the catalog's names.
+    Ok(Body { written: None, ..parser.finish(block_of(vec![Step { line: 1, action }])) })
 }
 
 /// Parses the text of EXECUTE as a body of one statement, with `arguments` as `$1`, `$2` and so on. Returns None for any
@@ -102,9 +115,9 @@ pub(in crate::front) fn parse_dynamic(text: &str, arguments: Vec<VariableType>, 
 /// Builds an anonymous procedure from the body of `DO $$ ... $$`.
 ///
 /// Errors: syntax errors in the body.
-pub(in crate::front) fn parse_do_block(text: &str) -> Result<Routine> {
+pub(in crate::front) fn parse_do_block(text: &str, types: Option<&TypeScope<'_>>) -> Result<Routine> {
     let routine = anonymous_routine(text, Language::Plpgsql);
-    parse_routine(&routine, "", &BTreeSet::new())?;
+    parse_routine(&routine, "", &BTreeSet::new(), types)?;
     Ok(routine)
 }
 
@@ -143,6 +156,8 @@ struct BodyParser<'a> {
     routine: &'a Routine,
     text: &'a str,
     shadowed: &'a BTreeSet<String>,
+    /// None if every name means an object of `public`.
+    types: Option<&'a TypeScope<'a>>,
     tokens: Vec<TokenWithSpan>,
     at: usize,
     /// The names that are visible at the next token.
@@ -189,6 +204,7 @@ impl<'a> BodyParser<'a> {
             routine,
             text: &routine.body,
             shadowed,
+            types: None,
             tokens: reader::with_range_operators(scanned.tokens),
             at: 0,
             scope: Scope::ROOT,
@@ -214,10 +230,24 @@ impl<'a> BodyParser<'a> {
     }
 
     fn finish(self, block: Block) -> Body {
+        let (text, shadowed) = (self.text.to_owned(), self.shadowed.clone());
+        let written = Some(WrittenBody { text, shadowed, has_used_path: self.types.is_some() });
         let Self {
             variables, names, found, outputs, new_row, session_user, conflict, fragment_count, may_write, ..
         } = self;
-        Body { variables, names, block, found, outputs, new_row, session_user, conflict, fragment_count, may_write }
+        Body {
+            variables,
+            names,
+            block,
+            found,
+            outputs,
+            new_row,
+            session_user,
+            conflict,
+            fragment_count,
+            may_write,
+            written,
+        }
     }
 
     /// Adds a variable to the innermost block, and returns its position.

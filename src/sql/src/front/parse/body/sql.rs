@@ -51,10 +51,20 @@ fn is_table_as(statement: &Statement) -> bool {
     matches!(statement, Statement::Schema(it) if matches!(it.actions[..], [SchemaAction::CreateTableAs { .. }]))
 }
 
+/// The expression that follows SELECT in a statement. With FROM or another clause, it is a subquery.
+pub(super) fn selected_expression(statement: Statement) -> Option<Expr> {
+    let Statement::Query(query) = statement else { return None };
+    if let Some(expr) = expression_of(&query) {
+        return Some(expr.clone());
+    }
+    let has_one_column = !matches!(&*query.body, SetExpr::Select(select) if select.projection.len() != 1);
+    has_one_column.then_some(Expr::Subquery(query))
+}
+
 impl BodyParser<'_> {
-    fn fragment<T>(&mut self, tree: T) -> Fragment<T> {
+    fn fragment<T>(&mut self, tree: T, tokens: Vec<TokenWithSpan>) -> Fragment<T> {
         self.fragment_count += 1;
-        Fragment { id: self.fragment_count - 1, scope: self.scope, tree: Box::new(tree) }
+        Fragment { id: self.fragment_count - 1, scope: self.scope, tree: Box::new(tree), tokens }
     }
 
     /// Parses an expression that ends at one of these words, or with the statement.
@@ -76,25 +86,27 @@ impl BodyParser<'_> {
             tokens.truncate(1);
         }
         tokens.insert(0, TokenWithSpan::new(Token::make_keyword("SELECT"), first));
-        if let Statement::Query(query) = self.parsed(tokens)? {
-            if let Some(expr) = expression_of(&query) {
-                return Ok(self.fragment(expr.clone()));
-            }
-            if !matches!(&*query.body, SetExpr::Select(select) if select.projection.len() != 1) {
-                return Ok(self.fragment(Expr::Subquery(query)));
-            }
+        let tokens = self.rewritten(tokens)?;
+        match selected_expression(self.parsed(&tokens)?) {
+            Some(expr) => Ok(self.fragment(expr, tokens)),
+            None => Err(syntax_error("expected one expression", self.text, Position::of(first.start))),
         }
-        Err(syntax_error("expected one expression", self.text, Position::of(first.start)))
     }
 
     pub(super) fn sql_fragment(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Fragment<Statement>> {
-        let statement = self.parsed(tokens)?;
+        let tokens = self.rewritten(tokens)?;
+        let statement = self.parsed(&tokens)?;
         let has_locks = matches!(&statement, Statement::Query(query) if !query.locks.is_empty());
         self.may_write |= has_locks || is_change(&statement) || matches!(statement, Statement::Call(_));
-        Ok(self.fragment(statement))
+        Ok(self.fragment(statement, tokens))
     }
 
-    fn parsed(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Statement> {
+    fn parsed(&self, tokens: &[TokenWithSpan]) -> Result<Statement> {
+        parse_tokens(self.text, tokens.to_vec(), TextKind::General, self.shadowed, self.types)
+    }
+
+    /// Rewrites the tokens of a statement for the SQL parser, which knows neither records nor the users' names.
+    fn rewritten(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
         let is_positioned = |words: &[TokenWithSpan]| {
             words.iter().zip(["where", "current", "of"]).all(|(token, word)| word_is(Some(token), word))
         };
@@ -109,7 +121,7 @@ impl BodyParser<'_> {
                 *name = format!("${}", self.session_user() + 1);
             }
         }
-        parse_tokens(self.text, tokens, TextKind::General, self.shadowed, None)
+        Ok(tokens)
     }
 
     /// The variable of SESSION_USER, which is added at its first use.
@@ -257,9 +269,10 @@ impl BodyParser<'_> {
         let is_create_table = word_is(tokens.first(), "create")
             && tokens.iter().take(3).any(|token| word_is(Some(token), "table"))
             && tokens.iter().any(|token| word_is(Some(token), "as"));
-        let table_as = if is_create_table { self.parsed(tokens).ok().filter(is_table_as) } else { None };
+        let tokens = if is_create_table { self.rewritten(tokens).ok() } else { None };
+        let table_as = tokens.and_then(|tokens| Some((self.parsed(&tokens).ok().filter(is_table_as)?, tokens)));
         let source = match table_as {
-            Some(statement) => Source::Sql(self.fragment(statement)),
+            Some((statement, tokens)) => Source::Sql(self.fragment(statement, tokens)),
             None => Source::Utility(self.text_since(start).to_owned()),
         };
         Ok(Action::Run { source, destination: self.destination()?.unwrap_or(Destination::Discard) })

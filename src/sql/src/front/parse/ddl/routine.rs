@@ -7,6 +7,7 @@ use crate::front::parse::ddl::finish_statement;
 use crate::front::parse::ddl::routine_attributes::take_attribute;
 use crate::front::parse::ddl::signature::{ParameterClause, parse_parameter, parse_type, row_type_name, value_type};
 use crate::front::parse::ddl::standard_body::parse_standard_body;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::program::{AllowedSteps, to_sql};
 use crate::front::statement::routines::{ColumnReference, DeferredDefinition, RoutineAttributes, WrittenType};
 use crate::front::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
@@ -34,7 +35,7 @@ pub(in crate::front) fn create_routine(
     kind: RoutineKind,
     replace: bool,
 ) -> Result<SchemaStatement> {
-    let name = source.object_name()?.text;
+    let name = source.new_object_name()?.text;
     let mut signature = Signature::default();
     in_parentheses(source, |source| signature.parse_parameter(source))?;
     let returns = signature.parse_result(source, kind)?;
@@ -212,7 +213,7 @@ impl Signature {
             && let Err(error) = source.type_of_parameter(ty)
             && let Some(name) = row_type_name(source, ty, &error)
         {
-            return Ok(Returns::RowOf { relation: source.unqualified_name(name)?.text, is_set });
+            return Ok(Returns::RowOf { relation: source.resolve_name(NameKind::Relation, name)?.text, is_set });
         }
         let ty = self.add_type(source, &written)?;
         Ok(if is_set { Returns::Values(ty) } else { Returns::Value(ty) })
@@ -264,11 +265,12 @@ fn in_parentheses<T>(
 
 /// Parses `ALTER PROCEDURE name` and RENAME TO or attributes. The first two words are consumed; `kind` is the second.
 pub(in crate::front) fn alter_routine(source: &mut StatementParser, kind: &str) -> Result<SchemaStatement> {
-    let name = source.object_name()?.text;
+    let name = source.existing_name(NameKind::Routine)?.text;
     let name = RoutineName::parse(source, kind, name)?;
     if source.take_word("RENAME") {
         source.expect_word("TO")?;
-        let to = source.object_name()?;
+        let to = source.bare_name()?;
+        let to = source.renamed(&name.text, to)?;
         return finish_statement(source, SchemaAction::RenameRoutine { name, to });
     }
     let mut attributes = RoutineAttributes::default();
@@ -283,7 +285,7 @@ pub(in crate::front) fn alter_routine(source: &mut StatementParser, kind: &str) 
 /// Parses `CALL name(value, name => value, ...)`.
 pub(in crate::front) fn parse_call(source: &mut StatementParser) -> Result<Statement> {
     source.expect_word("CALL")?;
-    let name = source.object_name()?;
+    let name = source.existing_name(NameKind::Routine)?;
     let arguments = in_parentheses(source, |source| {
         let is_named = matches!(source.parser.peek_nth_token_ref(1).token, Token::RArrow | Token::Assignment);
         let mut name = None;

@@ -1,5 +1,6 @@
 //! Parses the parameters of a routine: in its definition, and in a reference such as `DROP FUNCTION fee(a INT, INT)`.
 
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::{StatementParser, needs_user_types};
 use crate::front::statement::RoutineName;
 use crate::front::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
@@ -52,7 +53,11 @@ impl RoutineName {
             if !types.is_empty() && !source.parser.consume_token(&Token::Comma) {
                 return source.expected("a comma or )");
             }
-            types.push(parse_parameter(source)?.written);
+            let mut parameter = parse_parameter(source)?.written;
+            if let WrittenType::Named(ty) = &mut parameter.ty {
+                *ty = source.resolve_type(ty);
+            }
+            types.push(parameter);
         }
         Ok(Self { text, kind, types: Some(types) })
     }
@@ -111,7 +116,10 @@ pub(super) fn parse_type(source: &mut StatementParser) -> Result<WrittenType> {
     };
     source.parse_with(|parser| parser.expect_token(&Token::Mod).map(|_| ()))?;
     source.expect_word("TYPE")?;
-    Ok(WrittenType::OfColumn(ColumnReference { table: source.unqualified_name(&ObjectName(parts))?, column }))
+    Ok(WrittenType::OfColumn(ColumnReference {
+        table: source.resolve_name(NameKind::Relation, &ObjectName(parts))?,
+        column,
+    }))
 }
 
 /// Resolves the type of a parameter, of a column of RETURNS TABLE, or of a result that is one value.

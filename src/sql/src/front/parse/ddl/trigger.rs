@@ -2,6 +2,7 @@
 //! an alteration of the trigger's table.
 
 use crate::front::parse::ddl::finish_statement;
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::{StatementParser, clauses};
 use crate::front::program::to_sql;
 use crate::front::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
@@ -137,7 +138,7 @@ fn definition(source: &mut StatementParser, trigger: &mut Trigger) -> Result<Nam
     if !source.take_word("PROCEDURE") {
         source.expect_word("FUNCTION")?;
     }
-    trigger.function = source.object_name()?.text;
+    trigger.function = source.existing_name(NameKind::Routine)?.text;
     trigger.arguments = arguments(source)?;
     Ok(table)
 }

@@ -42,7 +42,7 @@ pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
              triggers, in `compute`, and submit tasks with tx.submit",
         )
     };
-    let compiled = point_plan(text, snapshot.schema_version).ok_or_else(not_by_key)?;
+    let compiled = point_plan(None, text, snapshot.schema_version).ok_or_else(not_by_key)?;
     let plan = compiled.as_ref().as_ref().ok_or_else(not_by_key)?;
     if by != ADMIN {
         let state = node::get()?.state();

@@ -335,7 +335,7 @@ fn deadline_of(session: &Session) -> Deadline {
 fn run_as_point(execution: Execution<'_>, text: &str, params: &[u8]) -> Result<Option<StatementResult>> {
     let Execution { session, statement, deadline, .. } = execution;
     let snapshot = router::get()?.routes();
-    let Some(plan) = point_plan(session, text, snapshot.schema_version) else { return Ok(None) };
+    let Some(plan) = point_plan(Some(session), text, snapshot.schema_version) else { return Ok(None) };
     let zone = session.client_session().map(|client| client.variables().current().time_zone).unwrap_or_default();
     match &*plan {
         Some(plan) if plan.is_valid_in_zone(zone) => {
@@ -351,9 +351,9 @@ fn run_as_point(execution: Execution<'_>, text: &str, params: &[u8]) -> Result<O
 }
 
 /// Returns the cached or newly compiled point plan of a statement; None when it is too deeply nested to parse on this
-/// stack.
-fn point_plan(session: &Session, text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
-    let path_key = search_path::path_key(session);
+/// stack. Without a session, the search path is `public`.
+fn point_plan(session: Option<&Session>, text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
+    let path_key = session.and_then(search_path::path_key);
     let key = search_path::text_key(path_key.as_deref(), text);
     if let Some(known) = STATEMENTS.with_borrow_mut(|statements| statements.get(&key, version).cloned()) {
         return Some(known);
@@ -361,7 +361,10 @@ fn point_plan(session: &Session, text: &str, version: u64) -> Option<Arc<Option<
     if !can_parse_on_small_stack(text) {
         return None;
     }
-    let schema = if path_key.is_some() { search_path::schema_of(session).ok() } else { schema::current() };
+    let schema = match session.filter(|_| path_key.is_some()) {
+        Some(session) => search_path::schema_of(session).ok(),
+        None => schema::current(),
+    };
     let schema = schema.filter(|schema| schema.state.schema.version == version)?;
     // Syntax errors are reported by the worker thread.
     let plan = parse_with_names(text, &*schema).ok().and_then(|parsed| sql::front::point::recognise(&parsed, &*schema));

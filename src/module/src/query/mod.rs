@@ -402,7 +402,6 @@ fn run_on_threads(
         rows_max: session.settings().rows_max,
         memory_bytes_max: session.settings().memory_bytes_max,
         began_writing: Arc::clone(&began_writing),
-        writing_calls: Default::default(),
         retry_cause: RetryCause::default(),
         stop: StopFlag::default(),
         executor: session.settings().executor,

@@ -24,6 +24,11 @@ pub trait NestedExecution: Send + Sync {
     /// Errors: the reason why the transaction cannot go on.
     async fn undo_to(&self, point: &UndoPoint, deadline: Instant) -> Result<()>;
 
+    /// Undoes the writes and tasks since a point, but keeps the locks.
+    ///
+    /// Errors: as `undo_to`.
+    async fn undo_writes(&self, point: &UndoPoint, deadline: Instant) -> Result<()>;
+
     /// The error behind a `TransactionAborted` of this call, if `undo_to` can recover from it.
     async fn failure(&self) -> Option<Error>;
 
@@ -43,8 +48,6 @@ pub struct BodyOptions<'a> {
     pub owner: Option<&'a str>,
     /// The number of triggers that are running, including this body if it is one.
     pub trigger_depth: usize,
-    /// Whether an expression calls it, and so calls it again when its statement is computed again.
-    pub is_function: bool,
 }
 
 /// The reason why a transaction ends in the middle of a call.

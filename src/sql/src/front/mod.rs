@@ -37,7 +37,7 @@ pub use exec::{Executor, Limits, RetryCause, StatementContext, may_be_stale_cata
 pub use parse::scan::{TextLimits, can_parse_on_small_stack};
 pub use parse::{Parsed, parse, parse_with};
 pub use point::PointPlan;
-pub use queries::{QueryEngine, QueryRequest, RowStream, WritingCalls};
+pub use queries::{QueryEngine, QueryRequest, RowStream};
 pub use statement::Statement;
 
 #[cfg(test)]

@@ -7,11 +7,10 @@ use crate::result::{ResultColumn, RowSet, RowSink};
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
-use model::{Code, ColumnType, Error, Result, Value};
+use model::{ColumnType, Result, Value};
 use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// A query for the engine, with all placeholders already substituted.
@@ -28,49 +27,6 @@ pub struct QueryRequest<'a> {
     pub stop: StopFlag,
     /// Runs the interpreted functions that the query calls.
     pub caller: &'a dyn FunctionCaller,
-}
-
-const UNREPEATABLE_MESSAGE: &str = "a row has changed or was locked after the statement's functions had written";
-
-/// Counts the calls in queries that have written. A statement may run a query again only if its calls have not.
-#[derive(Clone, Debug, Default)]
-pub struct WritingCalls(Arc<AtomicU64>);
-
-impl WritingCalls {
-    pub(super) fn record(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn mark(&self) -> CallMark<'_> {
-        CallMark { calls: self, count: self.0.load(Ordering::Relaxed) }
-    }
-}
-
-/// The state of `WritingCalls` before the first attempt of a statement.
-#[derive(Clone, Copy)]
-pub struct CallMark<'a> {
-    calls: &'a WritingCalls,
-    count: u64,
-}
-
-impl CallMark<'_> {
-    /// Whether a call has written since the mark.
-    pub(super) fn has_writes(self) -> bool {
-        self.calls.0.load(Ordering::Relaxed) != self.count
-    }
-
-    /// Errors: `Conflict` if another attempt would leave the effects of a call twice.
-    pub(super) fn check_repeatable(self) -> Result<()> {
-        match self.has_writes() {
-            true => Err(Error::new(Code::Conflict, UNREPEATABLE_MESSAGE).with_hint("run the transaction again")),
-            false => Ok(()),
-        }
-    }
-}
-
-/// Whether an error is that of `CallMark::check_repeatable`.
-pub(super) fn is_unrepeatable(error: &Error) -> bool {
-    error.code == Code::Conflict && error.message == UNREPEATABLE_MESSAGE
 }
 
 /// A running query. Dropping it ends the query everywhere.

@@ -81,11 +81,7 @@ impl Shared {
 #[async_trait]
 impl NestedExecution for MemoryNode {
     fn for_body(&self, body: BodyOptions<'_>) -> Result<Arc<dyn Cluster>> {
-        Ok(Arc::new(MemoryNode {
-            shared: Arc::clone(&self.shared),
-            at: self.at,
-            trigger_depth: body.trigger_depth,
-        }))
+        Ok(Arc::new(MemoryNode { shared: Arc::clone(&self.shared), at: self.at, trigger_depth: body.trigger_depth }))
     }
 
     fn undo_point(&self) -> UndoPoint {
@@ -97,6 +93,10 @@ impl NestedExecution for MemoryNode {
     async fn undo_to(&self, point: &UndoPoint, _: Instant) -> Result<()> {
         point.position().into_iter().for_each(|position| self.shared.roll_back_to(position as usize));
         Ok(())
+    }
+
+    async fn undo_writes(&self, point: &UndoPoint, deadline: Instant) -> Result<()> {
+        self.undo_to(point, deadline).await
     }
 
     async fn failure(&self) -> Option<Error> {

@@ -20,7 +20,6 @@ impl Authorizer for ClusterAdapter {
     }
 
     fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
-        self.called().functions_start = None;
         self.admission.authorize(needs)
     }
 

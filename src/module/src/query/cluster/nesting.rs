@@ -6,7 +6,7 @@ use super::{ClusterAdapter, migrations, notices};
 use crate::bridge;
 use crate::host::Deadline;
 use crate::query::admission::StatementAuthorization;
-use crate::router::coordinator::StatementScope;
+use crate::router::coordinator::{LocksOnRollback, StatementScope};
 use async_trait::async_trait;
 use model::{Code, Error, Result, sqlstate};
 use postgres::session::{ClientSession, Notice, Severity};
@@ -21,8 +21,6 @@ pub(super) struct CalledRoutines {
     pub query_start: Option<UndoPoint>,
     /// Whether it has called a routine since.
     pub has_called: bool,
-    /// The start of the functions that have computed its next write, and run again if that is retried.
-    pub functions_start: Option<UndoPoint>,
 }
 
 impl ClusterAdapter {
@@ -71,11 +69,7 @@ impl NestedExecution for ClusterAdapter {
             Some(owner) => self.admission.acting_as(owner)?,
             None => self.admission.for_next_statement(),
         };
-        let mut called = self.called();
-        called.has_called = true;
-        // A retry does not fire triggers again, so their writes must stay, and with them those of earlier functions.
-        let first = called.functions_start.take();
-        called.functions_start = body.is_function.then(|| first.unwrap_or_else(|| self.call.undo_point()));
+        self.called().has_called = true;
         Ok(Arc::new(Self {
             caller: self.caller.filter(|_| body.owner.is_none()),
             is_for_body: true,
@@ -91,6 +85,14 @@ impl NestedExecution for ClusterAdapter {
         let Some(command) = point.position() else { return Ok(()) };
         let key = self.call.required_key()?;
         bridge::on_tx_fiber(move || key.failed_statement()?.recover(command, Deadline::at(deadline))).await
+    }
+
+    async fn undo_writes(&self, point: &UndoPoint, deadline: Instant) -> Result<()> {
+        let Some(command) = point.position() else { return Ok(()) };
+        self.in_statement(move |statement| {
+            statement.rollback_to(command, LocksOnRollback::Keep, Deadline::at(deadline))
+        })
+        .await
     }
 
     async fn failure(&self) -> Option<Error> {

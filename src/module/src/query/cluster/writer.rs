@@ -7,7 +7,6 @@ use crate::host::context::CallContext;
 use crate::host::random;
 use crate::node::propose;
 use crate::router::changes::{EncodedChange, EncodedChanges};
-use crate::router::coordinator::{LocksOnRollback, StatementScope};
 use crate::router::{self, sequences};
 use async_trait::async_trait;
 use model::{Code, Error, Result, Rights, Sequence, Table, TransactionModes};
@@ -18,28 +17,6 @@ use std::time::{Duration, Instant};
 
 const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
-impl ClusterAdapter {
-    /// Like `in_statement`, for a write. If it fails, the writes of the functions that have computed it are undone too,
-    /// because a retry calls them again. A recheck, which keeps its snapshot, also keeps most of their results.
-    async fn write_in_statement<T: Send + 'static>(
-        &self,
-        deadline: Instant,
-        write: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let functions_start = self.called().functions_start.take();
-        let functions_start = functions_start.filter(|_| !self.has_shared_snapshot());
-        self.in_statement(move |statement| {
-            write(statement).or_else(|error| match functions_start.and_then(|start| start.position()) {
-                Some(command) if statement.is_open() => {
-                    statement.rollback_to(command, LocksOnRollback::Keep, Deadline::at(deadline)).and(Err(error))
-                }
-                _ => Err(error),
-            })
-        })
-        .await
-    }
-}
-
 #[async_trait]
 impl DataWriter for ClusterAdapter {
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
@@ -48,7 +25,7 @@ impl DataWriter for ClusterAdapter {
         let migration = &self.call.migration;
         let once = self.once.clone().filter(|_| !migration.writes_in_steps.load(Ordering::Relaxed));
         let (table, has_receipt, keeps_snapshot) = (Arc::clone(table), once.is_some(), self.has_shared_snapshot());
-        let write = self.write_in_statement(deadline, move |statement| {
+        let write = self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
             // A write that commits by itself ends the statement's snapshot on its master, even if it fails.
             if keeps_snapshot && !table.is_global() {
@@ -71,10 +48,8 @@ impl DataWriter for ClusterAdapter {
 
     async fn write_together(&self, writes: Vec<TableChanges>, deadline: Instant) -> Result<Vec<u64>> {
         writes.iter().try_for_each(|(table, _)| self.admission.check(table.id, WRITES))?;
-        self.write_in_statement(deadline, move |statement| {
-            router::get()?.write_together(statement, writes, shortly_before(deadline))
-        })
-        .await
+        self.in_statement(move |statement| router::get()?.write_together(statement, writes, shortly_before(deadline)))
+            .await
     }
 
     async fn stage(&self, table: &Arc<Table>, insertions: Vec<EncodedChange>, deadline: Instant) -> Result<u64> {
@@ -91,8 +66,6 @@ impl DataWriter for ClusterAdapter {
 
     async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>> {
         self.admission.check(request.table.id, Rights::ALL)?;
-        // The results of the functions so far are kept with the locked rows.
-        self.called().functions_start = None;
         self.in_statement(move |statement| statement.lock_rows(&request, shortly_before(deadline))).await
     }
 

@@ -259,6 +259,10 @@ impl NestedExecution for DdlRecorder {
         Err(unsupported("roll back a part of itself"))
     }
 
+    async fn undo_writes(&self, point: &UndoPoint, deadline: Instant) -> Result<()> {
+        self.undo_to(point, deadline).await
+    }
+
     async fn failure(&self) -> Option<Error> {
         None
     }

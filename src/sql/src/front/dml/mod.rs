@@ -24,6 +24,7 @@ pub(super) mod condition_zone;
 mod conflict;
 mod copy;
 mod defaults;
+mod effects;
 mod extra_columns;
 mod insert;
 mod literal_rows;
@@ -42,6 +43,7 @@ pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert
 pub(super) use defaults::{
     DefaultInputs, apply_time_zone, check_complete_row, complete_rows, missing_defaults, sequence_of,
 };
+pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};
 pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use retries::Retries;
@@ -51,7 +53,7 @@ pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, change_
 
 use crate::cluster::{Cluster, FunctionCaller, RowChange};
 use crate::front::expand::{nextval, views};
-use crate::front::queries::{CallMark, QueryEngine, QueryRequest};
+use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
 use crate::result::{ResultColumn, RowSet};
 use crate::stop::StopFlag;
@@ -138,6 +140,7 @@ impl DmlExecution<'_> {
             if let Some(result) = self.write(plan, began_writing, check, &mut retries).await? {
                 return Ok(result);
             }
+            self.undo_calls().await?;
         }
     }
 
@@ -158,8 +161,13 @@ impl DmlExecution<'_> {
         };
         match written {
             Ok(count) => Ok(Some(DmlResult { count, returned: plan.returned })),
-            Err(error) => retries.check(error).and_then(|()| self.calls.check_repeatable()).map(|()| None),
+            Err(error) => retries.check(error).map(|()| None),
         }
+    }
+
+    /// Undoes the writes of the statement's functions, before it is computed again.
+    pub(super) async fn undo_calls(&self) -> Result<()> {
+        self.calls.undo_writes(&**self.cluster, self.deadline).await
     }
 
     async fn plan(&self, statement: &Statement, attempts: &mut Attempts) -> Result<WritePlan> {

@@ -38,9 +38,9 @@ impl Execution<'_> {
         }
         let tables = tables_of(statement, &*self.cluster.schema())?;
         let mut retries = Retries::new(RETRIES_MAX);
-        let calls = self.context.writing_calls.mark();
+        let calls = self.context.call.effects.mark();
         loop {
-            calls.check_repeatable()?;
+            calls.undo_writes(&**self.cluster, self.deadline).await?;
             let mut pending = PendingWrites::default();
             self.cluster.share_snapshot(Some(tables.clone()));
             let computed = self.compute_parts(compound, &order, &mut pending).await;

@@ -68,6 +68,7 @@ impl Execution<'_> {
             };
             while let Some(query) = first_locking_subquery(&mut statement)? {
                 let inner = Statement::Query(Box::new(query.clone()));
+                let _indivisible = self.context.call.count_if_indivisible(&inner);
                 let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
                     return Err(Error::internal("a subquery is not a query"));
                 };
@@ -112,7 +113,7 @@ impl Execution<'_> {
         if on_change != OnChange::RunAgain {
             locking.use_rechecks();
         }
-        let (mut types, calls) = (Vec::new(), self.context.writing_calls.mark());
+        let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
         loop {
             if skips && calls.has_writes() {
@@ -120,11 +121,9 @@ impl Execution<'_> {
                 let error = Error::new(Code::Unsupported, "SKIP LOCKED is not supported with functions that write");
                 return Err(error.with_hint("lock the rows in a subquery, and call the function outside it"));
             }
-            if matches!(step, Step::Query(_) | Step::Recheck(_)) {
-                calls.check_repeatable()?;
-            }
             step = match step {
                 Step::Query(limit) => {
+                    calls.undo_writes(&**self.cluster, self.deadline).await?;
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
                     let (set, found) = self.rows_of(&query.with_limit(limit)).await?;
                     types = found;
@@ -134,6 +133,7 @@ impl Execution<'_> {
                     return Err(Error::new(Code::Conflict, "a row changed before it was locked"));
                 }
                 Step::Recheck(rows) => {
+                    calls.check_recheck_is_possible()?;
                     let mut recheck = query.with_limit(None);
                     for (target, rows) in query.targets.iter().zip(&rows) {
                         replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;

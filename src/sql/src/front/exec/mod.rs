@@ -38,7 +38,7 @@ use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::shadowing;
 use crate::front::parse::{Parsed, needs_user_types, parse_in_schema, parse_with};
-use crate::front::queries::{QueryEngine, QueryRequest, WritingCalls};
+use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
@@ -92,8 +92,6 @@ pub struct StatementContext {
     pub memory_bytes_max: usize,
     /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
     pub began_writing: Arc<AtomicBool>,
-    /// Counts the calls in queries that have written.
-    pub writing_calls: WritingCalls,
     /// Explains a timeout of a statement that was retried.
     pub retry_cause: RetryCause,
     /// Cancels the statement's queries.
@@ -114,7 +112,6 @@ impl StatementContext {
             rows_max: usize::MAX,
             memory_bytes_max: usize::MAX,
             began_writing: Arc::default(),
-            writing_calls: WritingCalls::default(),
             retry_cause: RetryCause::default(),
             stop: StopFlag::default(),
             executor: ExecutorChoice::Auto,
@@ -198,10 +195,7 @@ impl Executor {
             cluster.client_session().inspect(|client| client.begin_attempt());
             match run.execute_statement(&parsed.statement).await {
                 Err(error) if context.row_sink.as_ref().is_some_and(|sink| sink.has_rows()) => return Err(error),
-                Err(error)
-                    if (is_transient(error.code) || calls::needs_restart(&parsed.statement, &error, attempt))
-                        && Instant::now() < deadline =>
-                {
+                Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
                     context.retry_cause.record(&error);
                     cluster.undo_call(deadline).await?;
@@ -421,7 +415,7 @@ impl Execution<'_> {
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
             caller: self,
-            calls: self.context.writing_calls.mark(),
+            calls: self.context.call.effects.mark(),
             cluster: self.cluster,
             text: self.text,
             params: self.params,

@@ -28,27 +28,28 @@ const CHUNK_ROWS: usize = 10_000;
 
 impl Execution<'_> {
     /// Runs `without_waits`, and if that meets a locked or changed row, `in_snapshot`. Returns None, with no row
-    /// changed, if the statement exceeds the limits of snapshots or of literal rows, or must look for a row's new key.
+    /// changed, if the statement exceeds the limits of snapshots or of literal rows, must look for a row's new key, or
+    /// has to call its functions again for all rows.
     pub(super) async fn with_snapshot_if_contended<T>(
         &self,
         statement: &Statement,
         without_waits: BoxFuture<'_, Result<T>>,
         in_snapshot: BoxFuture<'_, Result<T>>,
     ) -> Result<Option<T>> {
-        let calls = self.context.writing_calls.mark();
+        let calls = self.context.call.effects.mark();
         self.cluster.avoid_lock_waits(true);
         let result = without_waits.await;
         self.cluster.avoid_lock_waits(false);
         if !result.as_ref().is_err_and(|error| matches!(error.code, Code::LockNotAvailable | Code::Conflict)) {
             return result.map(Some);
         }
-        calls.check_repeatable()?;
+        calls.undo_writes(&**self.cluster, self.deadline).await?;
         self.cluster.share_snapshot(Some(tables_of(statement, &*self.cluster.schema())?));
         let result = in_snapshot.await;
         self.cluster.share_snapshot(None);
         match result {
             Err(error) if matches!(error.code, Code::LimitExceeded | Code::Unsupported | Code::Conflict) => {
-                calls.check_repeatable().map(|()| None)
+                calls.undo_writes(&**self.cluster, self.deadline).await.map(|()| None)
             }
             result => result.map(Some),
         }
@@ -90,6 +91,7 @@ impl Execution<'_> {
             if let Some(result) = dml.write(plan, &self.context.began_writing, check, &mut retries).await? {
                 return Ok(result);
             }
+            dml.calls.check_recheck_is_possible()?;
             let changed = dml.take_changed_rows(&target, &mut rows).await?;
             rows.extend(recheck_rows(&dml, &target, &changed).await?);
         }

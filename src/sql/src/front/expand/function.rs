@@ -18,7 +18,7 @@ use crate::syntax::call::{
     self, AS_NUMERIC, ExprRewriteHazards, FunctionCall, SINGLE_ROW_FUNCTION, TRIM_PADDING, builtin_call, expression_of,
 };
 use crate::syntax::extension_calls::ExtensionCall;
-use crate::syntax::interpreted::InterpretedCall;
+use crate::syntax::interpreted::{self, InterpretedCall};
 use crate::syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
 use crate::syntax::position::locate_at_name;
 use crate::syntax::variadic::variadic_array;
@@ -194,8 +194,6 @@ struct Expansion<'a> {
     depth: usize,
     /// The number of enclosing queries.
     query_depth: usize,
-    /// The number of calls so far that are left to the interpreter.
-    interpreted_count: usize,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -254,14 +252,13 @@ impl RewritingVisitor for Expansion<'_> {
         let Some(call) = WrittenCall::of_table(factor, self.schema) else { return Ok(()) };
         let (function, arguments) = self.bind(call)?;
         let Some(table) = TableCall::of(factor) else { return Ok(()) };
-        if table.has_ordinality {
-            let error = Error::new(Code::Unsupported, "WITH ORDINALITY is not supported for a user-defined function");
-            return Err(error.with_hint("use row_number() OVER ()"));
-        }
+        let has_ordinality = table.has_ordinality;
         let mut known_as = table.alias.take().unwrap_or_else(|| alias(function.sql_name()));
         let columns = result_columns(&function, &known_as, self.schema)?;
         known_as.columns.iter_mut().for_each(|column| column.data_type = None);
-        *factor = match self.inlined_body(&function)? {
+        // The rows of an inlined query have no order.
+        let body = if has_ordinality { None } else { self.inlined_body(&function)? };
+        *factor = match body {
             Some(body) => {
                 let body = if matches!(function.returns, Returns::Value(_)) { as_one_row(body)? } else { body };
                 let body = with_columns(*body, &columns)?;
@@ -272,7 +269,11 @@ impl RewritingVisitor for Expansion<'_> {
                     known_as.columns.push(TableAliasColumnDef { name: quoted(name), data_type: None });
                 }
                 let columns = if function.returns == Returns::Nothing { Vec::new() } else { columns };
-                self.interpreted(&function, arguments, columns).into_table(known_as)?
+                let mut called = self.interpreted(&function, arguments, columns).into_table(known_as)?;
+                if let TableFactor::Function { with_ordinality, .. } = &mut called {
+                    *with_ordinality = has_ordinality;
+                }
+                called
             }
         };
         Ok(())
@@ -281,7 +282,7 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0, interpreted_count: 0 }
+        Self { site, schema, budget, depth: 0, query_depth: 0 }
     }
 
     /// Handles an expression that calls no user-defined function.
@@ -325,12 +326,11 @@ impl<'a> Expansion<'a> {
     }
 
     fn interpreted(
-        &mut self,
+        &self,
         function: &Routine,
         arguments: Vec<Expr>,
         columns: Vec<(String, ColumnType)>,
     ) -> InterpretedCall {
-        self.interpreted_count += 1;
         InterpretedCall {
             function: function.name.clone(),
             arguments,
@@ -360,11 +360,11 @@ impl<'a> Expansion<'a> {
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);
         }
-        let (mut body, interpreted_before) = (as_body_of_call(query, function)?, self.interpreted_count);
+        let mut body = as_body_of_call(query, function)?;
         self.depth += 1;
         walk::change(&mut body, self)?;
         self.depth -= 1;
-        if function.as_owner && self.interpreted_count > interpreted_before {
+        if function.as_owner && self.calls_interpreter(function, &body)? {
             return Ok(None);
         }
         // Qualify the function's tables, so that a WITH of the calling statement cannot hide them.
@@ -373,6 +373,24 @@ impl<'a> Expansion<'a> {
             Ok(())
         })?;
         Ok(Some(body))
+    }
+
+    /// Whether the expanded query of a function, or a view that it reads, has a call that is left to the interpreter.
+    fn calls_interpreter(&mut self, function: &Routine, body: &Query) -> Result<bool> {
+        struct Finder(bool);
+        impl walk::ReadingVisitor for Finder {
+            fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+                self.0 |= matches!(expr, Expr::Function(call) if interpreted::is_call(&call.name));
+                Ok(())
+            }
+        }
+        if !reaches_routine(&function.needs, self.schema, &|_| true) {
+            return Ok(false);
+        }
+        let (mut whole, mut finder) = (body.clone(), Finder(false));
+        views::expand_views(&mut whole, self.schema, self.budget)?;
+        walk::read(&whole, &mut finder)?;
+        Ok(finder.0)
     }
 }
 

@@ -47,6 +47,15 @@ pub(super) fn expand_within(
     function::expand(tree, schema, budget)?;
     // Every query passes here on its way to an executor, which would ignore a locking clause.
     reject_locks(tree)?;
+    expand_views(tree, schema, budget)
+}
+
+/// Like `expand_within`, for a tree whose own calls are expanded already.
+pub(super) fn expand_views(
+    tree: &mut impl walk::Tree,
+    schema: &dyn Schema,
+    budget: &mut ExpansionBudget,
+) -> Result<()> {
     if !schema.has_views() {
         return Ok(());
     }

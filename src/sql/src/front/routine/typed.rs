@@ -10,7 +10,7 @@ use crate::front::expand::function::cast;
 use crate::front::program::variable_of_placeholder;
 use crate::front::statement::traversal::walk_statement;
 pub(in crate::front) use crate::front::statement::traversal::walk_whole_statement;
-use crate::front::statement::{Assignment, InsertSource, OnConflict, SchemaAction, Statement};
+use crate::front::statement::{Assignment, Call, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::syntax::{Name, literal};
 use generics::walk::{self, RewritingVisitor};
 use model::{ColumnType, Result, Table, Value};
@@ -37,6 +37,23 @@ pub(in crate::front) fn with_variable_casts(
     let mut computed = assigned.into_iter().filter(|value| variable_of_placeholder(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
     Ok(statement)
+}
+
+/// Casts the variables that are whole arguments of a CALL, if their types choose among its procedures.
+pub(in crate::front) fn cast_overloaded_arguments(
+    call: &mut Call,
+    types: &[ColumnType],
+    values: &[Value],
+    schema: &dyn Schema,
+) -> Result<()> {
+    if schema.routines_named(&call.name.text).len() < 2 {
+        return Ok(());
+    }
+    let mut casts = Casts { types, values, usages: vec![Usage::Argument] };
+    let arguments = call.arguments.iter_mut().map(|(_, value)| value);
+    arguments
+        .filter(|value| variable_of_placeholder(value).is_some())
+        .try_for_each(|value| walk::change(value, &mut casts))
 }
 
 /// Replaces each REAL variable that is assigned directly to a DECIMAL column with the text of its converted value.
@@ -108,7 +125,7 @@ fn type_of(table: &Table, column: &Name) -> Option<ColumnType> {
 #[derive(Clone, Copy, PartialEq)]
 enum Usage {
     Arithmetic,
-    /// A call of a user-defined function, whose overload is chosen by the types of its arguments.
+    /// A call of a user-defined routine, whose overload is chosen by the types of its arguments.
     Argument,
     Comparison,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.

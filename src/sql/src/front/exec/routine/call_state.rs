@@ -1,5 +1,6 @@
 //! The state that all routines of one client's call share. They run in turn, so the atomics only make it shareable.
 
+use crate::front::dml::Effects;
 use crate::front::statement::Statement;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,9 +15,8 @@ pub struct CallState {
     pub(super) has_procedure_transaction: AtomicBool,
     /// The number of transactions that have ended within the call.
     pub(super) transactions_ended: AtomicU64,
-    /// The number of statements that have changed rows or the catalog, without those that were rolled back.
-    pub(super) effects: AtomicU64,
-    /// The number of those effects that cannot be undone any more.
+    pub(in crate::front) effects: Effects,
+    /// The number of `effects` that cannot be undone any more.
     pub(super) committed_effects: AtomicU64,
     pub(super) subtransactions: AtomicUsize,
     /// The number of running statements that a commit would split.

@@ -70,14 +70,15 @@ impl Execution<'_> {
         if self.nesting.is_within_statement || call.subtransactions.load(Relaxed) > 0 || call.has_ended_transaction() {
             self.require_transaction().await?;
         }
-        let result = self.run_nested(statement, check).await?;
+        // A statement that fails may have written a part of its rows.
+        let result = self.run_nested(statement, check).await.inspect_err(|_| call.effects.record())?;
         let may_have_written = match statement {
             Statement::Query(_) => false,
-            Statement::Compound(_) => true,
+            Statement::Compound(_) | Statement::Call(_) => true,
             _ => result.returned_or_changed_rows() > 0,
         };
         if may_have_written {
-            call.effects.fetch_add(1, Relaxed);
+            call.effects.record();
             self.cluster.client_session().inspect(|client| client.note_routine_write());
         }
         Ok(result)

@@ -108,11 +108,8 @@ impl Execution<'_> {
             is_read_only: !is_procedure && !routine.is_volatile(),
         };
         let owner = routine.as_owner.then(|| self.cluster.schema().owner_of_routine(&routine.name));
-        let cluster = self.cluster.for_body(BodyOptions {
-            owner: owner.as_deref(),
-            trigger_depth: nesting.triggers,
-            is_function: entry == RoutineEntry::Function,
-        })?;
+        let cluster =
+            self.cluster.for_body(BodyOptions { owner: owner.as_deref(), trigger_depth: nesting.triggers })?;
         // The client's limit on rows is meant for the result that it receives.
         let rows_max = if is_procedure { self.context.rows_max } else { usize::MAX };
         let deadline = self.deadline.min(Instant::now() + TIMEOUT_MAX);

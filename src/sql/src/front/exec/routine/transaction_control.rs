@@ -34,7 +34,7 @@ impl Execution<'_> {
         let call = &self.context.call;
         Ok(Subtransaction {
             start: self.cluster.undo_point(),
-            effects: call.effects.load(Relaxed),
+            effects: call.effects.count(),
             variables: self.cluster.client_session().map(|client| client.variables().checkpoint()),
             _active: call.count_subtransaction(),
         })
@@ -57,7 +57,7 @@ impl Execution<'_> {
             return Err(Error::new(Code::Unsupported, message).with_hint(hint).mark_partly_applied());
         }
         self.cluster.undo_to(&subtransaction.start, self.deadline).await?;
-        call.effects.store(subtransaction.effects, Relaxed);
+        call.effects.restore(subtransaction.effects);
         if let Some((client, before)) = self.cluster.client_session().zip(subtransaction.variables) {
             client.variables().restore(before);
         }
@@ -95,7 +95,7 @@ impl Execution<'_> {
         let call = &self.context.call;
         self.cluster.end_transaction(boundary, self.deadline).await?;
         call.transactions_ended.fetch_add(1, Relaxed);
-        call.committed_effects.store(call.effects.load(Relaxed), Relaxed);
+        call.committed_effects.store(call.effects.count(), Relaxed);
         Ok(())
     }
 
@@ -118,8 +118,9 @@ impl Execution<'_> {
             Err(_) => self.cluster.undo_to(&start, self.deadline).await?,
             Ok(_) => {
                 // IF EXISTS may have changed nothing. A TRUNCATE that fires triggers changes only rows.
-                let has_effect = self.newest_catalog_version()? != version || statement.kind() == "TRUNCATE";
-                call.effects.fetch_add(has_effect.into(), Relaxed);
+                if self.newest_catalog_version()? != version || statement.kind() == "TRUNCATE" {
+                    call.effects.record();
+                }
             }
         }
         self.cross_boundary(TransactionBoundary::AfterSchemaChange).await?;

@@ -70,13 +70,15 @@ impl Firing<'_> {
 
     async fn run_together(&mut self, statements: &[Statement], kind: PartKind) -> Result<DmlResult> {
         statements.iter().try_for_each(|statement| self.check_reads_unwritten(statement))?;
-        let mut retries = Retries::new(RETRIES_MAX);
+        let (execution, mut retries) = (self.execution, Retries::new(RETRIES_MAX));
+        let calls = execution.context.call.effects.mark();
         loop {
             match self.compute_together(statements, kind).await {
                 Ok(computed) => return self.run_changes(statements, computed).await,
                 Err(error) if error.code == Code::Conflict => retries.check(error)?,
                 Err(error) => return Err(error),
             }
+            calls.undo_writes(&**execution.cluster, execution.deadline).await?;
             self.renew_snapshot();
         }
     }

@@ -34,6 +34,7 @@ pub(super) async fn lock_rows_of(execution: &Execution<'_>, statement: &Statemen
             // A recheck fails if its rows cannot be written as literals. Any other error comes again in the next pass.
             Err(error) => retries.check(Error { code: Code::Conflict, ..error })?,
         }
+        dml.undo_calls().await?;
     }
 }
 
@@ -69,6 +70,9 @@ async fn with_rechecks(
 ) -> Result<Vec<RowVersions>> {
     if locked.has_missing && row_identity::survives_key_change(&target.table) {
         return Err(row_identity::missing_row_error());
+    }
+    if locked.has_missing || !locked.changed.is_empty() {
+        dml.calls.check_recheck_is_possible()?;
     }
     let (rechecked, mut rows) = (recheck_rows(dml, target, &locked.changed).await?, locked.current);
     rows.extend(dml.lock_target_rows(target, rechecked).await?.into_current()?);

@@ -9,7 +9,7 @@ use crate::front::expand::overloads::resolve_procedure;
 use crate::front::expand::variables::Input;
 use crate::front::program::variable_of_placeholder;
 use crate::front::routine::formula::Inputs;
-use crate::front::routine::typed::{convert_reals, with_variable_casts};
+use crate::front::routine::typed::{cast_overloaded_arguments, convert_reals, with_variable_casts};
 use crate::front::routine::values::first_row;
 use crate::front::routine::{column_count_error, no_rows_error};
 use crate::front::statement::{InsertSource, Statement};
@@ -37,7 +37,11 @@ impl Interpreter<'_> {
         check: RowCheck<'_>,
     ) -> Result<StatementResult> {
         let mut typed = with_variable_casts(statement, &inputs.types, &inputs.values)?;
-        convert_reals(&mut typed, &inputs.types, &inputs.values, &*self.execution().cluster.schema())?;
+        let schema = self.execution().cluster.schema();
+        convert_reals(&mut typed, &inputs.types, &inputs.values, &*schema)?;
+        if let Statement::Call(call) = &mut typed {
+            cast_overloaded_arguments(call, &inputs.types, &inputs.values, &*schema)?;
+        }
         for (value, ty) in inputs.values.iter_mut().zip(&inputs.types) {
             if let Value::Array(items) = &*value
                 && items.len() > ARRAY_ELEMENTS_MAX
@@ -149,7 +153,11 @@ impl Interpreter<'_> {
             return Ok(Vec::new());
         }
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
-        let (callee, _) = resolve_procedure(call, &inputs.values, &self.routine.body, &*schema)?;
+        let Statement::Call(mut typed) = with_variable_casts(&bound.tree, &inputs.types, &inputs.values)? else {
+            return Ok(Vec::new());
+        };
+        cast_overloaded_arguments(&mut typed, &inputs.types, &inputs.values, &*schema)?;
+        let (callee, _) = resolve_procedure(&typed, &inputs.values, &self.routine.body, &*schema)?;
         let mut targets = Vec::new();
         for (at, parameter) in callee.parameters.iter().enumerate().filter(|(_, it)| it.mode.is_output()) {
             let is_named =

@@ -3,6 +3,7 @@
 use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor, TypedRows};
 use crate::cluster::{LockRequest, Schema};
+use crate::front::expand::inlining::reaches_routine;
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
     FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
@@ -11,6 +12,7 @@ use crate::front::locking::{
 use crate::front::names::NameResolver;
 use crate::front::parse::Parsed;
 use crate::front::parse::shadowing;
+use crate::front::rights::required_rights;
 use crate::front::routine::typed::walk_whole_statement;
 use crate::front::statement::{Delete, Part, Statement, Update};
 use crate::syntax::literal;
@@ -33,8 +35,10 @@ impl Executor {
         let parsed =
             if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
         match &*parsed.ok()? {
-            Parsed { statement: Statement::Query(query), params_count, uses_current_user: false }
-                if !query.locks.is_empty() && shadowing::ambiguous_names(text, schema).is_empty() =>
+            Parsed { statement: statement @ Statement::Query(query), params_count, uses_current_user: false }
+                if !query.locks.is_empty()
+                    && shadowing::ambiguous_names(text, schema).is_empty()
+                    && !may_call_interpreter(statement, schema) =>
             {
                 let query = LockingQuery::new(query, NameResolver { schema, text }, &*self.engine).ok()?;
                 LockingText::new(&query, *params_count)
@@ -42,6 +46,15 @@ impl Executor {
             _ => None,
         }
     }
+}
+
+/// Whether a statement may call a function that writes, which only a worker thread can undo before a retry.
+fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
+    let may_write = |name: &str| {
+        schema.routine(name).is_some_and(|it| it.is_interpreted || schema.routines_named(it.sql_name()).len() > 1)
+    };
+    schema.has_routines()
+        && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, &may_write))
 }
 
 impl Execution<'_> {

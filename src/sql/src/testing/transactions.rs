@@ -100,6 +100,10 @@ impl NestedExecution for MemoryNode {
         Ok(())
     }
 
+    async fn undo_writes(&self, point: &UndoPoint, deadline: Instant) -> Result<()> {
+        self.undo_to(point, deadline).await
+    }
+
     async fn failure(&self) -> Option<Error> {
         None
     }

@@ -111,7 +111,6 @@ impl Execution<'_> {
         let cluster = self.cluster.for_body(BodyOptions {
             owner: owner.as_deref(),
             trigger_depth: nesting.triggers,
-            is_function: entry == RoutineEntry::Function,
             search_path: own_search_path(routine).filter(|_| self.cluster.client_session().is_none()),
         })?;
         // The client's limit on rows is meant for the result that it receives.

@@ -10,8 +10,7 @@ use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::expand::function::{self, ExpansionBudget};
 use crate::front::parse::ddl::check_text;
 use crate::front::parse::ddl::column::compile_default;
-use crate::front::parse::name_scope::{NameKind, NameScope};
-use crate::front::program::user_calls::{parse_if_calling, parse_postponed, resolve_user_calls, with_inlined_form};
+use crate::front::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::DefaultDraft;
 use crate::syntax::call::FunctionCall;
@@ -30,7 +29,7 @@ use std::sync::Arc;
 /// Errors: `Unsupported` for a function that is not one SQL expression; `AccessDenied`; those of the calls.
 pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
     let mut written = expr.clone();
-    let called = if resolve_calls(&mut written, schema) { called_routines(&written, schema)? } else { Vec::new() };
+    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
     if called.is_empty() {
         return Ok(expr.clone());
     }
@@ -64,7 +63,7 @@ pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
 /// Errors: also `InvalidStatement` for a function that is not declared IMMUTABLE.
 pub(super) fn inline_immutable(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
     let mut written = expr.clone();
-    let called = if resolve_calls(&mut written, schema) { called_routines(&written, schema)? } else { Vec::new() };
+    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
     // Older functions have no declaration. The compiler checks the inlined expression in any case.
     match called.iter().find(|routine| routine.volatility.is_some_and(|declared| declared != Volatility::Immutable)) {
         Some(routine) => {
@@ -74,12 +73,6 @@ pub(super) fn inline_immutable(expr: &Expr, schema: &dyn Schema) -> Result<Expr>
         }
         None => inline(expr, schema),
     }
-}
-
-/// Binds the calls of users' functions to those of the search path. Returns whether there are any.
-fn resolve_calls(expr: &mut Expr, schema: &dyn Schema) -> bool {
-    let names = NameScope::new(schema, schema.search_path());
-    resolve_user_calls(expr, &|name| names.find(NameKind::Routine, name))
 }
 
 /// The functions that an expression with qualified calls names itself.
@@ -92,7 +85,7 @@ fn called_routines(expr: &Expr, schema: &dyn Schema) -> Result<Vec<Arc<Routine>>
 pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Table> {
     let (mut compiled, columns) = (table.clone(), columns_of(table));
     for check in &mut compiled.checks {
-        if let Some(condition) = parse_postponed(&check.program) {
+        if let Some(condition) = parse_if_calling(&check.program) {
             let condition = inline(&condition, schema)?;
             check_no_named_zones(table, &condition)?;
             check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql)?;
@@ -105,7 +98,7 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
 /// Like `compile_postponed`, for the default of one column.
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
     let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
-    let Some(value) = parse_postponed(program) else { return Ok(()) };
+    let Some(value) = parse_if_calling(program) else { return Ok(()) };
     let compiled = inline(&value, schema).and_then(|value| compile_default(&value, column.ty, AllowedSteps::Sql));
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
@@ -118,9 +111,6 @@ pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema
 ///
 /// Errors: `InUse`.
 pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
-    let is_dropped = |name: &String| {
-        change.parts().iter().any(|part| matches!(part, SchemaChange::DropTable { table, .. } if table == name))
-    };
     for part in change.parts() {
         let (name, what) = match part {
             SchemaChange::DropRoutine { name } => (name, "dropped"),
@@ -132,8 +122,7 @@ pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> R
             }
             _ => continue,
         };
-        let remaining = schema.table_names().into_iter().filter(|table| !is_dropped(table));
-        let mut tables = remaining.filter_map(|table| schema.table(&table));
+        let mut tables = schema.table_names().into_iter().filter_map(|table| schema.table(&table));
         let calls_it = |program: &CompiledExpression| inlined_functions(program, schema).contains(name);
         if let Some(table) = tables.find(|table| programs_of_table(table).into_iter().any(calls_it)) {
             let message = format!("function \"{name}\" cannot be {what}: table \"{}\" calls it", table.name);

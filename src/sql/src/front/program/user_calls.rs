@@ -8,10 +8,8 @@ use super::{Scope, parse_text, to_sql};
 use crate::functions::is_callable_by_users;
 use crate::syntax::call::builtin_call;
 use crate::syntax::extension_calls::ExtensionCall;
-use crate::syntax::parts::quoted;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, ReadingVisitor, RewritingVisitor};
-use model::namespace::{is_system_schema, stored_name};
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Result};
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart};
@@ -63,48 +61,22 @@ fn is_user_call(expr: &Expr) -> bool {
 /// Qualifies the calls that can only be those of users' functions, as the parser does in a query. Returns whether there
 /// are any.
 pub(in crate::front) fn qualify_user_calls(expr: &mut Expr) -> bool {
-    resolve_user_calls(expr, &|_| None)
-}
-
-/// Like `qualify_user_calls`, where `find` gives the catalog's name for a name without a schema.
-pub(in crate::front) fn resolve_user_calls(expr: &mut Expr, find: &dyn Fn(&str) -> Option<String>) -> bool {
-    struct Qualifier<'a> {
-        find: &'a dyn Fn(&str) -> Option<String>,
-        has_found: bool,
-    }
-    impl RewritingVisitor for Qualifier<'_> {
+    struct Qualifier(bool);
+    impl RewritingVisitor for Qualifier {
         fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
             if is_user_call(expr)
                 && let Expr::Function(function) = expr
             {
-                qualify(&mut function.name, self.find);
-                self.has_found = true;
+                if function.name.0.len() == 1 {
+                    function.name.0.insert(0, ObjectNamePart::Identifier(Ident::new(PUBLIC_SCHEMA)));
+                }
+                self.0 = true;
             }
             Ok(())
         }
     }
-    let mut qualifier = Qualifier { find, has_found: false };
-    walk::change(expr, &mut qualifier).is_ok() && qualifier.has_found
-}
-
-/// Writes the name of a function as `public` and its name in the catalog.
-fn qualify(name: &mut ObjectName, find: &dyn Fn(&str) -> Option<String>) {
-    let parts: Vec<&Ident> = name.0.iter().filter_map(ObjectNamePart::as_ident).collect();
-    let folded: Vec<String> = parts.iter().map(|part| fold_case(part).text).collect();
-    let (stored, last) = match (&folded[..], parts.last()) {
-        ([bare], Some(last)) => (find(bare).unwrap_or_else(|| bare.clone()), *last),
-        ([schema, bare], Some(last)) if schema != PUBLIC_SCHEMA && !is_system_schema(schema) => {
-            (stored_name(schema, bare), *last)
-        }
-        _ => return,
-    };
-    let own = if folded.last() == Some(&stored) { last.clone() } else { Ident { span: last.span, ..quoted(&stored) } };
-    *name = ObjectName::from(vec![Ident::new(PUBLIC_SCHEMA), own]);
-}
-
-/// Returns the expression of a `postponed` program as it was written; None for any other program.
-pub(in crate::front) fn parse_postponed(program: &CompiledExpression) -> Option<Expr> {
-    parse_text(program).filter(|expr| qualify_user_calls(&mut expr.clone()))
+    let mut qualifier = Qualifier(false);
+    walk::change(expr, &mut qualifier).is_ok() && qualifier.0
 }
 
 /// Returns the expression of a program, if it calls users' functions.
@@ -124,11 +96,12 @@ pub(in crate::front) fn parse_inlined(program: &CompiledExpression) -> Option<Ex
 ///
 /// Errors: those of an unknown column.
 pub(in crate::front) fn postponed(expr: &Expr, scope: Scope<'_>) -> Result<Option<CompiledExpression>> {
-    if !qualify_user_calls(&mut expr.clone()) {
+    let mut expr = expr.clone();
+    if !qualify_user_calls(&mut expr) {
         return Ok(None);
     }
-    let steps = column_inputs(expr, scope)?.into_iter().map(|(step, _)| step).collect();
-    Ok(Some(CompiledExpression { text: to_sql(expr.clone())?, steps }))
+    let steps = column_inputs(&expr, scope)?.into_iter().map(|(step, _)| step).collect();
+    Ok(Some(CompiledExpression { text: to_sql(expr)?, steps }))
 }
 
 /// Returns the step and the type of each column that an expression names, in the order of their first occurrence.

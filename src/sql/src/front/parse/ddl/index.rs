@@ -2,8 +2,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::{finish_statement, options};
-use crate::front::parse::name_scope::NameKind;
-use crate::front::program::user_calls::resolve_user_calls;
+use crate::front::program::user_calls::qualify_user_calls;
 use crate::front::statement::{IndexDraft, SchemaAction, SchemaStatement};
 use crate::syntax::collation::check_collation;
 use crate::syntax::{Name, fold_case};
@@ -59,7 +58,7 @@ pub(in crate::front) fn parse_conflict_target(source: &mut StatementParser) -> R
     source.expect_word("DO")?;
     // The stored text of an index has such calls qualified.
     for expr in keys.iter_mut().map(|(key, _)| key).chain(&mut predicate) {
-        resolve_user_calls(expr, &|name| source.calls.names?.find(NameKind::Routine, name));
+        qualify_user_calls(expr);
     }
     Ok(IndexDraft { method: IndexMethod::Btree, keys, included: Vec::new(), predicate })
 }

@@ -5,7 +5,7 @@ import subprocess
 import psycopg
 import pytest
 
-from harness import cli, pg
+from harness import cli, pg, wait_until
 from harness.backups import back_up, fail, succeed
 from harness.errors import expect_error
 from harness.programs import deploy, submit, user, wait_finished
@@ -151,3 +151,20 @@ def test_a_restore_fires_nothing_and_keeps_the_triggers_that_have_their_function
     assert restore(other, "t", "--table", "t") == ([[0], [0]], True)
     refusal = fail("restore", tmp_path / "backup", cli.address(other), "--table", "moods")
     assert 'needs type "mood", which does not exist in this cluster' in refusal
+
+
+def test_triggers_wait_for_format_13(factory):
+    db = factory.cluster(1, env={"PICODATA_FORMAT": "12"}).start()[0]
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    expect_error("NOT_READY", db.sql, FUNCTION.format("bump"))
+    db.sql("DROP TRIGGER IF EXISTS bumped ON t")
+    db.stop()
+    db.env = {}
+    db.start()
+    wait_until(lambda: db.status()["format"] > 12, "the new format")
+    db.sql(FUNCTION.format("bump"))
+    db.sql(trigger("INSERT"))
+    db.stop()
+    db.start()
+    wait_until(lambda: db.sql("INSERT INTO t VALUES (1, 0)"), "the restart")
+    assert db.sql(ROWS) == [[1, 1]]

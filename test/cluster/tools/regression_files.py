@@ -4,6 +4,7 @@ python -m tools.regression_files FOLDER [NAME ...]     FOLDER is src/test/regres
 
 A statement that picodata refuses is undone in PostgreSQL, so that both keep the same tables and rows. After each write
 and each end of a transaction, all tables must have the same rows. A table that stays different is reported once.
+With --port, which triggers.sql needs, they go through the PostgreSQL port, and writes must send the same messages.
 """
 
 import argparse
@@ -14,7 +15,17 @@ import re
 import sys
 
 from harness import postgres
-from tools.postgres_suites.sessions import END, WRITE, OnPicodata, OnPostgres, is_chained, kind_of, running_cluster
+from tools.postgres_suites.sessions import (
+    END,
+    WRITE,
+    OnPicodata,
+    OnPostgres,
+    WithMessages,
+    is_chained,
+    kind_of,
+    on_port,
+    running_cluster,
+)
 from tools.postgres_suites.text import PARTITIONS, Adaptation, adapt, split, starts_with
 
 FILES = ("foreign_key", "transactions", "constraints", "insert_conflict")
@@ -26,7 +37,7 @@ ADAPTATIONS = [
     Adaptation("no queries of system catalogs", r"^SELECT .* FROM (pg_catalog\.)?pg_(constraint|class)\b.*"),
     Adaptation("no test of the grammar of DEFAULT", r"^(CREATE|DROP) TABLE error_tbl\b.*"),
     Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),
-    Adaptation("no COPY", r"^COPY\b.*"),
+    Adaptation("no COPY", r"^COPY\b(?!.*\$rows\$$).*"),
     Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
     Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
     Adaptation("one schema", r"(?<=\S) (CREATE TABLE (?!.*\$\$))", r"; \1"),
@@ -36,13 +47,14 @@ ADAPTATIONS = [
 SCHEMA_CHANGE = "CREATE|ALTER|DROP|TRUNCATE|COMMENT"
 # If these differ, so does the reason for which an application would handle the error.
 DATA_ERRORS = {"FOREIGN_KEY_VIOLATION", "DUPLICATE_KEY", "NULL_VIOLATION", "CHECK_VIOLATION", "TRANSACTION_ABORTED"}
-VERDICTS = ("same", "same error", "both reject", "no such table", "after a refusal", "refused", "WRONG")
-SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE, AFTER_REFUSAL, REFUSED, WRONG = VERDICTS
+VERDICTS = ("same", "same error", "both reject", "no such table", "after a refusal", "refused", "reordered", "WRONG")
+SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE, AFTER_REFUSAL, REFUSED, REORDERED, WRONG = VERDICTS
 
 
-def statements_of(path, used):
-    """Leaves out the commands of psql and the data of COPY."""
-    text = re.sub(r"(?ims)(FROM stdin[^\n]*\n).*?^\\\.$", r"\1", path.read_text())
+def statements_of(path, used, *, keeps_copied_rows):
+    """Leaves out the commands of psql."""
+    replacement = r"\1 $rows$\2$rows$;" if keeps_copied_rows else r"\1;"
+    text = re.sub(r"(?ims)(FROM stdin[^;\n]*);?[^\n]*\n(.*?)^\\\.$", replacement, path.read_text())
     text = re.sub(r"(?m)^\\.*", "", text).replace("\\;", ";")
     return adapt(split(text), ADAPTATIONS, used)
 
@@ -56,6 +68,7 @@ def is_refusal(statement, outcome):
 class Comparison:
     def __init__(self, theirs, ours):
         self.theirs, self.ours = theirs, ours
+        self.is_on_port = isinstance(ours, WithMessages)
         # Whether the open transaction is aborted only because picodata has refused a statement.
         self.is_after_refusal = False
         # The rows in both databases that were last reported as different, by table.
@@ -114,12 +127,16 @@ class Comparison:
             return WRONG, expected, found
         if kind_of(found):
             return NO_TABLE if kind_of(found) == "NO_SUCH_TABLE" else SAME_ERROR, expected, found
-        if starts_with(f"{WRITE}|{END}|ROLLBACK|TRUNCATE", statement):
+        is_write = starts_with(f"{WRITE}|TRUNCATE|MERGE|WITH|COPY", statement)
+        messages = (self.theirs.messages, self.ours.messages) if self.is_on_port and is_write else ([], [])
+        if is_write or starts_with(f"{END}|ROLLBACK", statement):
             for table in self.theirs.tables():
                 rows = self.on_both(f'SELECT * FROM "{table}"')
                 if rows[0] != rows[1] and self.reported.get(table) != rows:
                     self.reported[table] = rows
                     return WRONG, (table, rows[0]), (table, rows[1])
+        if messages[0] != messages[1]:
+            return REORDERED if sorted(messages[0]) == sorted(messages[1]) else WRONG, *messages
         return SAME, expected, found
 
 
@@ -127,7 +144,7 @@ def run_file(comparison, path, is_verbose):
     """Prints the report of a file, and returns the number of wrong answers."""
     counts, refusals, adaptations = collections.Counter(), collections.defaultdict(list), set()
     print(path.name)
-    for statement in statements_of(path, adaptations):
+    for statement in statements_of(path, adaptations, keeps_copied_rows=comparison.is_on_port):
         verdict, expected, found = comparison.run(statement)
         counts[verdict] += 1
         if verdict == REFUSED:
@@ -149,11 +166,13 @@ def main():
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("names", nargs="*", default=FILES, help=f"of the files; by default {', '.join(FILES)}")
     parser.add_argument("--verbose", action="store_true", help="print each statement with its verdict")
+    parser.add_argument("--port", action="store_true", help="use the PostgreSQL port instead of IPROTO")
     options = parser.parse_args()
     with contextlib.ExitStack() as stack:
         server = postgres.Server()
         stack.callback(server.stop)
-        comparison = Comparison(OnPostgres(server.start()), OnPicodata(stack.enter_context(running_cluster(2))[0]))
+        theirs, ours = (WithMessages, on_port) if options.port else (OnPostgres, OnPicodata)
+        comparison = Comparison(theirs(server.start()), ours(stack.enter_context(running_cluster(2))[0]))
         wrong = sum(run_file(comparison, options.folder / f"{name}.sql", options.verbose) for name in options.names)
     return 1 if wrong else 0
 

@@ -208,6 +208,11 @@ class Operations:
         for clause in ("DROP CONSTRAINT {}_pkey", "ADD PRIMARY KEY (id)"):
             alter(self.db, ["sharded_counter"], clause)
 
+    def trigger(self):
+        """Its event is one that no rival causes, because only SQL could fire it."""
+        self.db.sql("CREATE FUNCTION idle() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
+        self.db.sql("; ".join(f"CREATE TRIGGER idle AFTER TRUNCATE ON {it} EXECUTE FUNCTION idle()" for it in TABLES))
+
     def restore(self):
         backups.back_up(self.db, self.folder / "backup")
         for table in COUNTERS:
@@ -299,6 +304,7 @@ COVERED_BY = {
     "swap_columns": "AddColumn AddFilledColumn DropColumn RenameColumn",
     "conversion": "Convert SetType Type",
     "primary_key": "AddPrimaryKey DropPrimaryKey",
+    "trigger": "Trigger",
     "restore": "restore_step",
     "switchover": "switchover",
     "stop": "recover",

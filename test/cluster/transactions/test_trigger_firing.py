@@ -1,11 +1,22 @@
 """Triggers fire once for each changed row, in the transaction of the write. Their SQL is tested in test/sql."""
 
+import contextlib
+
 import psycopg
 import pytest
 
-from harness import pg
+from harness import pg, wait_until
 from harness.errors import expect_error
-from harness.transactions import run_together, wait_blocked
+from harness.placement import Loop
+from harness.transactions import (
+    REPEATABLE_READ,
+    REPLICASETS,
+    Session,
+    move_all_buckets,
+    outcome,
+    run_together,
+    wait_blocked,
+)
 
 AUDIT = """CREATE FUNCTION audit_row() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
     IF NEW.v < 0 THEN RAISE EXCEPTION 'negative'; END IF;
@@ -57,6 +68,29 @@ def test_a_trigger_fires_once_with_the_row_that_was_waited_for(db, keys, watch, 
     assert db.sql(AUDITED) == [["UPDATE", 10, 11], ["UPDATE", 20, 100], ["UPDATE", 100, 101]]
 
 
+@pytest.mark.parametrize("prefix", ["", "WITH other AS (DELETE FROM audit WHERE false)"])
+def test_a_query_that_runs_again_does_not_repeat_the_writes_of_its_functions(db, keys, watch, connect, prefix):
+    body = "BEGIN INSERT INTO audit (op, was) VALUES ('call', n); RETURN n + 1; END"
+    db.sql(f"CREATE OR REPLACE FUNCTION logged(n INT) RETURNS INT LANGUAGE plpgsql AS $$ {body} $$")
+    watch("t")
+    holder, waiter = connect().begin(), connect()
+    # The new key makes the waiter run its whole query again.
+    holder.sql("UPDATE t SET id = ? WHERE id = ?", keys[3], keys[1])
+    updated = waiter.start(waiter.sql, f"{prefix} UPDATE t SET v = logged(v)")
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert updated() in (1, 2)
+    assert db.sql("SELECT count(*) FROM audit WHERE op = 'call' AND was = 10") == [[1]]
+
+
+def test_a_row_that_has_changed_since_the_snapshot_is_not_blamed_on_a_trigger(db, keys, watch, connect):
+    watch("t")
+    session = connect().begin(REPEATABLE_READ)
+    session.sql(ROWS)
+    db.sql("UPDATE t SET v = v + 1")
+    assert outcome(session.sql, "UPDATE t SET v = 0") == "CONFLICT"
+
+
 def test_concurrent_increments_are_audited_once_each(db, keys, watch, connect):
     watch("t")
     sessions = [connect() for _ in range(3)]
@@ -90,6 +124,28 @@ def test_a_rollback_or_an_error_undoes_the_rows_and_the_triggers(db, keys, watch
     session.sql("ROLLBACK")
     expect_error("PROCEDURE", db.sql, "UPDATE t SET v = 15 - v")
     assert (db.sql(ROWS), db.sql(AUDITED)) == ([[10], [20]], [])
+
+
+def test_a_savepoint_undoes_the_triggers_of_the_statements_after_it(db, keys, watch, connect):
+    watch("t", "BEFORE")
+    session = connect().begin()
+    session.sql("UPDATE t SET v = 11 WHERE v = 10")
+    session.sql("SAVEPOINT s")
+    session.sql("DELETE FROM t")
+    session.sql("ROLLBACK TO s")
+    expect_error("PROCEDURE", session.sql, "UPDATE t SET v = 15 - v")
+    session.sql("ROLLBACK TO s")
+    session.sql("UPDATE t SET v = 21 WHERE v = 20")
+    session.sql("COMMIT")
+    assert (db.sql(ROWS), db.sql(AUDITED)) == ([[11], [21]], [["UPDATE", 10, 11], ["UPDATE", 20, 21]])
+
+
+def test_sql_fires_triggers_in_a_lua_transaction(db, keys, watch, connect):
+    watch("t")
+    code = """local succeeds = ...
+        return (pcall(picodata.transaction, function() picodata.sql('DELETE FROM t') assert(succeeds) end))"""
+    assert (connect().lua(code, False), db.sql(AUDITED)) == (False, [])
+    assert (connect().lua(code, True), db.sql(AUDITED)) == (True, [["DELETE", 10, None], ["DELETE", 20, None]])
 
 
 @pytest.mark.parametrize(("table", "clause"), [("everywhere", "DISTRIBUTED GLOBALLY"), ("on_disk", "USING vinyl")])
@@ -127,6 +183,24 @@ def test_a_writer_needs_no_other_privilege(db, keys, watch, connect):
     assert db.sql(AUDITED) == [["UPDATE", 10, 0], ["UPDATE", 20, 0]]
 
 
+def test_a_trigger_runs_with_the_writers_privileges_and_truncate_needs_only_its_own(db, keys, connect):
+    body = "BEGIN INSERT INTO audit (op) VALUES (CURRENT_USER); RETURN NULL; END"
+    db.sql(f"CREATE FUNCTION signed() RETURNS trigger LANGUAGE plpgsql AS $$ {body} $$")
+    db.sql("CREATE TRIGGER signed AFTER TRUNCATE ON t EXECUTE FUNCTION signed()")
+    db.sql("DELETE FROM audit")
+    db.sql("CREATE USER sweeper PASSWORD 'long enough'")
+    session = connect(db, "sweeper", "long enough")
+    assert "TRUNCATE" in expect_error("ACCESS_DENIED", session.sql, "TRUNCATE t")
+    db.sql("GRANT TRUNCATE ON t TO sweeper")
+    assert "audit" in expect_error("ACCESS_DENIED", session.sql, "TRUNCATE t")
+    assert db.sql(ROWS) == [[10], [20]]
+    db.sql("GRANT INSERT ON audit TO sweeper")
+    db.sql("GRANT USAGE ON SEQUENCE audit_id_seq TO sweeper")
+    session.sql("TRUNCATE t")
+    db.sql("DROP TRIGGER signed ON t")
+    assert (db.sql(ROWS), db.sql(AUDITED)) == ([], [["sweeper", None, None]])
+
+
 def test_copy_fires_triggers(db, keys, watch):
     def copy(connection, data):
         with connection.cursor().copy("COPY t FROM STDIN WHERE v <> 0") as stream:
@@ -151,3 +225,36 @@ def test_cached_plans_notice_a_trigger_and_explain_lists_it(db, keys, watch):
     plan = [line for [line] in db.sql(f"EXPLAIN {text}", keys[0])]
     assert plan[0] == "executor: DataFusion, because it fires triggers"
     assert '  trigger "audited" on "t": AFTER UPDATE FOR EACH ROW' in plan
+
+
+def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(factory):
+    cluster = factory.cluster(4, replication_factor=2).start().wait_balanced()
+    victim = cluster.master_of(REPLICASETS[0])
+    db = cluster.master_of(REPLICASETS[1])
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    db.sql("CREATE TABLE audit (id UUID PRIMARY KEY DEFAULT gen_random_uuid(), op TEXT, was INT, became INT)")
+    db.sql("INSERT INTO t SELECT n, 0 FROM generate_series(1, 6) n")
+    db.sql(AUDIT)
+    for timing in ("BEFORE", "AFTER"):
+        db.sql(f"CREATE TRIGGER at_{timing} {timing} UPDATE ON t FOR EACH ROW EXECUTE FUNCTION audit_row()")
+    outcomes = []
+
+    def wait_for_an_update():
+        count = outcomes.count(6)
+        wait_until(lambda: outcomes.count(6) > count, "an update")
+
+    with (
+        contextlib.closing(Session(db)) as session,
+        Loop(lambda _: outcomes.append(outcome(session.sql, "UPDATE t SET v = v + 1"))),
+    ):
+        victim.kill()
+        wait_for_an_update()
+        victim.start()
+        cluster.wait_ready().wait_in_sync()
+        move_all_buckets(db, REPLICASETS[0], 0)
+        wait_for_an_update()
+    assert set(outcomes) <= {6, "CONFLICT", "TIMEOUT"}
+    [[updates]] = db.sql("SELECT DISTINCT v FROM t")
+    assert outcomes.count(6) <= updates <= outcomes.count(6) + outcomes.count("TIMEOUT")
+    audited = db.sql("SELECT became, count(*) FROM audit GROUP BY became ORDER BY became")
+    assert audited == [[number + 1, 12] for number in range(updates)]

@@ -9,12 +9,13 @@ import decimal
 import pathlib
 import re
 import tempfile
+import types
 
 import psycopg
 import tarantool
 from psycopg.pq import TransactionStatus
 
-from harness import Cluster
+from harness import Cluster, pg, pg_text
 from harness.errors import CODES
 from harness.transactions import SQLSTATES, PostgresSession, Session
 from tools.postgres_suites.text import starts_with
@@ -102,6 +103,31 @@ class OnPostgres(PostgresSession):
         return [row[0] for row in self.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1")]
 
 
+class WithMessages(OnPostgres):
+    """A session that also takes COPY, with its rows in dollar quotes, and keeps the messages of its last statement."""
+
+    def __init__(self, server):
+        super().__init__(server)
+        self.messages = []
+        self.connection.execute("SET client_min_messages = notice")
+        self.connection.add_notice_handler(lambda notice: self.messages.append(notice.message_primary))
+
+    def sql(self, text):
+        self.messages = []
+        if not (found := re.fullmatch(r"(.*)\$rows\$(.*)\$rows\$", text, re.DOTALL)):
+            return super().sql(text)
+        with self.connection.cursor().copy(found[1]) as stream:
+            stream.write(found[2])
+        return None
+
+
+def on_port(instance):
+    """Returns a `WithMessages` on the PostgreSQL port of an instance."""
+    connection = pg.connect(instance)
+    pg_text.register(connection.adapters)
+    return WithMessages(types.SimpleNamespace(connect=lambda: connection))
+
+
 class OnPicodata(Session):
     def is_open(self):
         return self.handle is not None
@@ -126,7 +152,7 @@ def running_cluster(replicasets):
     with tempfile.TemporaryDirectory(prefix="picodata-suite-") as folder:
         cluster = Cluster(pathlib.Path(folder), replicasets, bucket_count=BUCKET_COUNT)
         try:
-            yield cluster.start().wait_balanced()
+            yield pg.start(cluster, tls=False).wait_balanced()
         except Exception:
             for instance in cluster:
                 print(f"The log of {instance.name} ends with:\n{instance.log()[-LOG_TAIL_CHARACTERS:]}")

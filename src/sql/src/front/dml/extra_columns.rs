@@ -61,20 +61,31 @@ impl DmlExecution<'_> {
         &self,
         returning: &Returning,
         changes: &[RowChange],
+        rows: Vec<Vec<Value>>,
+    ) -> Result<RowSet> {
+        let are_updated: Vec<bool> = changes.iter().map(|change| matches!(change, RowChange::Update { .. })).collect();
+        self.compute_upserted(returning, &are_updated, rows).await
+    }
+
+    /// Like `compute_inserted`. `are_updated` tells for each row whether it has replaced an existing one.
+    pub(in crate::front) async fn compute_upserted(
+        &self,
+        returning: &Returning,
+        are_updated: &[bool],
         mut rows: Vec<Vec<Value>>,
     ) -> Result<RowSet> {
         let Some(xmax) = returning.extra.iter().find(|column| column.is_xmax()) else {
             return self.compute_returning(returning, &rows).await;
         };
         // PostgreSQL has 0 for a new row, and the id of the transaction for an updated one.
-        for (row, change) in rows.iter_mut().zip(changes) {
-            row.push(Value::Integer(matches!(change, RowChange::Update { .. }).into()));
+        for (row, &is_updated) in rows.iter_mut().zip(are_updated) {
+            row.push(Value::Integer(is_updated.into()));
         }
         self.compute_returning(&returning.with_supplied(vec![(xmax.clone(), ColumnType::BigInt)]), &rows).await
     }
 
     /// Computes the RETURNING of an UPDATE or DELETE, for rows that end with the values of its `extra_columns`.
-    pub(super) async fn compute_changed(
+    pub(in crate::front) async fn compute_changed(
         &self,
         returning: &Returning,
         selected: &TargetRowsQuery,

@@ -12,8 +12,8 @@ use crate::front::params::substitute;
 use crate::front::statement::returning::ExtraColumn;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
-use model::{Code, ColumnType, Error, Result, Table, Value};
 use crate::syntax::interpreted::expanded_row;
+use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -185,11 +185,7 @@ impl DmlExecution<'_> {
     /// Computes the RETURNING result for these complete rows of the table.
     ///
     /// Errors: name, type and evaluation errors in the list.
-    pub(in crate::front) async fn compute_returning(
-        &self,
-        returning: &Returning,
-        rows: &[Vec<Value>],
-    ) -> Result<RowSet> {
+    pub(super) async fn compute_returning(&self, returning: &Returning, rows: &[Vec<Value>]) -> Result<RowSet> {
         if let Some(columns) = returning.plain_columns() {
             let mut set = RowSet { columns, rows: Vec::new(), count: rows.len() };
             rows.iter().for_each(|row| returning.write_plain(row, &mut set.rows));

@@ -36,11 +36,18 @@ pub(in crate::front) enum ConflictAction {
     Update(Arbiter, Option<Box<ConflictUpdate>>),
 }
 
+/// A locked row of an UPDATE or DELETE.
+pub(in crate::front) struct TargetRow {
+    pub versions: RowVersions,
+    /// The values of the columns of FROM or USING that RETURNING reads.
+    pub extra: Vec<Value>,
+}
+
 /// The outcome of locking the rows of an UPDATE or DELETE.
 #[derive(Default)]
 pub(in crate::front) struct LockedRows {
     /// The rows that still have the values that the query has read.
-    pub current: Vec<RowVersions>,
+    pub current: Vec<TargetRow>,
     /// The newest versions of the others.
     pub changed: Vec<Vec<Value>>,
     pub has_missing: bool,
@@ -48,7 +55,7 @@ pub(in crate::front) struct LockedRows {
 
 impl LockedRows {
     /// Errors: `Conflict` unless all rows are as the query has read them.
-    pub fn into_current(self) -> Result<Vec<RowVersions>> {
+    pub fn into_current(self) -> Result<Vec<TargetRow>> {
         if self.changed.is_empty() && !self.has_missing { Ok(self.current) } else { Err(changed_row_error()) }
     }
 }
@@ -118,11 +125,12 @@ impl DmlExecution<'_> {
         let keys = rows.iter().map(|row| coerced(table, &table.primary_key, row)).collect::<Result<Vec<_>>>()?;
         let mode = if columns.set.is_none() || target.moves { LockMode::Update } else { LockMode::NoKeyUpdate };
         let (newest, mut locked) = (self.lock_by_keys(table, keys, mode).await?, LockedRows::default());
-        for (row, old) in rows.iter().zip(newest) {
+        for (mut row, old) in rows.into_iter().zip(newest) {
             let Some(old) = old else {
                 locked.has_missing = true;
                 continue;
             };
+            let extra = row.split_off(row.len().saturating_sub(target.extra_columns().len()));
             let (read, assigned) = row[table.primary_key.len()..].split_at(columns.read.len());
             let read = coerced(table, &columns.read, read)?;
             if !columns.read.iter().zip(&read).all(|(at, value)| is_unchanged(table, *at, value, &old[*at])) {
@@ -130,7 +138,7 @@ impl DmlExecution<'_> {
                 continue;
             }
             let new = columns.set.as_ref().map(|set| with_values(table, &old, set, assigned)).transpose()?;
-            locked.current.push(RowVersions { old: Some(old), new });
+            locked.current.push(TargetRow { versions: RowVersions { old: Some(old), new }, extra });
         }
         Ok(locked)
     }
@@ -139,12 +147,12 @@ impl DmlExecution<'_> {
     pub(in crate::front) async fn assign_computed_defaults(
         &self,
         target: &TargetRowsQuery,
-        rows: &mut [RowVersions],
+        rows: &mut [TargetRow],
     ) -> Result<()> {
         let set = target.columns.set.as_deref().unwrap_or_default();
         for &place in &target.defaults {
             let values = self.defaults(&target.table, set[place], rows.len()).await?;
-            let new_rows = rows.iter_mut().filter_map(|row| row.new.as_mut());
+            let new_rows = rows.iter_mut().filter_map(|row| row.versions.new.as_mut());
             new_rows.zip(values).for_each(|(new, value)| new[set[place]] = value);
         }
         Ok(())

@@ -70,13 +70,14 @@ impl Firing<'_> {
 
     async fn run_together(&mut self, statements: &[Statement], kind: PartKind) -> Result<DmlResult> {
         statements.iter().try_for_each(|statement| self.check_reads_unwritten(statement))?;
-        let mut retries = Retries::new(RETRIES_MAX);
+        let (mut retries, calls) = (Retries::new(RETRIES_MAX), self.execution.context.writing_calls.mark());
         loop {
             match self.compute_together(statements, kind).await {
                 Ok(computed) => return self.run_changes(statements, computed).await,
                 Err(error) if error.code == Code::Conflict => retries.check(error)?,
                 Err(error) => return Err(error),
             }
+            calls.check_repeatable()?;
             self.renew_snapshot();
         }
     }
@@ -94,7 +95,7 @@ impl Firing<'_> {
             let target = dml.target_rows_query(statement, &*execution.cluster.schema())?;
             let rows = dml.target_rows(&target, target.query.clone(), Some(&earlier)).await?;
             let rows = dml.lock_target_rows(&target, rows).await?.into_current()?;
-            rows.iter().flat_map(|row| &row.old).for_each(|old| earlier.add_row(&target.table, old));
+            rows.iter().flat_map(|row| &row.versions.old).for_each(|old| earlier.add_row(&target.table, old));
             computed.push(ComputedChange::Existing(Box::new(target), rows));
         }
         Ok(computed)

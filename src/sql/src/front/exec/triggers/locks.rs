@@ -36,7 +36,7 @@ pub(super) async fn lock_rows_of(execution: &Execution<'_>, statement: &Statemen
             }
             Err(error) => return Err(error),
         }
-        dml.calls.check_repeatable()?;
+        dml.undo_calls().await?;
     }
 }
 
@@ -68,6 +68,9 @@ async fn lock_in_snapshot(execution: &Execution<'_>, statement: &Statement) -> R
 async fn with_rechecks(dml: &DmlExecution<'_>, target: &TargetRowsQuery, locked: LockedRows) -> Result<Vec<TargetRow>> {
     if locked.has_missing && row_identity::survives_key_change(&target.table) {
         return Err(row_identity::missing_row_error());
+    }
+    if locked.has_missing || !locked.changed.is_empty() {
+        dml.calls.check_recheck_is_possible()?;
     }
     let (rechecked, mut rows) = (recheck_rows(dml, target, &locked.changed).await?, locked.current);
     rows.extend(dml.lock_target_rows(target, rechecked).await?.into_current()?);

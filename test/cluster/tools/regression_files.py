@@ -38,6 +38,7 @@ ADAPTATIONS = [
     Adaptation("no test of the grammar of DEFAULT", r"^(CREATE|DROP) TABLE error_tbl\b.*"),
     Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),
     Adaptation("no COPY", r"^COPY\b(?!.*\$rows\$$).*"),
+    Adaptation("a whole row becomes JSON, not text", r"\b((new|old)_table)::text", r"to_json(\1)::text"),
     Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
     Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
     Adaptation("one schema", r"(?<=\S) (CREATE TABLE (?!.*\$\$))", r"; \1"),

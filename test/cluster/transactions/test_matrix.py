@@ -300,7 +300,7 @@ COVERED_BY = {
     "rule": "AddRule DropRule",
     "truncate": "Truncate crud.truncate",
     "drop": "DropTable drop_table",
-    "rename": "RenameTable",
+    "rename": "RenameTable Namespace",
     "swap_columns": "AddColumn AddFilledColumn DropColumn RenameColumn",
     "conversion": "Convert SetType Type",
     "primary_key": "AddPrimaryKey DropPrimaryKey",

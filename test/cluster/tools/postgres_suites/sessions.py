@@ -110,7 +110,12 @@ class WithMessages(OnPostgres):
         super().__init__(server)
         self.messages = []
         self.connection.execute("SET client_min_messages = notice")
-        self.connection.add_notice_handler(lambda notice: self.messages.append(notice.message_primary))
+        self.connection.add_notice_handler(self._note)
+
+    def _note(self, notice):
+        # PostgreSQL's own remarks, such as that on the tables of TRUNCATE CASCADE, have no counterpart.
+        if notice.source_file in (None, "pl_exec.c"):
+            self.messages.append(notice.message_primary)
 
     def sql(self, text):
         self.messages = []

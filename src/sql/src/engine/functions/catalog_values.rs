@@ -11,8 +11,8 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::build_list_array;
 use crate::engine::types::arrow_type;
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array, IntervalMonthDayNanoArray, StringViewArray,
-    new_null_array,
+    Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Float64Array, Int64Array, IntervalMonthDayNanoArray,
+    StringViewArray, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
@@ -86,6 +86,7 @@ pub fn array_from_values(values: Vec<Value>, ty: &DataType) -> DfResult<ArrayRef
         DataType::List(item) => list_from(values, item.data_type())?,
         DataType::Boolean => collect!(BooleanArray, Value::Boolean(flag) => *flag),
         DataType::Utf8View => collect!(StringViewArray, Value::Text(text) => text.as_str()),
+        DataType::BinaryView => collect!(BinaryViewArray, Value::Bytes(bytes) => bytes.as_slice()),
         DataType::Float32 | DataType::Float64 => collect!(Float64Array, Value::Double(number) => *number),
         DataType::Interval(_) => {
             let interval = |micros: i64| IntervalMonthDayNano::new(0, 0, micros * 1_000);

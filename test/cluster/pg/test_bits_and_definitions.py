@@ -56,6 +56,25 @@ def test_returning_is_described_with_its_extra_columns(db):
         assert connection.execute(update, [1]).fetchall() == [("c",)]
 
 
+def test_the_search_path_finds_the_functions_of_a_definition(db):
+    with pg.connect(db) as connection:
+        connection.execute("CREATE SCHEMA strict_checks")
+        connection.execute("SET search_path = strict_checks, public")
+        connection.execute("CREATE FUNCTION is_on(mask BIT(4)) RETURNS BOOLEAN IMMUTABLE RETURN mask = B'1111'")
+        connection.execute("CREATE TABLE lamps (mask BIT(4) CHECK (is_on(mask)))")
+        connection.execute("RESET search_path")
+        connection.execute("INSERT INTO strict_checks.lamps VALUES ('1111')")
+        with pytest.raises(psycopg.errors.CheckViolation):
+            connection.execute("INSERT INTO strict_checks.lamps VALUES ('1000')")
+        definition = "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'lamps_mask_check'"
+        assert "strict_checks.is_on(mask)" in connection.execute(definition).fetchone()[0]
+        connection.execute("DROP SCHEMA strict_checks CASCADE")
+
+
+def test_an_integer_parameter_of_to_hex_is_a_bigint(db):
+    assert db.sql("SELECT to_hex(?), to_hex(?::int)", -1, -1) == [["f" * 16, "f" * 8]]
+
+
 def test_an_array_parameter_becomes_json_with_returning_too(db):
     assert db.sql("INSERT INTO flags (id, data) VALUES (1, ?) RETURNING data::text", [1, 2]) == [["[1, 2]"]]
 

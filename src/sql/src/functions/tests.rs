@@ -23,7 +23,7 @@ untyped add_in_zone convert_in_zone find_setting read_setting session_value exac
 json_rows jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_distinct_values jsonb_element
 jsonb_element_text jsonb_greatest jsonb_least jsonb_nullif jsonb_scalar_text jsonb_sort_key
 array_order cast_to_marked domain_value inet_compare inet_text sort_key with_sort_key without_sort_key
-bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits
+bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits slice_dimension
 ";
 
 const HEAD: &str = "# SQL functions

@@ -426,7 +426,7 @@ pub fn is_comparison(op: &BinaryOperator) -> bool {
 }
 
 /// Narrows a literal or a parameter to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
-pub fn narrow_literal(expr: Expr) -> Expr {
+fn narrow_literal(expr: Expr) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(value) {
             Ok(value) => Expr::Literal(ScalarValue::Int32(Some(value)), metadata),

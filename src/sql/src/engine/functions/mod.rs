@@ -7,6 +7,7 @@
 pub mod ages;
 pub mod arithmetic;
 pub mod array_rows;
+pub mod array_slices;
 pub mod arrays;
 pub mod bits;
 pub mod bytes;
@@ -259,6 +260,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         jsonb::functions(),
         inet::functions(),
         bits::functions(),
+        array_slices::functions(),
         sort_keys::functions(),
         user_types::functions(),
         ordered_set::functions(),

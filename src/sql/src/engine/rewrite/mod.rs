@@ -167,7 +167,8 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         catalog_casts::rewrite_as_call(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
-        typed::check_slices(expr)?;
+        typed::slice_last_dimension(expr);
+        typed::cast_literal_of_to_hex(expr);
         quantified::expand_array_literal(expr)
     }
 

@@ -9,16 +9,17 @@
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
 //! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: DataFusion counts from the end |
+//! | `a[1:2][3:4]`                     | `slice_dimension(a[1:2], 2, 3, 4)`                     |
 //! | `a::uuid[]`, also JSON, CHAR(n), VARCHAR(n) | `convert_to_array(a::text[], 'uuid', 1)` |
 //! | `'...' = ANY (a::uuid[])`         | the literal cast to UUID                               |
 //! | VALUES with CASTs to UUID or JSON, or to CHAR(n) | the whole column cast to that type, or to text |
 
-use crate::engine::functions::{arrays, matches, zones};
+use crate::engine::functions::{array_slices, arrays, matches, zones};
 use crate::engine::rewrite::{binary, call, is_text_literal, text};
 use crate::syntax::jsonb::is_jsonb_call;
 use crate::syntax::literal;
 use crate::syntax::types::{array_type, column_type, dimensions_and_element, without_time_precision};
-use model::{Code, ColumnType, Error, Result};
+use model::ColumnType;
 use sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
     ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
@@ -110,15 +111,35 @@ pub fn rename_regex_substring_call(expr: &mut Expr) {
     }
 }
 
-/// Errors: `Unsupported` for a slice of several dimensions, which DataFusion would take for a slice of a slice.
-pub fn check_slices(expr: &Expr) -> Result<()> {
-    let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return Ok(()) };
-    let is_slice = |access: &AccessExpr| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. }));
-    if access_chain.windows(2).any(|pair| pair.iter().all(is_slice)) {
-        let error = Error::new(Code::Unsupported, "a slice of several dimensions is not supported");
-        return Err(error.with_hint("for a slice of a slice, write (a[1:3])[1:2]"));
+/// Writes the last of several slices in a row as a call. DataFusion would take it for a slice of a slice.
+pub fn slice_last_dimension(expr: &mut Expr) {
+    let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return };
+    let is_slice =
+        |access: &&AccessExpr| matches!(access, AccessExpr::Subscript(Subscript::Slice { stride: None, .. }));
+    let dimension = access_chain.iter().rev().take_while(is_slice).count();
+    if dimension > 1
+        && let Some(AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. })) = access_chain.pop()
+    {
+        let number = |number: i64| literal::expression(&model::Value::Integer(number));
+        let (first, last) = (lower_bound.unwrap_or(number(1)), upper_bound.unwrap_or(number(i64::MAX)));
+        *expr = call(array_slices::NAME, vec![expr.clone(), number(dimension as i64), first, last]);
     }
-    Ok(())
+}
+
+/// Makes the literal of `to_hex(-1)` an INTEGER, which has 8 digits. The value of a parameter, which has no position in
+/// the text, stays a BIGINT: the number of digits must not depend on it.
+pub fn cast_literal_of_to_hex(expr: &mut Expr) {
+    if let Expr::Function(function) = expr
+        && let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+            (&function.name.0[..], &mut function.args)
+        && name.value.eq_ignore_ascii_case("to_hex")
+        && let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] = &mut list.args[..]
+        && let Expr::UnaryOp { expr: digits, .. } = &*value
+        && matches!(&**digits, Expr::Value(written) if written.span.start.line > 0)
+        && matches!(literal::constant_value(value), Some(Ok(model::Value::Integer(it))) if i32::try_from(it).is_ok())
+    {
+        *value = cast(value.clone(), DataType::Integer(None));
+    }
 }
 
 /// Clamps the bounds of an array slice, and fills in missing ones.

@@ -58,7 +58,7 @@ pub(in crate::front) fn type_change_alterations(
     }
     for check in table.checks.iter().filter(is_affected) {
         let Some(expr) = condition_of(check, table)? else { continue };
-        let program = compile_check(check, &function_calls::inline(&expr, schema)?, &after, form)?;
+        let program = compile_check(check, &function_calls::inline(&expr, Some(&after), schema)?, &after, form)?;
         if program.steps != check.program.steps {
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });

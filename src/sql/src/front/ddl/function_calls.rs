@@ -8,31 +8,30 @@ use crate::cluster::Schema;
 use crate::front::ddl::extensions::programs_of_table;
 use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::expand::function::{self, ExpansionBudget};
+use crate::front::expand::inlining::reaches_routine;
+use crate::front::expand::overloads;
 use crate::front::parse::ddl::check_text;
 use crate::front::parse::ddl::column::compile_default;
 use crate::front::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::DefaultDraft;
-use crate::syntax::call::FunctionCall;
-use crate::syntax::parts;
-use generics::walk::{self, RewritingVisitor};
+use crate::syntax::{literal, parts};
 use model::routine::Volatility;
 use model::{
     Code, Column, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights, Routine,
-    SchemaChange, Table, sqlstate,
+    SchemaChange, Table, Value, sqlstate,
 };
-use sqlparser::ast::{Expr, SelectItem};
+use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use std::sync::Arc;
 
 /// Returns an expression in the form that the compiler takes. It is unchanged unless it calls users' functions.
+/// `table` has the columns that it may read.
 ///
 /// Errors: `Unsupported` for a function that is not one SQL expression; `AccessDenied`; those of the calls.
-pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
-    let mut written = expr.clone();
-    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
-    if called.is_empty() {
+pub(super) fn inline(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) -> Result<Expr> {
+    let Some(ChosenCalls { written, chosen: mut inlined, routines }) = ChosenCalls::of(expr, table, schema)? else {
         return Ok(expr.clone());
-    }
+    };
     let unsupported = |reason: &str, hint: &str| {
         let message = format!("\"{expr}\" is not supported in a table's definition: {reason}");
         Error::new(Code::Unsupported, message).with_hint(hint)
@@ -44,14 +43,13 @@ pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
         let hint = "define it in LANGUAGE sql as one SELECT without FROM or subqueries";
         unsupported("it calls a function that cannot be inlined", hint)
     };
-    for routine in &called {
+    for routine in &routines {
         let on = PrivilegeTarget::Routine(routine.name.clone());
         schema.authorize(&[RequiredRights { on, rights: Rights::EXECUTE }])?;
         if routine.is_interpreted {
             return Err(not_inlined());
         }
     }
-    let mut inlined = written.clone();
     function::expand(&mut inlined, schema, &mut ExpansionBudget::default())?;
     function::inline(&mut inlined)
         .map_err(|error| if error.code == Code::Unsupported { not_inlined() } else { error })?;
@@ -61,9 +59,8 @@ pub(super) fn inline(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
 /// Like `inline`, for an expression whose value is stored with each row.
 ///
 /// Errors: also `InvalidStatement` for a function that is not declared IMMUTABLE.
-pub(super) fn inline_immutable(expr: &Expr, schema: &dyn Schema) -> Result<Expr> {
-    let mut written = expr.clone();
-    let called = if qualify_user_calls(&mut written) { called_routines(&written, schema)? } else { Vec::new() };
+pub(super) fn inline_immutable(expr: &Expr, table: &Table, schema: &dyn Schema) -> Result<Expr> {
+    let called = ChosenCalls::of(expr, Some(table), schema)?.map(|calls| calls.routines).unwrap_or_default();
     // Older functions have no declaration. The compiler checks the inlined expression in any case.
     match called.iter().find(|routine| routine.volatility.is_some_and(|declared| declared != Volatility::Immutable)) {
         Some(routine) => {
@@ -71,8 +68,45 @@ pub(super) fn inline_immutable(expr: &Expr, schema: &dyn Schema) -> Result<Expr>
             Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_OBJECT_DEFINITION, message)
                 .with_hint("declare it IMMUTABLE"))
         }
-        None => inline(expr, schema),
+        None => inline(expr, Some(table), schema),
     }
+}
+
+/// An expression that calls users' functions.
+struct ChosenCalls {
+    /// The expression with qualified calls.
+    written: Expr,
+    /// A copy in which each call names its overload.
+    chosen: Expr,
+    routines: Vec<Arc<Routine>>,
+}
+
+impl ChosenCalls {
+    fn of(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) -> Result<Option<Self>> {
+        let mut written = expr.clone();
+        if !qualify_user_calls(&mut written) || called_routines(&written, schema)?.is_empty() {
+            return Ok(None);
+        }
+        let from = Vec::from_iter(table.map(|table| typed_row(table, schema)).transpose()?);
+        let mut query = parts::select(vec![SelectItem::UnnamedExpr(written.clone())], from, None);
+        overloads::choose_in_statement(&mut query, &[], schema)?;
+        let Some([SelectItem::UnnamedExpr(chosen)]) = query.body.as_select().map(|select| &select.projection[..])
+        else {
+            return Err(Error::internal("the choice of overloads has changed a select list"));
+        };
+        Ok(Some(Self { written, chosen: chosen.clone(), routines: called_routines(chosen, schema)? }))
+    }
+}
+
+/// Builds an item of FROM with the columns of a table, which need not be in the catalog yet.
+fn typed_row(table: &Table, schema: &dyn Schema) -> Result<TableWithJoins> {
+    let mut items = Vec::new();
+    for (name, _, ty) in columns_of(table) {
+        let expr = function::cast(literal::expression(&Value::Null), ty)?;
+        items.push(SelectItem::ExprWithAlias { expr, alias: parts::quoted(&name) });
+    }
+    let alias = parts::alias(schema.split_name(&table.name).1);
+    Ok(parts::without_joins(parts::derived_table(parts::select(items, Vec::new(), None), alias)))
 }
 
 /// The functions that an expression with qualified calls names itself.
@@ -86,7 +120,7 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
     let (mut compiled, columns) = (table.clone(), columns_of(table));
     for check in &mut compiled.checks {
         if let Some(condition) = parse_if_calling(&check.program) {
-            let condition = inline(&condition, schema)?;
+            let condition = inline(&condition, Some(table), schema)?;
             check_no_named_zones(table, &condition)?;
             check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql)?;
         }
@@ -99,7 +133,7 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
     let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
     let Some(value) = parse_if_calling(program) else { return Ok(()) };
-    let compiled = inline(&value, schema).and_then(|value| compile_default(&value, column.ty, AllowedSteps::Sql));
+    let compiled = inline(&value, None, schema).and_then(|value| compile_default(&value, column.ty, AllowedSteps::Sql));
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
         DefaultDraft::Constant(_) => return Err(Error::internal("a default that calls a function has lost its text")),
@@ -111,6 +145,9 @@ pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema
 ///
 /// Errors: `InUse`.
 pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
+    let is_dropped = |name: &String| {
+        change.parts().iter().any(|part| matches!(part, SchemaChange::DropTable { table, .. } if table == name))
+    };
     for part in change.parts() {
         let (name, what) = match part {
             SchemaChange::DropRoutine { name } => (name, "dropped"),
@@ -122,8 +159,12 @@ pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> R
             }
             _ => continue,
         };
-        let mut tables = schema.table_names().into_iter().filter_map(|table| schema.table(&table));
-        let calls_it = |program: &CompiledExpression| inlined_functions(program, schema).contains(name);
+        let mut tables = schema
+            .table_names()
+            .into_iter()
+            .filter(|table| !is_dropped(table))
+            .filter_map(|table| schema.table(&table));
+        let calls_it = |program: &CompiledExpression| may_call(program, name, schema);
         if let Some(table) = tables.find(|table| programs_of_table(table).into_iter().any(calls_it)) {
             let message = format!("function \"{name}\" cannot be {what}: table \"{}\" calls it", table.name);
             return Err(Error::new(Code::InUse, message)
@@ -141,19 +182,9 @@ fn computes_same(new: &Routine, old: &Routine) -> bool {
         && new.is_interpreted == old.is_interpreted
 }
 
-/// The catalog's names of the functions that a program calls, also through other functions.
-fn inlined_functions(program: &CompiledExpression, schema: &dyn Schema) -> Vec<String> {
-    struct Finder(Vec<String>);
-    impl RewritingVisitor for Finder {
-        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            self.0.extend(FunctionCall::take_from(expr).map(|call| call.name));
-            Ok(())
-        }
-    }
-    let Some(mut expr) = parse_if_calling(program) else { return Vec::new() };
-    // A function may be gone with its owner. The calls before that one are still found.
-    function::expand(&mut expr, schema, &mut ExpansionBudget::default()).unwrap_or_default();
-    let mut finder = Finder(Vec::new());
-    walk::change(&mut expr, &mut finder).unwrap_or_default();
-    finder.0
+/// Whether a program calls a function, also through other functions. The text does not say which overload was chosen,
+/// so each one counts that takes the number and the names of the arguments.
+fn may_call(program: &CompiledExpression, name: &str, schema: &dyn Schema) -> bool {
+    let called = parse_if_calling(program).and_then(|expr| called_routines(&expr, schema).ok()).unwrap_or_default();
+    called.iter().any(|routine| routine.name == name || reaches_routine(&routine.needs, schema, &|it| it == name))
 }

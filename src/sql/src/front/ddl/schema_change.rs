@@ -199,7 +199,7 @@ fn alter(
         }
         TableAlterationDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
         TableAlterationDraft::SetDefault { column: name, value } => {
-            set_default(column(name)?, Some(&function_calls::inline(value, names.schema)?), form)?
+            set_default(column(name)?, Some(&function_calls::inline(value, None, names.schema)?), form)?
         }
         TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
         TableAlterationDraft::Identity { column, change } => {
@@ -209,7 +209,7 @@ fn alter(
         TableAlterationDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         TableAlterationDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         TableAlterationDraft::AddCheck { name, condition } => {
-            let condition = &function_calls::inline(condition, names.schema)?;
+            let condition = &function_calls::inline(condition, Some(table), names.schema)?;
             check_no_named_zones(table, condition)?;
             let check = check(table, name.as_ref(), condition, names.schema)?;
             // An expression of the engine is planned for the exact types of its columns.

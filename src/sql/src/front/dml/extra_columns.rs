@@ -3,7 +3,6 @@
 //! These values follow the table's in each row. The query of RETURNING gets them as further relations of literals,
 //! which are joined by the row number.
 
-use crate::cluster::RowChange;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::front::expand::{nextval, views};
@@ -56,25 +55,25 @@ fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
 }
 
 impl DmlExecution<'_> {
-    /// Computes the RETURNING of an INSERT, for the rows as these changes leave them.
-    pub(super) async fn compute_inserted(
+    /// Computes the RETURNING of an INSERT, for its rows as it leaves them. Those that `have_existed` were updated.
+    pub(in crate::front) async fn compute_inserted(
         &self,
         returning: &Returning,
-        changes: &[RowChange],
         mut rows: Vec<Vec<Value>>,
+        have_existed: &[bool],
     ) -> Result<RowSet> {
         let Some(xmax) = returning.extra.iter().find(|column| column.is_xmax()) else {
             return self.compute_returning(returning, &rows).await;
         };
         // PostgreSQL has 0 for a new row, and the id of the transaction for an updated one.
-        for (row, change) in rows.iter_mut().zip(changes) {
-            row.push(Value::Integer(matches!(change, RowChange::Update { .. }).into()));
+        for (row, has_existed) in rows.iter_mut().zip(have_existed) {
+            row.push(Value::Integer((*has_existed).into()));
         }
         self.compute_returning(&returning.with_supplied(vec![(xmax.clone(), ColumnType::BigInt)]), &rows).await
     }
 
     /// Computes the RETURNING of an UPDATE or DELETE, for rows that end with the values of its `extra_columns`.
-    pub(super) async fn compute_changed(
+    pub(in crate::front) async fn compute_changed(
         &self,
         returning: &Returning,
         selected: &TargetRowsQuery,

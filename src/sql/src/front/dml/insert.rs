@@ -63,7 +63,13 @@ impl DmlExecution<'_> {
         };
         let (changes, rows): (Vec<_>, Vec<_>) = changed.into_iter().unzip();
         let returned = match returning {
-            Some(returning) => Some(self.compute_inserted(&returning, &changes, rows).await?),
+            Some(returning) => {
+                let have_existed: Vec<bool> = changes
+                    .iter()
+                    .map(|change| matches!(change, RowChange::Update { .. } | RowChange::Rekey { .. }))
+                    .collect();
+                Some(self.compute_inserted(&returning, rows, &have_existed).await?)
+            }
             None => None,
         };
         Ok(WritePlan { table, changes, returned, has_looked_up_keys: looks_for_keys })

@@ -47,7 +47,7 @@ pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
-pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, change_between};
+pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRow, LockedRows, change_between};
 
 use crate::cluster::{Cluster, FunctionCaller, RowChange};
 use crate::front::expand::{nextval, views};

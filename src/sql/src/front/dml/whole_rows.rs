@@ -36,11 +36,18 @@ pub(in crate::front) enum ConflictAction {
     Update(Arbiter, Option<Box<ConflictUpdate>>),
 }
 
+/// A locked row of an UPDATE or DELETE.
+pub(in crate::front) struct LockedRow {
+    pub versions: RowVersions,
+    /// The values that RETURNING reads from FROM or USING.
+    pub extra: Vec<Value>,
+}
+
 /// The outcome of locking the rows of an UPDATE or DELETE.
 #[derive(Default)]
 pub(in crate::front) struct LockedRows {
     /// The rows that still have the values that the query has read.
-    pub current: Vec<RowVersions>,
+    pub current: Vec<LockedRow>,
     /// The newest versions of the others.
     pub changed: Vec<Vec<Value>>,
     pub has_missing: bool,
@@ -48,7 +55,7 @@ pub(in crate::front) struct LockedRows {
 
 impl LockedRows {
     /// Errors: `Conflict` unless all rows are as the query has read them.
-    pub fn into_current(self) -> Result<Vec<RowVersions>> {
+    pub fn into_current(self) -> Result<Vec<LockedRow>> {
         if self.changed.is_empty() && !self.has_missing { Ok(self.current) } else { Err(changed_row_error()) }
     }
 }
@@ -123,6 +130,7 @@ impl DmlExecution<'_> {
                 locked.has_missing = true;
                 continue;
             };
+            let (row, extra) = row.split_at(row.len().saturating_sub(target.extra_columns().len()));
             let (read, assigned) = row[table.primary_key.len()..].split_at(columns.read.len());
             let read = coerced(table, &columns.read, read)?;
             if !columns.read.iter().zip(&read).all(|(at, value)| is_unchanged(table, *at, value, &old[*at])) {
@@ -130,7 +138,7 @@ impl DmlExecution<'_> {
                 continue;
             }
             let new = columns.set.as_ref().map(|set| with_values(table, &old, set, assigned)).transpose()?;
-            locked.current.push(RowVersions { old: Some(old), new });
+            locked.current.push(LockedRow { versions: RowVersions { old: Some(old), new }, extra: extra.to_vec() });
         }
         Ok(locked)
     }
@@ -139,12 +147,12 @@ impl DmlExecution<'_> {
     pub(in crate::front) async fn assign_computed_defaults(
         &self,
         target: &TargetRowsQuery,
-        rows: &mut [RowVersions],
+        rows: &mut [LockedRow],
     ) -> Result<()> {
         let set = target.columns.set.as_deref().unwrap_or_default();
         for &place in &target.defaults {
             let values = self.defaults(&target.table, set[place], rows.len()).await?;
-            let new_rows = rows.iter_mut().filter_map(|row| row.new.as_mut());
+            let new_rows = rows.iter_mut().filter_map(|row| row.versions.new.as_mut());
             new_rows.zip(values).for_each(|(new, value)| new[set[place]] = value);
         }
         Ok(())

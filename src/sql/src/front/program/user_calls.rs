@@ -49,7 +49,8 @@ pub(in crate::front) fn inlined_form(expr: &Expr) -> Option<&Expr> {
     both_forms(expr).map(|(_, inlined)| inlined)
 }
 
-fn is_user_call(expr: &Expr) -> bool {
+/// Whether an expression is a call that can only be that of a user's function.
+pub(in crate::front) fn is_user_call(expr: &Expr) -> bool {
     let Expr::Function(function) = expr else { return false };
     let is_built_in = match &function.name.0[..] {
         [ObjectNamePart::Identifier(name)] => is_callable_by_users(&fold_case(name).text),

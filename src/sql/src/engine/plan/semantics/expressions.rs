@@ -388,7 +388,7 @@ fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema)
 }
 
 fn is_narrow_integer(value: &Expr, schema: &DFSchema) -> bool {
-    matches!(arithmetic::narrow_literal(value.clone()).get_type(schema), Ok(DataType::Int16 | DataType::Int32))
+    matches!(value.get_type(schema), Ok(DataType::Int16 | DataType::Int32))
 }
 
 /// Concatenates bytes and a string. A string without a type is read as bytes; beside text, the bytes are printed.

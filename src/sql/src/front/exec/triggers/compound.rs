@@ -94,7 +94,7 @@ impl Firing<'_> {
             let target = dml.target_rows_query(statement, &*execution.cluster.schema())?;
             let rows = dml.target_rows(&target, target.query.clone(), Some(&earlier)).await?;
             let rows = dml.lock_target_rows(&target, rows).await?.into_current()?;
-            rows.iter().flat_map(|row| &row.old).for_each(|old| earlier.add_row(&target.table, old));
+            rows.iter().flat_map(|row| &row.versions.old).for_each(|old| earlier.add_row(&target.table, old));
             computed.push(ComputedChange::Existing(Box::new(target), rows));
         }
         Ok(computed)

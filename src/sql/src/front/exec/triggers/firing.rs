@@ -29,7 +29,15 @@ pub(super) struct Firing<'f> {
     pub shared_tables: Option<Vec<TableId>>,
     /// The number of changed rows, and the rows themselves if RETURNING needs them.
     pub count: u64,
-    pub returned: Option<Vec<Vec<Value>>>,
+    pub returned: Option<ReturnedRows>,
+}
+
+/// The changed rows of a statement with RETURNING.
+#[derive(Default)]
+pub(super) struct ReturnedRows {
+    pub rows: Vec<Vec<Value>>,
+    /// For each row, whether it existed before the statement.
+    pub have_existed: Vec<bool>,
 }
 
 impl<'f> Firing<'f> {
@@ -125,7 +133,8 @@ impl<'f> Firing<'f> {
         }
         self.count += 1;
         if let Some(returned) = &mut self.returned {
-            returned.extend(row.new.as_ref().or(row.old.as_ref()).cloned());
+            returned.rows.extend(row.new.as_ref().or(row.old.as_ref()).cloned());
+            returned.have_existed.push(row.old.is_some());
         }
         self.add_change(table, change_between(table, row, arbiters)?);
         Ok(())
@@ -205,7 +214,7 @@ impl<'f> Firing<'f> {
             cluster.admit(&|_| Ok(vec![need.clone()]))?;
         }
         let inner = Execution { cluster: as_owner.as_ref().unwrap_or(execution.cluster), ..*execution };
-        sort_by_old_key(&table, &mut rows);
+        rows.sort_by(|a, b| compare_old_keys(&table, a, b));
         let triggers = EventTriggers::new(&TableEvent { table, event, assigned }, &*inner.cluster.schema());
         let mut action = Firing::new(&inner, self.group);
         action.queue = std::mem::take(&mut self.queue);
@@ -220,13 +229,11 @@ impl<'f> Firing<'f> {
     }
 }
 
-/// Sorts existing rows by their primary keys, so that the order of the triggers does not depend on buckets.
-pub(super) fn sort_by_old_key(table: &Table, rows: &mut [RowVersions]) {
-    rows.sort_by(|a, b| {
-        let pairs = a.old.iter().zip(&b.old);
-        let mut orders = pairs.flat_map(|(a, b)| table.primary_key.iter().map(move |at| compare(&a[*at], &b[*at])));
-        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
-    });
+/// Orders existing rows by their primary keys, so that the order of the triggers does not depend on buckets.
+pub(super) fn compare_old_keys(table: &Table, a: &RowVersions, b: &RowVersions) -> std::cmp::Ordering {
+    let pairs = a.old.iter().zip(&b.old);
+    let mut orders = pairs.flat_map(|(a, b)| table.primary_key.iter().map(move |at| compare(&a[*at], &b[*at])));
+    orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
 }
 
 /// Puts the row that a trigger has returned into a row with all stored columns.

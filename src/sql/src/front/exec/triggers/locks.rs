@@ -4,8 +4,7 @@
 //! snapshot of the first pass if it also reads other rows. Where that is not possible, the whole query runs again.
 
 use super::statements::ComputedChange;
-use crate::cluster::RowVersions;
-use crate::front::dml::{Attempts, DmlExecution, LockedRows, Retries, TargetRowsQuery};
+use crate::front::dml::{Attempts, DmlExecution, LockedRow, LockedRows, Retries, TargetRowsQuery};
 use crate::front::exec::Execution;
 use crate::front::exec::recheck::recheck_rows;
 use crate::front::row_identity;
@@ -47,11 +46,11 @@ async fn find_and_lock(
     dml.lock_target_rows(target, rows).await
 }
 
-async fn lock_unchanged(dml: &DmlExecution<'_>, target: &TargetRowsQuery) -> Result<Vec<RowVersions>> {
+async fn lock_unchanged(dml: &DmlExecution<'_>, target: &TargetRowsQuery) -> Result<Vec<LockedRow>> {
     find_and_lock(dml, target, &mut Attempts::default()).await?.into_current()
 }
 
-async fn lock_in_snapshot(execution: &Execution<'_>, statement: &Statement) -> Result<Vec<RowVersions>> {
+async fn lock_in_snapshot(execution: &Execution<'_>, statement: &Statement) -> Result<Vec<LockedRow>> {
     let dml = execution.dml_execution(statement);
     let mut target = dml.target_rows_query(statement, &*execution.cluster.schema())?;
     execution.materialize_subqueries(&mut target.query).await?;
@@ -62,11 +61,7 @@ async fn lock_in_snapshot(execution: &Execution<'_>, statement: &Statement) -> R
 /// Returns the rows that have not changed, and those changed ones that the query still returns.
 ///
 /// Errors: `Conflict` if the whole query has to run again; those of `recheck_rows`.
-async fn with_rechecks(
-    dml: &DmlExecution<'_>,
-    target: &TargetRowsQuery,
-    locked: LockedRows,
-) -> Result<Vec<RowVersions>> {
+async fn with_rechecks(dml: &DmlExecution<'_>, target: &TargetRowsQuery, locked: LockedRows) -> Result<Vec<LockedRow>> {
     if locked.has_missing && row_identity::survives_key_change(&target.table) {
         return Err(row_identity::missing_row_error());
     }

@@ -1,12 +1,10 @@
 //! Takes the computed rows of INSERT, UPDATE and DELETE through their triggers, and computes RETURNING from the result.
 
 use super::events::EventTriggers;
-use super::firing::{Firing, sort_by_old_key};
-use crate::cluster::RowVersions;
-use crate::front::dml::{DmlExecution, DmlResult, EvaluatedInsert, Returning, TargetRowsQuery};
+use super::firing::{Firing, ReturnedRows, compare_old_keys};
+use crate::front::dml::{DmlExecution, DmlResult, EvaluatedInsert, LockedRow, Returning, TargetRowsQuery};
 use crate::front::statement::Statement;
 use crate::front::triggered::{TableEvent, own_events};
-use crate::result::RowSet;
 use model::trigger::TriggerEvent;
 use model::{Error, Result, Table};
 use std::sync::Arc;
@@ -18,7 +16,7 @@ const EVENT_ORDER: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Upda
 pub(super) enum ComputedChange {
     Insert(Box<EvaluatedInsert>),
     /// An UPDATE or DELETE, with its locked rows.
-    Existing(Box<TargetRowsQuery>, Vec<RowVersions>),
+    Existing(Box<TargetRowsQuery>, Vec<LockedRow>),
 }
 
 impl ComputedChange {
@@ -55,20 +53,23 @@ impl Firing<'_> {
         self.count = 0;
         for (statement, change) in statements.iter().zip(computed) {
             let dml = execution.dml_execution(statement);
-            let returning = match change {
+            match change {
                 ComputedChange::Insert(mut insert) => {
-                    self.returned = insert.returning.is_some().then(Vec::new);
+                    self.returned = insert.returning.is_some().then(ReturnedRows::default);
                     Box::pin(self.insert_rows(&dml, &triggers, &mut insert)).await?;
-                    insert.returning
+                    if let Some(returning) = &insert.returning {
+                        let ReturnedRows { rows, have_existed } = self.take_returned_rows(returning)?;
+                        returned = Some(dml.compute_inserted(returning, rows, &have_existed).await?);
+                    }
                 }
                 ComputedChange::Existing(target, rows) => {
-                    self.returned = target.returning.is_some().then(Vec::new);
+                    self.returned = target.returning.is_some().then(ReturnedRows::default);
                     self.change_existing_rows(&dml, &triggers, &target, rows).await?;
-                    target.returning
+                    if let Some(returning) = &target.returning {
+                        let rows = self.take_returned_rows(returning)?.rows;
+                        returned = Some(dml.compute_changed(returning, &target, &rows).await?);
+                    }
                 }
-            };
-            if let Some(returning) = &returning {
-                returned = Some(self.returned_rows(&dml, returning).await?);
             }
         }
         for of_event in triggers.0.iter().rev() {
@@ -97,23 +98,26 @@ impl Firing<'_> {
         dml: &DmlExecution<'_>,
         triggers: &StatementTriggers,
         target: &TargetRowsQuery,
-        mut rows: Vec<RowVersions>,
+        mut rows: Vec<LockedRow>,
     ) -> Result<()> {
         let event = if target.columns.set.is_some() { TriggerEvent::Update } else { TriggerEvent::Delete };
         let triggers = triggers.of(event)?;
-        sort_by_old_key(&target.table, &mut rows);
+        rows.sort_by(|a, b| compare_old_keys(&target.table, &a.versions, &b.versions));
         dml.assign_computed_defaults(target, &mut rows).await?;
-        for row in rows {
-            self.change_row(triggers, row).await?;
+        for LockedRow { versions, extra } in rows {
+            let Some(row) = self.prepare_row(triggers, versions).await? else { continue };
+            self.add_row(triggers, row, &[]).await?;
+            if let Some(added) = self.returned.as_mut().and_then(|returned| returned.rows.last_mut()) {
+                added.extend(extra);
+            }
         }
         Ok(())
     }
 
-    async fn returned_rows(&mut self, dml: &DmlExecution<'_>, returning: &Returning) -> Result<RowSet> {
+    fn take_returned_rows(&mut self, returning: &Returning) -> Result<ReturnedRows> {
         if self.has_written() && returning.plain_columns().is_none() {
             self.check_reads_unwritten(&Statement::Query(returning.query(&[])?))?;
         }
-        let rows = self.returned.take().unwrap_or_default();
-        dml.compute_returning(returning, &rows).await
+        Ok(self.returned.take().unwrap_or_default())
     }
 }

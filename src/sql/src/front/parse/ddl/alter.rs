@@ -1,6 +1,7 @@
 //! Parses ALTER TABLE and ALTER INDEX.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::calls::resolve_calls;
 use crate::front::parse::ddl::column::column_draft;
 use crate::front::parse::ddl::constraint::stored_key_name;
 use crate::front::parse::ddl::options::{TableOptions, table_options};
@@ -181,7 +182,9 @@ fn alter_column(
     Ok(match op {
         AlterColumnOperation::SetNotNull => TableAlterationDraft::SetNotNull { column },
         AlterColumnOperation::DropNotNull => TableAlterationDraft::DropNotNull { column },
-        AlterColumnOperation::SetDefault { value } => TableAlterationDraft::SetDefault { column, value },
+        AlterColumnOperation::SetDefault { value } => {
+            TableAlterationDraft::SetDefault { column, value: resolve_calls(source, &value)? }
+        }
         AlterColumnOperation::DropDefault => TableAlterationDraft::DropDefault { column },
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
             TableAlterationDraft::SetType { column, to: source.declared_type(&data_type)?, using, actions_before }
@@ -203,7 +206,7 @@ fn add_constraint(
     match constraint {
         TableConstraint::Check(check) => Ok(TableAlterationDraft::AddCheck {
             name: constraint::check_constraint_name(source, &check)?,
-            condition: *check.expr,
+            condition: resolve_calls(source, &check.expr)?,
         }),
         TableConstraint::Unique(key) => {
             let name = constraint::unique_constraint_name(source, &key)?;

@@ -1,6 +1,7 @@
 //! Parses a column definition of CREATE TABLE or ALTER TABLE ... ADD COLUMN, including its default.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::calls::resolve_calls;
 use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
 use crate::front::program::user_calls::{inlined_form, postponed, written_form};
@@ -69,9 +70,10 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
                 draft.unique = Some(constraint::unique_constraint_name(source, key)?.or(constraint))
             }
             ColumnOption::Check(check) => {
-                draft
-                    .checks
-                    .push((constraint::check_constraint_name(source, check)?.or(constraint), (*check.expr).clone()));
+                draft.checks.push((
+                    constraint::check_constraint_name(source, check)?.or(constraint),
+                    resolve_calls(source, &check.expr)?,
+                ));
             }
             ColumnOption::ForeignKey(key) => {
                 let key = constraint::foreign_key_draft(source, key)?;
@@ -79,7 +81,8 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
             }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                let default = compile_or_postpone_default(expr, ty).and_then(|default| default.rounded(draft.spelling));
+                let default = compile_or_postpone_default(&resolve_calls(source, expr)?, ty)
+                    .and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
@@ -90,7 +93,7 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
             ColumnOption::Collation(collation) => check_collation(collation).map_err(in_column)?,
             ColumnOption::Generated { generated_as: GeneratedAs::ExpStored, generation_expr: Some(expr), .. } => {
                 check_no_default(source, &draft)?;
-                draft.expression = Some(to_sql(expr.clone())?);
+                draft.expression = Some(to_sql(resolve_calls(source, expr)?)?);
             }
             ColumnOption::Generated { .. } => {
                 return Err(source.unsupported("a virtual generated column", name.at).with_hint("add STORED"));

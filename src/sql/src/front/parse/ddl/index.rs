@@ -1,6 +1,7 @@
 //! Parses CREATE INDEX, and the lists of keys that constraints and ON CONFLICT share with it.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::calls::resolve_calls;
 use crate::front::parse::ddl::{finish_statement, options};
 use crate::front::program::user_calls::qualify_user_calls;
 use crate::front::statement::{IndexDraft, SchemaAction, SchemaStatement};
@@ -42,9 +43,12 @@ pub(super) fn create_index(source: &mut StatementParser, unique: bool) -> Result
     let options::TableOptions { durability, storage_parameters } = options::parse_with_options(source)?;
     source.reject_if(durability.is_some(), "the durability of an index")?;
     source.reject_if(source.is_word("TABLESPACE"), "TABLESPACE")?;
-    let index = Box::new(IndexDraft { method, keys, included, predicate: predicate(source)? });
+    let mut index = Box::new(IndexDraft { method, keys, included, predicate: predicate(source)? });
     let name =
         name.unwrap_or_else(|| Name { text: default_name(source.split_name(&table.text).1, &index), at: table.at });
+    for expr in index.keys.iter_mut().map(|(key, _)| key).chain(&mut index.predicate) {
+        *expr = resolve_calls(source, expr)?;
+    }
     let action = SchemaAction::CreateIndex { name, is_named, table, index, unique, if_not_exists };
     Ok(SchemaStatement { storage_parameters, ..finish_statement(source, action)? })
 }
@@ -58,6 +62,7 @@ pub(in crate::front) fn parse_conflict_target(source: &mut StatementParser) -> R
     source.expect_word("DO")?;
     // The stored text of an index has such calls qualified.
     for expr in keys.iter_mut().map(|(key, _)| key).chain(&mut predicate) {
+        *expr = resolve_calls(source, expr)?;
         qualify_user_calls(expr);
     }
     Ok(IndexDraft { method: IndexMethod::Btree, keys, included: Vec::new(), predicate })

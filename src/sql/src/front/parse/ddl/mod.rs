@@ -6,6 +6,7 @@
 //! unresolved.
 
 pub(crate) mod alter;
+mod calls;
 pub(crate) mod check_text;
 pub(crate) mod column;
 mod comment;
@@ -430,7 +431,8 @@ impl CreateTableBuilder<'_, '_> {
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
-            let program = check_text::compile_or_postpone(expr, &self.name.text, &columns)?;
+            let program =
+                check_text::compile_or_postpone(&calls::resolve_calls(self.source, expr)?, &self.name.text, &columns)?;
             let name = match name {
                 Some(name) => name.text,
                 None => {

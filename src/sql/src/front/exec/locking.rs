@@ -3,6 +3,7 @@
 use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor, TypedRows};
 use crate::cluster::{LockRequest, Schema};
+use crate::front::expand::inlining::reaches_routine;
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
     FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
@@ -11,6 +12,7 @@ use crate::front::locking::{
 use crate::front::names::NameResolver;
 use crate::front::parse::Parsed;
 use crate::front::parse::shadowing;
+use crate::front::rights::required_rights;
 use crate::front::routine::typed::walk_whole_statement;
 use crate::front::statement::{Delete, Part, Statement, Update};
 use crate::syntax::literal;
@@ -33,8 +35,10 @@ impl Executor {
         let parsed =
             if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
         match &*parsed.ok()? {
-            Parsed { statement: Statement::Query(query), params_count, uses_current_user: false }
-                if !query.locks.is_empty() && shadowing::ambiguous_names(text, schema).is_empty() =>
+            Parsed { statement: statement @ Statement::Query(query), params_count, uses_current_user: false }
+                if !query.locks.is_empty()
+                    && shadowing::ambiguous_names(text, schema).is_empty()
+                    && !may_call_interpreter(statement, schema) =>
             {
                 let query = LockingQuery::new(query, NameResolver { schema, text }, &*self.engine).ok()?;
                 LockingText::new(&query, *params_count)
@@ -42,6 +46,15 @@ impl Executor {
             _ => None,
         }
     }
+}
+
+/// Whether a statement may call a function that writes, which only a worker thread can undo before a retry.
+fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
+    let may_write = |name: &str| {
+        schema.routine(name).is_some_and(|it| it.is_interpreted || schema.routines_named(it.sql_name()).len() > 1)
+    };
+    schema.has_routines()
+        && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, &may_write))
 }
 
 impl Execution<'_> {
@@ -68,6 +81,7 @@ impl Execution<'_> {
             };
             while let Some(query) = first_locking_subquery(&mut statement)? {
                 let inner = Statement::Query(Box::new(query.clone()));
+                let _indivisible = self.context.call.count_if_indivisible(&inner);
                 let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
                     return Err(Error::internal("a subquery is not a query"));
                 };
@@ -112,7 +126,7 @@ impl Execution<'_> {
         if on_change != OnChange::RunAgain {
             locking.use_rechecks();
         }
-        let (mut types, calls) = (Vec::new(), self.context.writing_calls.mark());
+        let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
         loop {
             if skips && calls.has_writes() {
@@ -120,11 +134,9 @@ impl Execution<'_> {
                 let error = Error::new(Code::Unsupported, "SKIP LOCKED is not supported with functions that write");
                 return Err(error.with_hint("lock the rows in a subquery, and call the function outside it"));
             }
-            if matches!(step, Step::Query(_) | Step::Recheck(_)) {
-                calls.check_repeatable()?;
-            }
             step = match step {
                 Step::Query(limit) => {
+                    calls.undo_writes(&**self.cluster, self.deadline).await?;
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
                     let (set, found) = self.rows_of(&query.with_limit(limit)).await?;
                     types = found;
@@ -134,6 +146,7 @@ impl Execution<'_> {
                     return Err(Error::new(Code::Conflict, "a row changed before it was locked"));
                 }
                 Step::Recheck(rows) => {
+                    calls.check_recheck_is_possible()?;
                     let mut recheck = query.with_limit(None);
                     for (target, rows) in query.targets.iter().zip(&rows) {
                         replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;

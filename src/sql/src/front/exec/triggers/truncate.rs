@@ -128,7 +128,7 @@ impl Firing<'_> {
         })?;
         if let ComputedChange::Existing(target, rows) = locked {
             for row in rows {
-                self.add_change(&target.table, change_between(&target.table, row, &[])?);
+                self.add_change(&target.table, change_between(&target.table, row.versions, &[])?);
             }
         }
         Ok(())

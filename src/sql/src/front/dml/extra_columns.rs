@@ -3,6 +3,7 @@
 //! These values follow the table's in each row. The query of RETURNING gets them as further relations of literals,
 //! which are joined by the row number.
 
+use crate::cluster::RowChange;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::front::expand::{nextval, views};
@@ -55,19 +56,30 @@ fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
 }
 
 impl DmlExecution<'_> {
-    /// Computes the RETURNING of an INSERT, for its rows as it leaves them. Those that `have_existed` were updated.
-    pub(in crate::front) async fn compute_inserted(
+    /// Computes the RETURNING of an INSERT, for the rows as these changes leave them.
+    pub(super) async fn compute_inserted(
         &self,
         returning: &Returning,
+        changes: &[RowChange],
+        rows: Vec<Vec<Value>>,
+    ) -> Result<RowSet> {
+        let are_updated: Vec<bool> = changes.iter().map(|change| matches!(change, RowChange::Update { .. })).collect();
+        self.compute_upserted(returning, &are_updated, rows).await
+    }
+
+    /// Like `compute_inserted`. `are_updated` tells for each row whether it has replaced an existing one.
+    pub(in crate::front) async fn compute_upserted(
+        &self,
+        returning: &Returning,
+        are_updated: &[bool],
         mut rows: Vec<Vec<Value>>,
-        have_existed: &[bool],
     ) -> Result<RowSet> {
         let Some(xmax) = returning.extra.iter().find(|column| column.is_xmax()) else {
             return self.compute_returning(returning, &rows).await;
         };
         // PostgreSQL has 0 for a new row, and the id of the transaction for an updated one.
-        for (row, has_existed) in rows.iter_mut().zip(have_existed) {
-            row.push(Value::Integer((*has_existed).into()));
+        for (row, &is_updated) in rows.iter_mut().zip(are_updated) {
+            row.push(Value::Integer(is_updated.into()));
         }
         self.compute_returning(&returning.with_supplied(vec![(xmax.clone(), ColumnType::BigInt)]), &rows).await
     }

@@ -37,9 +37,9 @@ pub(in crate::front) enum ConflictAction {
 }
 
 /// A locked row of an UPDATE or DELETE.
-pub(in crate::front) struct LockedRow {
+pub(in crate::front) struct TargetRow {
     pub versions: RowVersions,
-    /// The values that RETURNING reads from FROM or USING.
+    /// The values of the columns of FROM or USING that RETURNING reads.
     pub extra: Vec<Value>,
 }
 
@@ -47,7 +47,7 @@ pub(in crate::front) struct LockedRow {
 #[derive(Default)]
 pub(in crate::front) struct LockedRows {
     /// The rows that still have the values that the query has read.
-    pub current: Vec<LockedRow>,
+    pub current: Vec<TargetRow>,
     /// The newest versions of the others.
     pub changed: Vec<Vec<Value>>,
     pub has_missing: bool,
@@ -55,7 +55,7 @@ pub(in crate::front) struct LockedRows {
 
 impl LockedRows {
     /// Errors: `Conflict` unless all rows are as the query has read them.
-    pub fn into_current(self) -> Result<Vec<LockedRow>> {
+    pub fn into_current(self) -> Result<Vec<TargetRow>> {
         if self.changed.is_empty() && !self.has_missing { Ok(self.current) } else { Err(changed_row_error()) }
     }
 }
@@ -125,12 +125,12 @@ impl DmlExecution<'_> {
         let keys = rows.iter().map(|row| coerced(table, &table.primary_key, row)).collect::<Result<Vec<_>>>()?;
         let mode = if columns.set.is_none() || target.moves { LockMode::Update } else { LockMode::NoKeyUpdate };
         let (newest, mut locked) = (self.lock_by_keys(table, keys, mode).await?, LockedRows::default());
-        for (row, old) in rows.iter().zip(newest) {
+        for (mut row, old) in rows.into_iter().zip(newest) {
             let Some(old) = old else {
                 locked.has_missing = true;
                 continue;
             };
-            let (row, extra) = row.split_at(row.len().saturating_sub(target.extra_columns().len()));
+            let extra = row.split_off(row.len().saturating_sub(target.extra_columns().len()));
             let (read, assigned) = row[table.primary_key.len()..].split_at(columns.read.len());
             let read = coerced(table, &columns.read, read)?;
             if !columns.read.iter().zip(&read).all(|(at, value)| is_unchanged(table, *at, value, &old[*at])) {
@@ -138,7 +138,7 @@ impl DmlExecution<'_> {
                 continue;
             }
             let new = columns.set.as_ref().map(|set| with_values(table, &old, set, assigned)).transpose()?;
-            locked.current.push(LockedRow { versions: RowVersions { old: Some(old), new }, extra: extra.to_vec() });
+            locked.current.push(TargetRow { versions: RowVersions { old: Some(old), new }, extra });
         }
         Ok(locked)
     }
@@ -147,7 +147,7 @@ impl DmlExecution<'_> {
     pub(in crate::front) async fn assign_computed_defaults(
         &self,
         target: &TargetRowsQuery,
-        rows: &mut [LockedRow],
+        rows: &mut [TargetRow],
     ) -> Result<()> {
         let set = target.columns.set.as_deref().unwrap_or_default();
         for &place in &target.defaults {

@@ -32,12 +32,11 @@ pub(super) struct Firing<'f> {
     pub returned: Option<ReturnedRows>,
 }
 
-/// The changed rows of a statement with RETURNING.
 #[derive(Default)]
 pub(super) struct ReturnedRows {
     pub rows: Vec<Vec<Value>>,
-    /// For each row, whether it existed before the statement.
-    pub have_existed: Vec<bool>,
+    /// Whether each of them has an older version.
+    pub are_updated: Vec<bool>,
 }
 
 impl<'f> Firing<'f> {
@@ -134,7 +133,7 @@ impl<'f> Firing<'f> {
         self.count += 1;
         if let Some(returned) = &mut self.returned {
             returned.rows.extend(row.new.as_ref().or(row.old.as_ref()).cloned());
-            returned.have_existed.push(row.old.is_some());
+            returned.are_updated.push(row.old.is_some());
         }
         self.add_change(table, change_between(table, row, arbiters)?);
         Ok(())

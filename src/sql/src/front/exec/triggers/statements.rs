@@ -2,7 +2,7 @@
 
 use super::events::EventTriggers;
 use super::firing::{Firing, ReturnedRows, compare_old_keys};
-use crate::front::dml::{DmlExecution, DmlResult, EvaluatedInsert, LockedRow, Returning, TargetRowsQuery};
+use crate::front::dml::{DmlExecution, DmlResult, EvaluatedInsert, Returning, TargetRow, TargetRowsQuery};
 use crate::front::statement::Statement;
 use crate::front::triggered::{TableEvent, own_events};
 use model::trigger::TriggerEvent;
@@ -16,7 +16,7 @@ const EVENT_ORDER: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Upda
 pub(super) enum ComputedChange {
     Insert(Box<EvaluatedInsert>),
     /// An UPDATE or DELETE, with its locked rows.
-    Existing(Box<TargetRowsQuery>, Vec<LockedRow>),
+    Existing(Box<TargetRowsQuery>, Vec<TargetRow>),
 }
 
 impl ComputedChange {
@@ -58,15 +58,15 @@ impl Firing<'_> {
                     self.returned = insert.returning.is_some().then(ReturnedRows::default);
                     Box::pin(self.insert_rows(&dml, &triggers, &mut insert)).await?;
                     if let Some(returning) = &insert.returning {
-                        let ReturnedRows { rows, have_existed } = self.take_returned_rows(returning)?;
-                        returned = Some(dml.compute_inserted(returning, rows, &have_existed).await?);
+                        let ReturnedRows { rows, are_updated } = self.take_returned(returning)?;
+                        returned = Some(dml.compute_upserted(returning, &are_updated, rows).await?);
                     }
                 }
                 ComputedChange::Existing(target, rows) => {
                     self.returned = target.returning.is_some().then(ReturnedRows::default);
                     self.change_existing_rows(&dml, &triggers, &target, rows).await?;
                     if let Some(returning) = &target.returning {
-                        let rows = self.take_returned_rows(returning)?.rows;
+                        let rows = self.take_returned(returning)?.rows;
                         returned = Some(dml.compute_changed(returning, &target, &rows).await?);
                     }
                 }
@@ -98,23 +98,24 @@ impl Firing<'_> {
         dml: &DmlExecution<'_>,
         triggers: &StatementTriggers,
         target: &TargetRowsQuery,
-        mut rows: Vec<LockedRow>,
+        mut rows: Vec<TargetRow>,
     ) -> Result<()> {
         let event = if target.columns.set.is_some() { TriggerEvent::Update } else { TriggerEvent::Delete };
         let triggers = triggers.of(event)?;
         rows.sort_by(|a, b| compare_old_keys(&target.table, &a.versions, &b.versions));
         dml.assign_computed_defaults(target, &mut rows).await?;
-        for LockedRow { versions, extra } in rows {
+        for TargetRow { versions, extra } in rows {
             let Some(row) = self.prepare_row(triggers, versions).await? else { continue };
             self.add_row(triggers, row, &[]).await?;
-            if let Some(added) = self.returned.as_mut().and_then(|returned| returned.rows.last_mut()) {
-                added.extend(extra);
+            if let Some(last) = self.returned.as_mut().and_then(|returned| returned.rows.last_mut()) {
+                last.extend(extra);
             }
         }
         Ok(())
     }
 
-    fn take_returned_rows(&mut self, returning: &Returning) -> Result<ReturnedRows> {
+    /// Errors: `Unsupported` if the list reads a table that the statement has written to.
+    fn take_returned(&mut self, returning: &Returning) -> Result<ReturnedRows> {
         if self.has_written() && returning.plain_columns().is_none() {
             self.check_reads_unwritten(&Statement::Query(returning.query(&[])?))?;
         }

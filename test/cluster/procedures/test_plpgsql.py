@@ -17,6 +17,40 @@ def test_a_value_that_doubles_in_a_loop_is_an_error_that_writes_nothing(db):
     assert db.sql("SELECT id FROM tick WHERE id < 0") == []
 
 
+def test_an_endless_loop_ends_at_the_timeout_and_writes_nothing(db):
+    body = "BEGIN INSERT INTO tick VALUES (-2); LOOP BEGIN NULL; EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END"
+    expect_error("TIMEOUT", db.call, "sql", f"DO $$ {body} $$", [], {"timeout": 1})
+    assert db.sql("SELECT id FROM tick WHERE id < 0") == []
+
+
+def test_endless_recursion_is_an_error_that_writes_nothing(db):
+    body = "BEGIN INSERT INTO tick VALUES (n); RETURN deeper(n - 1); END"
+    db.sql(f"CREATE FUNCTION deeper(n INT) RETURNS INT LANGUAGE plpgsql AS $$ {body} $$")
+    assert "stack depth limit exceeded" in error_of(db.sql, "SELECT deeper(-10)").message
+    assert db.sql("SELECT id FROM tick WHERE id < 0") == []
+
+
+def test_format_12_refuses_the_procedures_that_older_instances_cannot_run(factory):
+    db = factory.cluster(1, env={"PICODATA_FORMAT": "12"}).start()[0]
+    db.sql("CREATE TABLE tock (id INT PRIMARY KEY)")
+    create = "CREATE OR REPLACE PROCEDURE p(n INT) LANGUAGE plpgsql AS $$ {} $$".format
+    db.sql(create("DECLARE m INT := n; BEGIN IF m > 0 THEN INSERT INTO tock VALUES (p.m); END IF; END"))
+    for body in [
+        "BEGIN LOOP EXIT; END LOOP; END",
+        "BEGIN RAISE NOTICE 'x'; END",
+        "<<top>> BEGIN NULL; END",
+        "DECLARE m ALIAS FOR $1; BEGIN NULL; END",
+        "DECLARE n INT; BEGIN NULL; END",
+        "BEGIN n := count(*) FROM tock; END",
+    ]:
+        expect_error("NOT_READY", db.sql, create(body))
+    ambiguous = "CREATE PROCEDURE q(id INT) LANGUAGE sql AS 'DELETE FROM tock WHERE id = 1'"
+    assert "ambiguous" in error_of(db.sql, ambiguous).message
+    # A block is not stored, so only this instance has to know its syntax.
+    db.sql("DO $$ <<top>> BEGIN CALL p(1); INSERT INTO tock VALUES (2); END $$")
+    assert db.sql("SELECT id FROM tock ORDER BY id") == [[1], [2]]
+
+
 def test_commit_keeps_the_rows_before_it_on_all_replicasets(db):
     body = """BEGIN FOR i IN 1..20 LOOP
         INSERT INTO tick VALUES (i);

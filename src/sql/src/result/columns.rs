@@ -34,6 +34,8 @@ pub enum ResultType {
     TimestampTz,
     Interval,
     Json,
+    /// Clients of IPROTO know it as `json`.
+    Jsonb,
     Inet,
     /// A bit string of any length.
     Bit,
@@ -63,7 +65,7 @@ impl ResultType {
             Self::Timestamp => "timestamp",
             Self::TimestampTz => "timestamptz",
             Self::Interval => "interval",
-            Self::Json => "json",
+            Self::Json | Self::Jsonb => "json",
             Self::Inet => "inet",
             Self::Bit => "varbit",
             Self::Array(_) => "array",
@@ -100,7 +102,8 @@ impl From<ColumnType> for ResultType {
             ColumnType::Time => Self::Time,
             ColumnType::Timestamp => Self::Timestamp,
             ColumnType::TimestampTz => Self::TimestampTz,
-            ColumnType::Json | ColumnType::Jsonb => Self::Json,
+            ColumnType::Json => Self::Json,
+            ColumnType::Jsonb => Self::Jsonb,
             ColumnType::Interval => Self::Interval,
             ColumnType::Inet => Self::Inet,
             ColumnType::Bit { .. } => Self::Bit,

@@ -36,6 +36,11 @@ pub struct Body {
     /// The variable that holds SESSION_USER, if the body reads that.
     pub session_user: Option<usize>,
     pub conflict: VariableConflict,
+    /// Whether a variable hides a column whose name no definition or alias spells out, such as `key` of `jsonb_each`.
+    /// It does in the kinds of routines that existed before format 13, which must keep their meaning.
+    pub hides_implicit_columns: bool,
+    /// Whether it has syntax that a basic body may have only since format 13.
+    pub needs_format_13: bool,
     /// The number of expressions and SQL statements.
     pub fragment_count: usize,
     /// Whether the body has a statement that changes or locks rows, or a CALL. EXECUTE does not count.

@@ -53,7 +53,9 @@ pub(in crate::front) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn 
     let has_plain_signature = routine.kind == RoutineKind::Procedure
         && routine.settings.is_empty()
         && routine.parameters.iter().all(|parameter| parameter.mode == ParameterMode::In);
-    if !has_plain_signature || body.block.handlers.is_some() || body.session_user.is_some() {
+    // An older instance could not compile the script of such a body.
+    let is_too_new = body.needs_format_13 && !schema.supports_format_13();
+    if !has_plain_signature || is_too_new || body.block.handlers.is_some() || body.session_user.is_some() {
         return Ok(None);
     }
     let mut lowering = BasicLowering { body, schema, language: routine.language, error: None };

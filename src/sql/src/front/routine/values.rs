@@ -10,7 +10,7 @@ use crate::front::statement::DeclaredType;
 use crate::result::{ResultType, RowSet};
 use model::msgpack::Reader;
 use model::types::TypeSpelling;
-use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, jsonb, precision, text};
+use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, precision, text};
 use postgres::local_time::{convert_for_assignment, format_instant};
 use zones::TimeZone;
 
@@ -113,39 +113,17 @@ pub(in crate::front) fn record_of(items: Vec<Scalar>, zone: TimeZone) -> Result<
 }
 
 /// The row type of a result.
-pub(in crate::front) fn row_type_of_result(set: &RowSet) -> Result<RowType> {
-    let mut fields = Vec::with_capacity(set.columns.len());
-    for (at, column) in set.columns.iter().enumerate() {
-        let ty = match column.ty {
-            ResultType::Decimal => unconstrained_type(PLAIN_NUMERIC),
-            ResultType::Integer => plain_type(ColumnType::Integer),
-            ResultType::Char { length } => plain_type(ColumnType::Char { length }),
-            ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
-            ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
-            ResultType::Json if is_jsonb_column(set, at)? => plain_type(ColumnType::Jsonb),
-            other => plain_type(ColumnType::from_name(other.name()).unwrap_or(ColumnType::Text)),
-        };
-        fields.push(Field { name: column.name.clone(), ty });
-    }
-    Ok(fields.into())
-}
-
-/// A result does not tell `jsonb` from `json`. A column whose values all have the normal form of `jsonb` is taken for
-/// that, which changes no value, and only allows more operators.
-fn is_jsonb_column(set: &RowSet, column: usize) -> Result<bool> {
-    let mut reader = Reader::new(&set.rows);
-    for _ in 0..set.count {
-        for at in 0..reader.array_len()? {
-            if at != column {
-                reader.skip()?;
-            } else if let Value::Text(written) = reader.value()?
-                && !jsonb::normalize(&written).is_ok_and(|normal| normal == written)
-            {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
+pub(in crate::front) fn row_type_of_result(set: &RowSet) -> RowType {
+    let declared = |ty: ResultType| match ty {
+        ResultType::Decimal => unconstrained_type(PLAIN_NUMERIC),
+        ResultType::Integer => plain_type(ColumnType::Integer),
+        ResultType::Char { length } => plain_type(ColumnType::Char { length }),
+        ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
+        ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
+        ResultType::Jsonb => plain_type(ColumnType::Jsonb),
+        other => plain_type(ColumnType::from_name(other.name()).unwrap_or(ColumnType::Text)),
+    };
+    set.columns.iter().map(|column| Field { name: column.name.clone(), ty: declared(column.ty) }).collect()
 }
 
 /// Reads the next row of a result, which holds dates and times as strings.
@@ -164,7 +142,7 @@ pub(in crate::front) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Resul
 
 /// The first row of a result; a row of NULLs if it has none.
 pub(in crate::front) fn first_row(set: &RowSet) -> Result<Record> {
-    let ty = row_type_of_result(set)?;
+    let ty = row_type_of_result(set);
     if set.count == 0 { Ok(null_row(&ty)) } else { read_row(&mut Reader::new(&set.rows), &ty) }
 }
 

@@ -10,15 +10,16 @@ use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::Statement;
 use crate::front::submission::as_task_insert;
-use model::routine::Routine;
-use model::{Code, ColumnType, Decimal, Result, Value, sqlstate};
+use model::routine::{Routine, RoutineKind};
+use model::{Code, ColumnType, Decimal, Error, Result, Value, sqlstate};
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 
 impl Execution<'_> {
     /// Plans the body's statements with a sample value for each variable. No rows are read.
     ///
-    /// Errors: invalid names and clauses. Errors that depend on values are left to the calls.
+    /// Errors: invalid names and clauses; `NotReady` for a procedure that an older instance could not run. Errors that
+    /// depend on values are left to the calls.
     pub(in crate::front) async fn check_body(&self, routine: &Routine) -> Result<()> {
         let procedure = match Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema()) {
             // An unknown type may be the row type of a table that is created later.
@@ -27,7 +28,13 @@ impl Execution<'_> {
             }
             compiled => compiled?,
         };
-        let Some(body) = procedure.basic else { return Ok(()) };
+        let Some(body) = procedure.basic else {
+            if routine.kind == RoutineKind::Procedure && !self.cluster.schema().supports_format_13() {
+                let message = format!("the body of procedure \"{}\" needs cluster format 13", routine.sql_name());
+                return Err(Error::new(Code::NotReady, message).with_hint("upgrade all instances first"));
+            }
+            return Ok(());
+        };
         if let Some(script) = procedure.script {
             return script.creation_error.map_or(Ok(()), Err);
         }

@@ -170,8 +170,14 @@ impl<'a> Binder<'a> {
         let has_field = |field: &String| {
             self.record(found.variable).is_some_and(|record| record.fields().iter().any(|it| it.name == *field))
         };
-        match (self.environment.body.conflict, &found.field) {
+        let Environment { body, schema, .. } = self.environment;
+        match (body.conflict, &found.field) {
             _ if !self.is_column(&parts) => Ok(Some(found)),
+            (_, None) if parts.len() > 1 && body.hides_implicit_columns => Ok(Some(found)),
+            // An older instance would refuse the name in each call.
+            (_, None) if body.hides_implicit_columns && !schema.supports_format_13() => {
+                Err(self.ambiguity(&parts.join("."), found.variable))
+            }
             (VariableConflict::UseColumn, _) => Ok(None),
             (_, Some(field)) if !has_field(field) => Ok(None),
             (VariableConflict::UseVariable, _) => Ok(Some(found)),

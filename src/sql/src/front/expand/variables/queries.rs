@@ -12,8 +12,9 @@ use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{
-    Distinct, Expr, FunctionArg, FunctionArgExpr, GroupByExpr, JoinConstraint, JoinOperator, ObjectName, OrderByKind,
-    Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableFactor, TableWithJoins, With,
+    Distinct, Expr, FunctionArg, FunctionArgExpr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName,
+    OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableFactor,
+    TableWithJoins, With,
 };
 
 /// A table, a subquery or a function in FROM, or a WITH query.
@@ -337,19 +338,32 @@ impl Binder<'_> {
                 SelectItem::UnnamedExpr(expr) if matches!(self.reference(naming_operand(expr)), Ok(Some(_))) => {
                     if let Some(name) = output_name(&item) {
                         items.push(SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) });
-                        // Stored procedures read such a variable in the outer query too, which PostgreSQL refuses.
-                        let is_hidden = self.environment.body.conflict == VariableConflict::Error;
+                        // An outer query may read the variable itself, which PostgreSQL refuses as ambiguous.
+                        let body = self.environment.body;
+                        let is_hidden = body.hides_implicit_columns || body.conflict == VariableConflict::Error;
                         outputs.push(if is_hidden { String::new() } else { name });
                         continue;
                     }
                     outputs.push(String::new());
                 }
+                SelectItem::UnnamedExpr(expr) if self.has_hidden_name(expr) => outputs.push(String::new()),
                 other => outputs.push(output_name(other).unwrap_or_default()),
             }
             items.push(item);
         }
         walk::change(items, self)?;
         Ok(outputs)
+    }
+
+    /// Whether a variable hides the name that an output column takes from this expression.
+    fn has_hidden_name(&self, expr: &Expr) -> bool {
+        let written: &[Ident] = match naming_operand(expr) {
+            Expr::Identifier(name) => std::slice::from_ref(name),
+            Expr::CompoundIdentifier(parts) => parts,
+            _ => &[],
+        };
+        let parts: Vec<String> = written.iter().map(|part| fold_case(part).text).collect();
+        self.environment.body.hides_implicit_columns && !self.is_column(&parts)
     }
 
     fn joined_tables(&mut self, item: &mut TableWithJoins) -> Result<()> {
@@ -364,6 +378,8 @@ impl Binder<'_> {
     }
 
     fn table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        let is_hidden = self.environment.body.hides_implicit_columns
+            && matches!(factor, TableFactor::Function { .. } | TableFactor::UNNEST { .. });
         let relation = match factor {
             TableFactor::Table { name, alias: known_as, args: None, .. } => {
                 let (parts, known_as) = (name_parts(name), known_as.clone());
@@ -404,7 +420,7 @@ impl Binder<'_> {
             TableFactor::NestedJoin { table_with_joins, .. } => return self.joined_tables(table_with_joins),
             _ => return Ok(()),
         };
-        self.add_relation(relation);
+        self.add_relation(if is_hidden { Relation { columns: Vec::new(), ..relation } } else { relation });
         Ok(())
     }
 
@@ -431,6 +447,7 @@ impl Binder<'_> {
             }
         }
         match name.strip_prefix("jsonb_").or_else(|| name.strip_prefix("json_")) {
+            Some(_) if self.environment.body.hides_implicit_columns => {}
             Some("each" | "each_text") => columns.extend(["key", "value"].map(String::from)),
             Some("array_elements" | "array_elements_text") => columns.push("value".to_owned()),
             _ if columns.is_empty() => columns.push(known_as.map_or(name.clone(), |it| fold_case(&it.name).text)),

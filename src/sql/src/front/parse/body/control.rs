@@ -18,6 +18,7 @@ impl BodyParser<'_> {
         if !self.take_token(&Token::ShiftLeft) {
             return Ok(String::new());
         }
+        self.needs_format_13 = true;
         let name = self.name()?;
         self.require_token(&Token::ShiftRight).map(|()| name)
     }

@@ -45,6 +45,7 @@ impl BodyParser<'_> {
         let mut declared = Vec::new();
         while !self.is("begin") {
             if self.take("declare") {
+                self.needs_format_13 |= !declared.is_empty();
                 continue;
             }
             if !matches!(self.token(), Token::Word(_)) {
@@ -55,6 +56,7 @@ impl BodyParser<'_> {
                 self.at -= 1;
                 return Err(self.invalid(sqlstate::SYNTAX_ERROR, &format!("\"{name}\" is declared twice")));
             }
+            self.needs_format_13 |= self.is("alias") || self.find_variable(&name).is_some();
             if self.take("alias") {
                 self.require("for")?;
                 let variable = self.variable()?;
@@ -74,6 +76,7 @@ impl BodyParser<'_> {
         let is_constant = self.take("constant");
         let ty = self.declared_type()?;
         if self.take("collate") {
+            self.needs_format_13 = true;
             let mut parser = Parser::new(&PicodataDialect).with_tokens_with_locations(self.until_token(&ends_type));
             let collation = parser.parse_object_name(false);
             check_collation(&collation.map_err(|error| from_parser_error(error, self.text, self.position()))?)?;
@@ -119,6 +122,7 @@ impl BodyParser<'_> {
         let parts = self.peek_qualified_name();
         if !parts.is_empty() && *self.token_at(2 * parts.len() - 1) == Token::Mod {
             self.at += 2 * parts.len();
+            self.needs_format_13 = true;
             if self.take("rowtype") {
                 return Ok(VariableType::Row(catalog_name(&parts)));
             }
@@ -128,6 +132,7 @@ impl BodyParser<'_> {
         match &written[..] {
             [only] if is_any_word(only, &["record"]) => return Ok(VariableType::Record),
             [only] if is_any_word(only, &["refcursor"]) => {
+                self.needs_format_13 = true;
                 return Ok(VariableType::Scalar(plain_type(ColumnType::Text)));
             }
             _ => {}
@@ -143,6 +148,7 @@ impl BodyParser<'_> {
         if parser.peek_token_ref().token != Token::EOF {
             return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
+        self.needs_format_13 |= column_type(&ty).is_err();
         variable_type(ty)
     }
 
@@ -194,6 +200,7 @@ impl BodyParser<'_> {
     fn reference(&mut self) -> Result<Target> {
         let parts = self.peek_qualified_name();
         let target = self.find_target(&parts).ok_or_else(|| self.expected("a parameter or a declared name"))?;
+        self.needs_format_13 |= parts.len() > 1 || matches!(self.token(), Token::Placeholder(_));
         self.at += 2 * parts.len() - 1;
         Ok(target)
     }

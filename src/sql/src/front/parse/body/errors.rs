@@ -68,7 +68,10 @@ impl BodyParser<'_> {
             Token::SingleQuotedString(format) | Token::EscapedStringLiteral(format) => {
                 self.raise_message(&format, &mut raise)?;
             }
-            Token::DollarQuotedString(format) => self.raise_message(&format.value, &mut raise)?,
+            Token::DollarQuotedString(format) => {
+                self.needs_format_13 = true;
+                self.raise_message(&format.value, &mut raise)?;
+            }
             _ if self.is("using") => {}
             Token::Word(_) => {
                 let name = Token::SingleQuotedString(self.condition_name()?);

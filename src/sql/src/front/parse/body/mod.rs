@@ -51,6 +51,7 @@ fn parse_routine(routine: &Routine, label: &str, shadowed: &BTreeSet<String>) ->
     let parameters: Vec<&Parameter> = parameters.collect();
     let variable = |it: &&Parameter| Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind)));
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
+    parser.hides_implicit_columns = !routine.needs_format_13();
     let block = match routine.language {
         Language::Sql => parser.sql_body()?,
         Language::Plpgsql => {
@@ -159,6 +160,8 @@ struct BodyParser<'a> {
     new_row: Option<usize>,
     session_user: Option<usize>,
     conflict: VariableConflict,
+    hides_implicit_columns: bool,
+    needs_format_13: bool,
     fragment_count: usize,
     may_write: bool,
 }
@@ -202,6 +205,8 @@ impl<'a> BodyParser<'a> {
             new_row: None,
             session_user: None,
             conflict: VariableConflict::Error,
+            hides_implicit_columns: false,
+            needs_format_13: false,
             fragment_count: 0,
             may_write: false,
         };
@@ -214,10 +219,20 @@ impl<'a> BodyParser<'a> {
     }
 
     fn finish(self, block: Block) -> Body {
-        let Self {
-            variables, names, found, outputs, new_row, session_user, conflict, fragment_count, may_write, ..
-        } = self;
-        Body { variables, names, block, found, outputs, new_row, session_user, conflict, fragment_count, may_write }
+        Body {
+            variables: self.variables,
+            names: self.names,
+            block,
+            found: self.found,
+            outputs: self.outputs,
+            new_row: self.new_row,
+            session_user: self.session_user,
+            conflict: self.conflict,
+            hides_implicit_columns: self.hides_implicit_columns,
+            needs_format_13: self.needs_format_13,
+            fragment_count: self.fragment_count,
+            may_write: self.may_write,
+        }
     }
 
     /// Adds a variable to the innermost block, and returns its position.
@@ -296,6 +311,7 @@ impl<'a> BodyParser<'a> {
 
     /// Parses what follows `#` at the beginning of a body.
     fn compiler_option(&mut self) -> Result<()> {
+        (self.needs_format_13, self.hides_implicit_columns) = (true, false);
         if self.take("print_strict_params") {
             let is_off = self.take("off");
             return if is_off { Ok(()) } else { Err(self.unsupported("#print_strict_params", "leave it out")) };

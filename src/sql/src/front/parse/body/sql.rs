@@ -81,6 +81,7 @@ impl BodyParser<'_> {
                 return Ok(self.fragment(expr.clone()));
             }
             if !matches!(&*query.body, SetExpr::Select(select) if select.projection.len() != 1) {
+                self.needs_format_13 |= !matches!(&*query.body, SetExpr::Select(select) if select.from.is_empty());
                 return Ok(self.fragment(Expr::Subquery(query)));
             }
         }

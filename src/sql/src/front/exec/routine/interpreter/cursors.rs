@@ -41,7 +41,7 @@ fn cursor_error(state: &str, message: String) -> Error {
 
 impl Cursor {
     fn new(id: u64, name: String, set: RowSet) -> Result<Self> {
-        let (ty, mut reader, mut offsets) = (row_type_of_result(&set)?, Reader::new(&set.rows), Vec::new());
+        let (ty, mut reader, mut offsets) = (row_type_of_result(&set), Reader::new(&set.rows), Vec::new());
         for _ in 0..set.count {
             offsets.push(set.rows.len() - reader.rest().len());
             reader.skip()?;

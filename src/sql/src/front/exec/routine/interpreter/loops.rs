@@ -108,7 +108,7 @@ impl Interpreter<'_> {
     }
 
     async fn iterate_rows(&mut self, looped: &Loop, targets: &[Target], set: &RowSet) -> Result<Outcome> {
-        let (ty, mut reader) = (row_type_of_result(set)?, Reader::new(&set.rows));
+        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
         if set.count == 0 {
             self.assign_row(targets, null_row(&ty))?;
         }

@@ -103,7 +103,7 @@ impl Interpreter<'_> {
             return Ok(());
         }
         self.check_width(set.columns.len())?;
-        let (ty, mut reader) = (row_type_of_result(set)?, Reader::new(&set.rows));
+        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
         let count = if self.routine.returns.is_set() { set.count } else { set.count.min(1) };
         (0..count).try_for_each(|_| self.add_row(fields_of(&read_row(&mut reader, &ty)?)))
     }
@@ -114,7 +114,7 @@ impl Interpreter<'_> {
             return Ok(());
         }
         self.check_width(set.columns.len())?;
-        let (ty, mut reader) = (row_type_of_result(set)?, Reader::new(&set.rows));
+        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
         (0..set.count).try_for_each(|_| self.converted(fields_of(&read_row(&mut reader, &ty)?)).map(drop))
     }
 

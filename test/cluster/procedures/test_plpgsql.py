@@ -19,7 +19,7 @@ def test_a_value_that_doubles_in_a_loop_is_an_error_that_writes_nothing(db):
 
 def test_an_endless_loop_ends_at_the_timeout_and_writes_nothing(db):
     body = "BEGIN INSERT INTO tick VALUES (-2); LOOP BEGIN NULL; EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END"
-    expect_error("TIMEOUT", db.call, "sql", f"DO $$ {body} $$", [], {"timeout": 1})
+    expect_error("TIMEOUT", lambda: db.sql(f"DO $$ {body} $$", timeout=1))
     assert db.sql("SELECT id FROM tick WHERE id < 0") == []
 
 

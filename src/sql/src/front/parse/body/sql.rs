@@ -103,6 +103,7 @@ impl BodyParser<'_> {
             return Err(self.unsupported("WHERE CURRENT OF", "name the row by its primary key"));
         }
         let mut tokens = self.with_plain_record_names(tokens);
+        self.quote_keyword_names(&mut tokens);
         let session_users: Vec<usize> = (0..tokens.len()).filter(|at| word_is(tokens.get(*at), SESSION_USER)).collect();
         current_user::replace_with_parameter(&mut tokens, self.found + 1);
         for at in session_users {
@@ -119,6 +120,23 @@ impl BodyParser<'_> {
             self.variables.push(scalar_variable(SESSION_USER, ColumnType::Text));
         }
         *self.session_user.get_or_insert(self.variables.len() - 1)
+    }
+
+    /// Quotes the names of variables that PostgreSQL does not reserve, but that the SQL parser takes for keywords.
+    fn quote_keyword_names(&self, tokens: &mut [TokenWithSpan]) {
+        for at in 1..tokens.len() {
+            let is_keyword = is_any_word(&tokens[at], &["exists", "interval", "top", "trim", "values"]);
+            let name = name_of(tokens.get(at).filter(|_| is_keyword)).filter(|name| self.find_variable(name).is_some());
+            let Some(name) = name else { continue };
+            let (before, after) = (&tokens[at - 1], tokens.get(at + 1).map(|it| &it.token));
+            let has_operand = matches!(after, Some(Token::LParen | Token::SingleQuotedString(_) | Token::Number(..)));
+            let ends_clause = before.token == Token::DoubleColon
+                || is_any_word(before, &["as", "default"])
+                || word_is(tokens.get(at.wrapping_sub(2)), "if");
+            if !has_operand && !ends_clause {
+                tokens[at].token = Token::make_word(&name, Some('"'));
+            }
+        }
     }
 
     /// Rewrites the references to records that the SQL parser does not accept: `(r).*` and `$1.*` become `r.*`, and

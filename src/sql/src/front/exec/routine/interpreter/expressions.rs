@@ -1,7 +1,7 @@
 //! Evaluates expressions: on this thread if they compile to programs, otherwise as queries.
 
 use super::Interpreter;
-use super::memory::check_value_size;
+use super::memory::{check_retried_size, check_value_size, row_bytes};
 use crate::cluster::Cluster;
 use crate::front::body::Expression;
 use crate::front::body::datum::{Datum, Record, Scalar, plain_type};
@@ -97,7 +97,10 @@ impl Interpreter<'_> {
 
     async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
         match self.compute_locally(formula, inputs, zone) {
-            // A query has higher limits.
+            // A query has higher limits, but it would take seconds to plan with large values.
+            Some(Err(error)) if error.code == Code::LimitExceeded && !self.is_basic() => {
+                check_retried_size(row_bytes(&inputs.values))?;
+            }
             Some(Err(error)) if error.code == Code::LimitExceeded => {}
             Some(Err(error)) if error.code == Code::ValueOutOfRange && !self.is_basic() => {
                 let again = inputs.with_shorter_fractions().and_then(|it| self.compute_locally(formula, &it, zone));

@@ -122,10 +122,15 @@ impl Interpreter<'_> {
     }
 
     async fn cursor_loop(&mut self, looped: &Loop, record: usize, open: &Open) -> Result<Outcome> {
+        let name = self.variables[open.cursor].clone();
         let id = self.open(open).await?;
         self.cursors.pin(id);
         let outcome = self.iterate_cursor(looped, record, id).await;
         self.remove_cursor(id);
+        // A variable that was NULL does not keep the name that OPEN has generated.
+        if name.is_null() {
+            self.store(open.cursor, name)?;
+        }
         outcome
     }
 

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The maximum size of one value, or of one record.
 const VALUE_BYTES_MAX: usize = 64 << 20;
+/// The maximum size of the operands with which an expression that exceeds the limits of a program runs as a query.
+const RETRIED_BYTES_MAX: usize = 8 << 20;
 /// The maximum size of all that one call holds. It has room for the largest result of a query.
 const CALL_BYTES_MAX: usize = 384 << 20;
 const INSTANCE_BYTES_MAX: usize = 1 << 30;
@@ -33,6 +35,14 @@ fn exceeded(what: &str, bytes_max: usize) -> Error {
 /// Errors: `LimitExceeded` for a value of this size.
 pub(super) fn check_value_size(bytes: usize) -> Result<()> {
     if bytes > VALUE_BYTES_MAX { Err(exceeded("a value in a routine takes", VALUE_BYTES_MAX)) } else { Ok(()) }
+}
+
+/// Errors: `LimitExceeded` for operands of this size.
+pub(super) fn check_retried_size(bytes: usize) -> Result<()> {
+    if bytes <= RETRIED_BYTES_MAX {
+        return Ok(());
+    }
+    Err(exceeded("an expression needs too much memory or work for operands of", RETRIED_BYTES_MAX))
 }
 
 pub(super) fn row_bytes(values: &[Value]) -> usize {

@@ -63,6 +63,7 @@ fn parse_routine(
     let variable = |it: &&Parameter| Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind)));
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
     parser.types = types;
+    parser.hides_implicit_columns = !routine.needs_format_13();
     let block = match routine.language {
         Language::Sql => parser.sql_body()?,
         Language::Plpgsql => {
@@ -174,6 +175,8 @@ struct BodyParser<'a> {
     new_row: Option<usize>,
     session_user: Option<usize>,
     conflict: VariableConflict,
+    hides_implicit_columns: bool,
+    needs_format_13: bool,
     fragment_count: usize,
     may_write: bool,
 }
@@ -218,6 +221,8 @@ impl<'a> BodyParser<'a> {
             new_row: None,
             session_user: None,
             conflict: VariableConflict::Error,
+            hides_implicit_columns: false,
+            needs_format_13: false,
             fragment_count: 0,
             may_write: false,
         };
@@ -232,20 +237,19 @@ impl<'a> BodyParser<'a> {
     fn finish(self, block: Block) -> Body {
         let (text, shadowed) = (self.text.to_owned(), self.shadowed.clone());
         let written = Some(WrittenBody { text, shadowed, has_used_path: self.types.is_some() });
-        let Self {
-            variables, names, found, outputs, new_row, session_user, conflict, fragment_count, may_write, ..
-        } = self;
         Body {
-            variables,
-            names,
+            variables: self.variables,
+            names: self.names,
             block,
-            found,
-            outputs,
-            new_row,
-            session_user,
-            conflict,
-            fragment_count,
-            may_write,
+            found: self.found,
+            outputs: self.outputs,
+            new_row: self.new_row,
+            session_user: self.session_user,
+            conflict: self.conflict,
+            hides_implicit_columns: self.hides_implicit_columns,
+            needs_format_13: self.needs_format_13,
+            fragment_count: self.fragment_count,
+            may_write: self.may_write,
             written,
         }
     }
@@ -326,6 +330,7 @@ impl<'a> BodyParser<'a> {
 
     /// Parses what follows `#` at the beginning of a body.
     fn compiler_option(&mut self) -> Result<()> {
+        (self.needs_format_13, self.hides_implicit_columns) = (true, false);
         if self.take("print_strict_params") {
             let is_off = self.take("off");
             return if is_off { Ok(()) } else { Err(self.unsupported("#print_strict_params", "leave it out")) };

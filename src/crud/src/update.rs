@@ -7,7 +7,6 @@ use crate::column_codec::ColumnCodec;
 use crate::layout::Layout;
 use crate::row::{check_nan, null_violation, write_column};
 use model::msgpack::{self, Reader};
-use model::table::COLUMNS_MAX;
 use model::{Code, ColumnType, Decimal, Error, Result, Value, text};
 
 /// The number of the first field in the operations that this module writes for Tarantool.
@@ -29,34 +28,13 @@ pub fn to_tarantool_operations(layout: &Layout, reader: &mut Reader<'_>, out: &m
     }
     msgpack::write_array_len(out, count);
     let mut check = false;
-    let mut changed = ChangedColumns::default();
     for _ in 0..count {
-        check |= translate_one(layout, reader, &mut changed, out)?;
+        check |= translate_one(layout, reader, out)?;
     }
     Ok(check)
 }
 
-/// The positions of the columns that an update has named so far, as a bitmap that needs no allocation.
-#[derive(Default)]
-struct ChangedColumns([u64; COLUMNS_MAX.div_ceil(64)]);
-
-impl ChangedColumns {
-    /// Adds a column. Returns whether it is new.
-    fn insert(&mut self, position: usize) -> bool {
-        let Some(word) = self.0.get_mut(position / 64) else { return true };
-        let bit = 1_u64 << (position % 64);
-        let is_new = *word & bit == 0;
-        *word |= bit;
-        is_new
-    }
-}
-
-fn translate_one(
-    layout: &Layout,
-    reader: &mut Reader<'_>,
-    changed: &mut ChangedColumns,
-    out: &mut Vec<u8>,
-) -> Result<bool> {
+fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<bool> {
     let len = reader.array_len().map_err(|_| malformed())?;
     if len == 0 {
         return Err(malformed());
@@ -85,11 +63,6 @@ fn translate_one(
     }
     if layout.table.columns[position].expression.is_some() {
         return Err(layout.table.generated_column_error(position));
-    }
-    // Tarantool lets an assignment replace an earlier operation, and refuses any other second one.
-    if !changed.insert(position) && operator != "=" {
-        let message = format!("column \"{}\" is updated twice", name(layout, position));
-        return Err(Error::new(Code::Argument, message).with_hint("combine the operations on it into one"));
     }
     write_head(layout, position, operator, len, out);
     argument(layout, position, operator, reader, out)?;

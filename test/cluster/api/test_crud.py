@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 
 from harness import wait_until
-from harness.errors import error_of
+from harness.errors import error_of, expect_error
 
 UNSUPPORTED = 20004
 VALUE_OUT_OF_RANGE = 20110
@@ -60,6 +60,13 @@ def test_replace_update_upsert_and_delete_change_rows(cluster, table):
     assert rows(b, "crud.delete", table, 1) == [[1, "c", 0]]
     assert rows(b, "crud.delete", table, 1) == []
     assert rows(a, "crud.get", table, 1) == []
+
+
+def test_two_additions_to_one_column_are_an_invalid_argument(cluster, table):
+    twice = [["+", "stock", 1], ["+", "stock", 1]]
+    cluster[0].call("crud.upsert", table, [1, "a", 1], twice)
+    assert "updated twice" in expect_error("ARGUMENT", cluster[0].call, "crud.update", table, 1, twice)
+    assert rows(cluster[0], "crud.get", table, 1) == [[1, "a", 1]]
 
 
 def test_a_result_names_its_columns(cluster, table):

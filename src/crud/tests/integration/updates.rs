@@ -58,14 +58,6 @@ fn invalid_operations_are_rejected() {
 }
 
 #[test]
-fn only_an_assignment_may_follow_another_operation_on_its_column() {
-    let (add, set) = ([text("+"), text("age"), int(1)], [text("="), int(3), int(1)]);
-    let error = translated(&users(), &[&set, &add]).unwrap_err();
-    assert_eq!((error.code, error.message.as_str()), (Code::Argument, "column \"age\" is updated twice"));
-    assert!(translated(&users(), &[&add, &set, &set]).is_ok());
-}
-
-#[test]
 fn a_row_computed_by_tarantool_is_checked_against_its_column_types() {
     let layout = users();
     assert_eq!(check_tuple(&layout, &user(1, "a", int(5))), Ok(None));

@@ -241,6 +241,10 @@ fn translate_error(error: Error) -> Error {
     match (error.code, quoted.next(), quoted.next()) {
         (Code::DuplicateKey, Some(PRIMARY_INDEX_NAME), Some(table)) => duplicate_key_error(table, None),
         (Code::DuplicateKey, Some(index), Some(table)) => duplicate_key_error(table, Some(index)),
+        // Tarantool names the field by its position in the stored tuple, which users do not know.
+        (Code::Argument, ..) if error.message.contains("double update of the same field") => {
+            Error::new(Code::Argument, "a column is updated twice").with_hint("combine the operations on it into one")
+        }
         // Vinyl aborted the transaction because of another one or a change of the space: the router retries it.
         (Code::Conflict, ..) => Error { code: Code::NotReady, ..error },
         _ => error,

@@ -135,6 +135,7 @@ fn map_code(number: u32) -> Code {
                 Host::ExactFieldCount,
                 Host::UnknownUpdateOp,
                 Host::NoSuchFieldNo,
+                Host::UpdateField,
             ],
         ),
         // The `tarantool` crate names the code for decimal overflow `Unused`.

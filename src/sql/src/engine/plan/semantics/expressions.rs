@@ -257,9 +257,6 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             let types = [&left, &right].map(|side| side.get_type(schema).unwrap_or(DataType::Null));
             Ok(Transformed::yes(match types {
                 types if types.iter().any(DataType::is_nested) => binary_expr(left, Operator::StringConcat, right),
-                types if types.iter().any(DataType::is_string) && types.iter().any(DataType::is_binary) => {
-                    concatenate_bytes_and_string(left, right, schema)
-                }
                 types if types.iter().any(DataType::is_string) => {
                     concatenated(as_text(left, schema), as_text(right, schema))
                 }
@@ -368,11 +365,6 @@ fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema)
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
             Ok(Some(byte_length(value.clone())))
         }
-        // DataFusion would extend the sign of a negative INTEGER to 64 bits.
-        ("to_hex", [value]) if is_narrow_integer(value, schema) => {
-            let wide = cast(value.clone(), DataType::Int64);
-            Ok(Some(func.call(vec![binary_expr(wide, Operator::BitwiseAnd, lit(i64::from(u32::MAX)))])))
-        }
         // A negative index must give NULL. DataFusion would count from the end.
         ("array_element", [list, index]) if index.get_type(schema).is_ok_and(|ty| ty.is_integer()) => {
             let index = match index {
@@ -385,20 +377,6 @@ fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema)
         }
         _ => Ok(None),
     }
-}
-
-fn is_narrow_integer(value: &Expr, schema: &DFSchema) -> bool {
-    matches!(value.get_type(schema), Ok(DataType::Int16 | DataType::Int32))
-}
-
-/// Concatenates bytes and a string. A string without a type is read as bytes; beside text, the bytes are printed.
-fn concatenate_bytes_and_string(left: Expr, right: Expr, schema: &DFSchema) -> Expr {
-    let is_bytes = |side: &Expr| side.get_type(schema).is_ok_and(|ty| ty.is_binary());
-    let is_untyped = matches!(if is_bytes(&left) { &right } else { &left }, Expr::Literal(..) | Expr::Placeholder(_));
-    let to = if is_untyped { ColumnType::Varbinary } else { ColumnType::Text };
-    let [left, right] =
-        [left, right].map(|side| if is_bytes(&side) == is_untyped { side } else { convert::convert_to(side, to) });
-    concatenated(left, right)
 }
 
 fn is_nested_array(expr: &Expr, schema: &DFSchema) -> bool {

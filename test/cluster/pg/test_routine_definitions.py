@@ -87,6 +87,12 @@ def test_the_declared_type_of_a_parameter_chooses_the_overload(ours):
     assert ours.execute("CALL bump(%s, NULL)", [5]).fetchall() == [(6, 5)]
 
 
+def test_a_numeric_output_parameter_has_no_padding(ours):
+    ours.execute("CREATE PROCEDURE halve(INOUT n NUMERIC) LANGUAGE plpgsql AS 'BEGIN n := n * 0.5; END'")
+    assert str(ours.execute("CALL halve(3)").fetchone()[0]) == "1.5"
+    ours.execute("DROP PROCEDURE halve")
+
+
 def test_each_overload_has_its_own_privileges(pg_cluster, ours):
     db = pg_cluster[0]
     db.sql(f"CREATE USER measurer PASSWORD '{PASSWORD}'")

@@ -15,7 +15,8 @@ use crate::front::submission::is_task_insert;
 use crate::syntax::parts::{self, column, select};
 use crate::syntax::{Name, PUBLIC_SCHEMA, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::{Result, Table};
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{ColumnType, Result, Table};
 use postgres::types::{Field, Type};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::sync::Arc;
@@ -221,10 +222,14 @@ impl<'s> StatementQueries<'s> {
             overloads::resolve_described_procedure(call, self.declared, self.names.text, &**self.schema)?;
         let types = routine.parameters.iter().map(|parameter| Type::of_column(parameter.ty).0);
         let computed = self.store(arguments.iter().map(Option::as_ref).zip(types));
-        let columns = [routine.table_columns(), &routine.output_columns()[..]].concat();
-        if !columns.is_empty() {
-            self.output =
-                Output::Fixed(columns.iter().map(|(name, ty)| Field::new(name, Type::of_column(*ty).0)).collect());
+        let field = |name: &str, ty: ColumnType| Field::new(name, Type::of_column(ty).0);
+        let mut fields: Vec<Field> = routine.table_columns().iter().map(|(name, ty)| field(name, *ty)).collect();
+        for (name, ty) in routine.output_columns() {
+            let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
+            fields.push(Field { is_padded, ..field(&name, ty) });
+        }
+        if !fields.is_empty() {
+            self.output = Output::Fixed(fields);
         }
         self.add_values(computed)
     }

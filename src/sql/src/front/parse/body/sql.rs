@@ -136,18 +136,18 @@ impl BodyParser<'_> {
         *self.session_user.get_or_insert(self.variables.len() - 1)
     }
 
-    /// Quotes the names of variables that PostgreSQL does not reserve, but that the SQL parser takes for keywords.
+    /// Quotes the variables and labels that PostgreSQL does not reserve, but that the SQL parser takes for keywords.
     fn quote_keyword_names(&self, tokens: &mut [TokenWithSpan]) {
         for at in 1..tokens.len() {
             let is_keyword = is_any_word(&tokens[at], &["exists", "interval", "top", "trim", "values"]);
-            let name = name_of(tokens.get(at).filter(|_| is_keyword)).filter(|name| self.find_variable(name).is_some());
-            let Some(name) = name else { continue };
+            let Some(name) = name_of(tokens.get(at).filter(|_| is_keyword)) else { continue };
             let (before, after) = (&tokens[at - 1], tokens.get(at + 1).map(|it| &it.token));
             let has_operand = matches!(after, Some(Token::LParen | Token::SingleQuotedString(_) | Token::Number(..)));
             let ends_clause = before.token == Token::DoubleColon
                 || is_any_word(before, &["as", "default"])
                 || word_is(tokens.get(at.wrapping_sub(2)), "if");
-            if !has_operand && !ends_clause {
+            let is_name = after == Some(&Token::Period) || self.find_variable(&name).is_some();
+            if is_name && !has_operand && !ends_clause {
                 tokens[at].token = Token::make_word(&name, Some('"'));
             }
         }

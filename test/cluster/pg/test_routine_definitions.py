@@ -71,7 +71,8 @@ def test_the_catalog_describes_routines_as_postgresql_does(ours, empty):
 def test_a_dump_creates_the_same_routines_in_postgresql(pg_cluster, ours, empty):
     options = ["pg_dump", "-w", "--no-owner", "--no-privileges"]
     dump = subprocess.run(options, env=pg.environment(pg_cluster[0]), capture_output=True, check=True).stdout
-    psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", empty.info.dsn]
+    address = f"host={empty.info.host} port={empty.info.port} user={empty.info.user} dbname={empty.info.dbname}"
+    psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", address]
     done = subprocess.run(psql, input=dump, capture_output=True, check=False)
     assert done.returncode == 0, done.stderr.decode()
     assert_same(ours, empty)

@@ -102,10 +102,6 @@ impl Resolver<'_> {
             matches!(factor, TableFactor::Table { name, .. } | TableFactor::Function { name, .. } if name.0.len() > 1);
         let is_built_in = !has_schema && crate::functions::is_callable_by_users(&called.name);
         let is_user_defined = !is_built_in && !self.schema.routines_named(&called.name).is_empty();
-        if is_user_defined && called.has_ordinality {
-            let error = Error::new(Code::Unsupported, "WITH ORDINALITY is not supported for a user-defined function");
-            return Err(error.with_hint("use row_number() OVER ()"));
-        }
         if !is_user_defined {
             crate::functions::check_supported(&called.name)?;
         }

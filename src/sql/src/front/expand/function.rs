@@ -329,8 +329,17 @@ impl<'a> Expansion<'a> {
         &self,
         function: &Routine,
         arguments: Vec<Expr>,
-        columns: Vec<(String, ColumnType)>,
+        mut columns: Vec<(String, ColumnType)>,
     ) -> InterpretedCall {
+        // As in PostgreSQL, only the columns of a table or of a definition list keep their lengths and scales.
+        let is_declared = match function.returns {
+            Returns::RowOf { .. } => false,
+            Returns::Record { .. } => function.outputs().next().is_some(),
+            _ => true,
+        };
+        if is_declared {
+            columns.iter_mut().for_each(|(_, ty)| *ty = without_modifiers(*ty));
+        }
         InterpretedCall {
             function: function.name.clone(),
             arguments,
@@ -394,6 +403,18 @@ impl<'a> Expansion<'a> {
     }
 }
 
+/// The type that holds the values of a declared one, whatever its length and scale.
+fn without_modifiers(ty: ColumnType) -> ColumnType {
+    match ty {
+        ColumnType::Varchar { .. } => ColumnType::Text,
+        ColumnType::Decimal { precision, scale } => {
+            let scale = scale.max(INEXACT_SCALE.min(DECIMAL_PRECISION_MAX - (precision - scale)));
+            ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale }
+        }
+        other => other,
+    }
+}
+
 /// Converts an argument or a result to its declared type. As in PostgreSQL, the declared length and scale neither
 /// truncate nor round it.
 pub(in crate::front) fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
@@ -411,11 +432,9 @@ pub(in crate::front) fn convert_to_type(value: Expr, ty: ColumnType) -> Result<E
         (ColumnType::Char { .. }, None) => {
             cast(builtin_call(TRIM_PADDING, [cast(value, ColumnType::Text)?]), ColumnType::Text)
         }
-        (ColumnType::Decimal { precision, scale }, text) => {
+        (ColumnType::Decimal { .. }, text) => {
             let number = text.and_then(|text| text.trim().parse().ok()).map(Value::Decimal);
-            let scale = scale.max(INEXACT_SCALE.min(DECIMAL_PRECISION_MAX - (precision - scale)));
-            let inexact = ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale };
-            let inexact = literal::expression(&Value::Text(inexact.to_string()));
+            let inexact = literal::expression(&Value::Text(without_modifiers(ty).to_string()));
             Ok(builtin_call(AS_NUMERIC, [number.as_ref().map_or(value, literal::expression), inexact]))
         }
         _ => cast(value, ty),

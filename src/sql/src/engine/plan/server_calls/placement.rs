@@ -16,12 +16,13 @@ use super::{
     columns_read, has_calls, is_server_call, is_volatile_interpreted, node_has_calls, plan_calls, with_added_columns,
     with_columns, with_inputs,
 };
+use crate::engine::functions::interpreted::callee_of;
 use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::replace_exprs;
 use crate::engine::plan::semantics::materialize;
 use crate::engine::plan::semantics::security_barriers::may_pass_into;
 use crate::engine::plan::unnest::{columns_read_by_subqueries, has_subquery, lateral_subquery_of};
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, Spans};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -30,6 +31,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::prelude::ident;
 use generics::Tree;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Rearranges a plan, but not the subqueries of its expressions.
@@ -261,9 +263,15 @@ fn sort_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
 /// no call above the sort.
 fn with_sort_keys_below(list: &Projection, sort: &Sort) -> DfResult<Option<LogicalPlan>> {
     let read: Vec<&Column> = sort.expr.iter().flat_map(|key| key.expr.column_refs()).collect();
+    let is_read = |at: usize| read.iter().any(|read| list.schema.maybe_index_of_column(read) == Some(at));
+    let mut sites = HashSet::new();
+    for at in (0..list.expr.len()).filter(|at| is_read(*at)) {
+        sites.extend(call_sites(&list.expr[at])?);
+    }
     let (mut exprs, mut keys) = (list.expr.clone(), Vec::new());
     for (at, (item, column)) in exprs.iter_mut().zip(list.schema.columns()).enumerate() {
-        if !can_be_copied(item) && read.iter().any(|read| list.schema.maybe_index_of_column(read) == Some(at)) {
+        // The columns of `(f()).*` share one call, so they move together.
+        if !can_be_copied(item) && (is_read(at) || !call_sites(item)?.is_disjoint(&sites)) {
             let name = format!("call:sort:{at}");
             let stored = ident(&name).alias_qualified(column.relation, column.name);
             keys.push(std::mem::replace(item, stored).unalias().alias(name));
@@ -277,6 +285,18 @@ fn with_sort_keys_below(list: &Projection, sort: &Sort) -> DfResult<Option<Logic
     }
     let lower = with_added_columns(list.input.as_ref().clone(), keys)?;
     Ok(Some(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(lower))?)))
+}
+
+/// Returns the sites of the volatile calls in an expression, outside its subqueries.
+fn call_sites(expr: &Expr) -> DfResult<HashSet<usize>> {
+    let mut sites = HashSet::new();
+    expr.apply(&mut |part| {
+        if let Expr::ScalarFunction(call) = part {
+            sites.extend(callee_of(&call.func).and_then(|callee| callee.site));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(sites)
 }
 
 /// Moves a LIMIT below the select list that it reads.

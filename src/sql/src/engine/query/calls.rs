@@ -22,6 +22,7 @@ use crate::engine::plan::server_calls::{
     plan_calls, visible_columns, with_columns, with_inputs,
 };
 use crate::engine::plan::unnest::lateral_subquery_of;
+use crate::syntax::server_functions::SequenceFunction;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::{Join, LogicalPlan};
 use futures::FutureExt;
@@ -77,6 +78,9 @@ impl CallMaker<'_> {
         async move {
             if plan_calls(&plan, is_interpreted) {
                 plan = self.inline_constants(plan).await?;
+            }
+            // The numbers of `nextval` follow ORDER BY.
+            if plan_calls(&plan, |call| is_interpreted(call) || call.name() == SequenceFunction::Next.name()) {
                 plan = place_calls(plan).map_err(from_datafusion_error)?;
             }
             self.make_below(plan, LimitAbove::default()).await

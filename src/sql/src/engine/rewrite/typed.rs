@@ -142,6 +142,33 @@ pub fn cast_literal_of_to_hex(expr: &mut Expr) {
     }
 }
 
+/// Drops the cast of `N'a '` to CHAR in the functions that print values of any type, and so keep trailing spaces.
+pub fn keep_spaces_of_printed_literals(expr: &mut Expr) {
+    let Expr::Function(function) = expr else { return };
+    let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+        (&function.name.0[..], &mut function.args)
+    else {
+        return;
+    };
+    let is_among = |names: &str| names.split(' ').any(|known| name.value.eq_ignore_ascii_case(known));
+    let has_pattern = is_among("concat_ws format");
+    if !has_pattern
+        && !is_among("concat to_json to_jsonb json_build_array json_build_object jsonb_build_array jsonb_build_object")
+    {
+        return;
+    }
+    for argument in list.args.iter_mut().skip(has_pattern.into()) {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
+            && let Expr::Cast { expr: operand, data_type: data_type @ DataType::Char(_), .. } = &*value
+            && let Some(Ok(model::Value::Text(written))) = literal::constant_value(operand)
+            && let Ok(ColumnType::Char { length }) = column_type(data_type)
+            && length as usize == written.chars().count()
+        {
+            *value = cast(text(&written), DataType::Text);
+        }
+    }
+}
+
 /// Clamps the bounds of an array slice, and fills in missing ones.
 fn clamp_slice(access: &AccessExpr) -> AccessExpr {
     let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) = access else {

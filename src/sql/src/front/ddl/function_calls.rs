@@ -43,10 +43,11 @@ pub(super) fn inline(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) ->
         let hint = "define it in LANGUAGE sql as one SELECT without FROM or subqueries";
         unsupported("it calls a function that cannot be inlined", hint)
     };
+    let is_interpreted = |name: &str| schema.routine(name).is_some_and(|called| called.is_interpreted);
     for routine in &routines {
         let on = PrivilegeTarget::Routine(routine.name.clone());
         schema.authorize(&[RequiredRights { on, rights: Rights::EXECUTE }])?;
-        if routine.is_interpreted {
+        if routine.is_interpreted || reaches_routine(&routine.needs, schema, &is_interpreted) {
             return Err(not_inlined());
         }
     }

@@ -1,8 +1,8 @@
 //! Replaces `nextval('sequence')`, `currval('sequence')` and `lastval()` with their values before the engine sees a
 //! statement.
 //!
-//! So such a `nextval` is allowed only where an expression is evaluated once, such as in VALUES or a SELECT without
-//! FROM. It is rejected where each row would need its own value; a column default serves that purpose.
+//! This works only where an expression is evaluated once, such as in VALUES or a SELECT without FROM. A query that needs
+//! a value for each row is left to the engine, if the order of its calls does not matter.
 //!
 //! Only the engine can evaluate `setval` or a computed name. A query that has one is left to it, because the order of
 //! all its calls matters.
@@ -16,14 +16,14 @@ use crate::syntax::server_functions::SequenceFunction;
 use generics::walk;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use sqlparser::ast::{Expr, Query, Select, SelectItem, SetExpr};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
 /// Replaces the calls in a query with their values.
 ///
-/// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where `nextval` would be evaluated per row, and those
-/// of `DataWriter::next_sequence_values` and `DataReader::call_sequence`.
+/// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` for calls in each row that the engine cannot make, and
+/// those of `DataWriter::next_sequence_values` and `DataReader::call_sequence`.
 pub(in crate::front) async fn evaluate_nextval(
     query: &mut Query,
     schema: &dyn Schema,
@@ -35,7 +35,7 @@ pub(in crate::front) async fn evaluate_nextval(
         return Ok(());
     }
     if found.iter().any(Call::is_nextval) && !is_computed_once(&query.body) {
-        return Err(for_each_row());
+        return if are_independent(&found) { Ok(()) } else { Err(for_each_row()) };
     }
     let mut numbers = VecDeque::with_capacity(found.len());
     for Call { call, in_function } in found {
@@ -79,9 +79,16 @@ pub(in crate::front) fn reject_nextval_for_each_row(query: &Query) -> Result<()>
     Finder::of(query, true).map(drop)
 }
 
+/// Whether each call takes a number from a sequence of its own. The engine makes one call for all rows before the next
+/// one, and with the privileges of the statement's user.
+fn are_independent(calls: &[Call]) -> bool {
+    let mut sequences = BTreeSet::new();
+    calls.iter().all(|it| !it.in_function && matches!(&it.call, SequenceCall::Next { name } if sequences.insert(name)))
+}
+
 fn for_each_row() -> Error {
-    Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
-        .with_hint("make it the DEFAULT of a column, or call it in VALUES or a SELECT without FROM")
+    Error::new(Code::Unsupported, "nextval for each row of a query is not supported here")
+        .with_hint("call it once for each sequence, without currval or lastval, and outside views and SQL functions")
 }
 
 /// Whether every expression of the query is computed for one row only.

@@ -6,7 +6,7 @@ use crate::syntax::parts::{self, quoted};
 use crate::syntax::{fold_case, literal};
 use generics::walk::{self, ReadingVisitor};
 use model::{Result, Table, Value};
-use sqlparser::ast::{Expr, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
+use sqlparser::ast::{AccessExpr, Expr, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use std::collections::BTreeSet;
 
 const XMAX: &str = "xmax";
@@ -24,7 +24,7 @@ impl ExtraColumn {
     /// Finds such columns outside the subqueries of a list, for a table that the statement calls `qualifier`.
     /// Without the table's definition, only names that are written with another table count.
     pub fn find_all(items: &[SelectItem], table: Option<&Table>, qualifier: &str) -> Vec<Self> {
-        let mut finder = Finder { table, qualifier, depth: 0, found: BTreeSet::new() };
+        let mut finder = Finder { table, qualifier, depth: 0, parts_left: 0, found: BTreeSet::new() };
         // The visitor never fails.
         items.iter().try_for_each(|item| walk::read(item, &mut finder)).unwrap_or_default();
         // A bare name finds the column that is also written with its table.
@@ -54,6 +54,8 @@ struct Finder<'a> {
     qualifier: &'a str,
     /// The number of enclosing subqueries.
     depth: usize,
+    /// The number of identifiers to come that belong to the last column.
+    parts_left: usize,
     found: BTreeSet<ExtraColumn>,
 }
 
@@ -70,6 +72,18 @@ impl ReadingVisitor for Finder<'_> {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         let (relation, name) = match expr {
+            Expr::Identifier(_) if self.parts_left > 0 => {
+                self.parts_left -= 1;
+                return Ok(());
+            }
+            // The parser reads `t.c[1]` as a field of `t`.
+            Expr::CompoundFieldAccess { root, access_chain } => match (&**root, access_chain.first()) {
+                (Expr::Identifier(relation), Some(AccessExpr::Dot(Expr::Identifier(name)))) => {
+                    self.parts_left = 2;
+                    (Some(fold_case(relation).text), fold_case(name).text)
+                }
+                _ => return Ok(()),
+            },
             Expr::Identifier(name) => (None, fold_case(name).text),
             Expr::CompoundIdentifier(names) => match &names[..] {
                 [relation, name] => (Some(fold_case(relation).text), fold_case(name).text),
@@ -78,7 +92,7 @@ impl ReadingVisitor for Finder<'_> {
             _ => return Ok(()),
         };
         let first = relation.as_deref().unwrap_or(&name);
-        let is_own = self.table.map_or(relation.is_none(), |table| table.column_position(first).is_some());
+        let is_own = relation.is_none() && self.table.is_none_or(|table| table.column_position(&name).is_some());
         if self.depth == 0 && first != self.qualifier && !is_own {
             self.found.insert(ExtraColumn { relation, name });
         }

@@ -81,7 +81,12 @@ impl Shared {
 #[async_trait]
 impl NestedExecution for MemoryNode {
     fn for_body(&self, body: BodyOptions<'_>) -> Result<Arc<dyn Cluster>> {
-        Ok(Arc::new(MemoryNode { shared: Arc::clone(&self.shared), at: self.at, trigger_depth: body.trigger_depth }))
+        Ok(Arc::new(MemoryNode {
+            shared: Arc::clone(&self.shared),
+            at: self.at,
+            trigger_depth: body.trigger_depth,
+            path_overrides: self.path_overrides.within(body),
+        }))
     }
 
     fn undo_point(&self) -> UndoPoint {

@@ -6,7 +6,7 @@
 //! statements of a body, and `transaction_control` has its subtransactions and commits.
 
 use super::call_state::Counted;
-use crate::cluster::{BodyOptions, Cluster, UndoPoint};
+use crate::cluster::{BodyOptions, Cluster, UndoPoint, own_search_path};
 use crate::front::exec::{Execution, StatementContext};
 use model::routine::{Language, NESTING_DEPTH_MAX};
 use model::{Code, Error, Result, Routine, TransactionModes, Value, sqlstate};
@@ -108,8 +108,11 @@ impl Execution<'_> {
             is_read_only: !is_procedure && !routine.is_volatile(),
         };
         let owner = routine.as_owner.then(|| self.cluster.schema().owner_of_routine(&routine.name));
-        let cluster =
-            self.cluster.for_body(BodyOptions { owner: owner.as_deref(), trigger_depth: nesting.triggers })?;
+        let cluster = self.cluster.for_body(BodyOptions {
+            owner: owner.as_deref(),
+            trigger_depth: nesting.triggers,
+            search_path: own_search_path(routine).filter(|_| self.cluster.client_session().is_none()),
+        })?;
         // The client's limit on rows is meant for the result that it receives.
         let rows_max = if is_procedure { self.context.rows_max } else { usize::MAX };
         let deadline = self.deadline.min(Instant::now() + TIMEOUT_MAX);
@@ -175,7 +178,7 @@ impl RoutineScope<'_> {
 }
 
 /// Other protocols than PostgreSQL's have no run-time parameters, so they can call a routine only if its SET clauses
-/// change no result.
+/// change no result. `search_path` is the exception: see `BodyOptions`.
 fn check_settings_without_session(routine: &Routine) -> Result<()> {
     let changes_results = |(name, value): &&(String, String)| match name.to_ascii_lowercase().as_str() {
         "timezone" => !TimeZone::parse(value).is_some_and(|zone| zone.is_utc()),

@@ -5,6 +5,7 @@ use super::{BodyParser, scalar_variable};
 use crate::front::body::datum::plain_type;
 use crate::front::body::names::catalog_name;
 use crate::front::body::{BoundCursor, Source, Target, Variable, VariableType};
+use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::tokens::{array_types, catalog_names};
 use crate::front::statement::DeclaredType;
 use crate::syntax::collation::check_collation;
@@ -45,6 +46,7 @@ impl BodyParser<'_> {
         let mut declared = Vec::new();
         while !self.is("begin") {
             if self.take("declare") {
+                self.needs_format_13 |= !declared.is_empty();
                 continue;
             }
             if !matches!(self.token(), Token::Word(_)) {
@@ -55,6 +57,7 @@ impl BodyParser<'_> {
                 self.at -= 1;
                 return Err(self.invalid(sqlstate::SYNTAX_ERROR, &format!("\"{name}\" is declared twice")));
             }
+            self.needs_format_13 |= self.is("alias") || self.find_variable(&name).is_some();
             if self.take("alias") {
                 self.require("for")?;
                 let variable = self.variable()?;
@@ -74,6 +77,7 @@ impl BodyParser<'_> {
         let is_constant = self.take("constant");
         let ty = self.declared_type()?;
         if self.take("collate") {
+            self.needs_format_13 = true;
             let mut parser = Parser::new(&PicodataDialect).with_tokens_with_locations(self.until_token(&ends_type));
             let collation = parser.parse_object_name(false);
             check_collation(&collation.map_err(|error| from_parser_error(error, self.text, self.position()))?)?;
@@ -119,8 +123,9 @@ impl BodyParser<'_> {
         let parts = self.peek_qualified_name();
         if !parts.is_empty() && *self.token_at(2 * parts.len() - 1) == Token::Mod {
             self.at += 2 * parts.len();
+            self.needs_format_13 = true;
             if self.take("rowtype") {
-                return Ok(VariableType::Row(catalog_name(&parts)));
+                return Ok(VariableType::Row(self.table_name(&parts)));
             }
             return self.require("type").and_then(|()| self.copied_type(&parts));
         }
@@ -128,6 +133,7 @@ impl BodyParser<'_> {
         match &written[..] {
             [only] if is_any_word(only, &["record"]) => return Ok(VariableType::Record),
             [only] if is_any_word(only, &["refcursor"]) => {
+                self.needs_format_13 = true;
                 return Ok(VariableType::Scalar(plain_type(ColumnType::Text)));
             }
             _ => {}
@@ -143,7 +149,16 @@ impl BodyParser<'_> {
         if parser.peek_token_ref().token != Token::EOF {
             return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
-        variable_type(ty)
+        self.needs_format_13 |= column_type(&ty).is_err();
+        variable_type(self.types.map(|types| types.names.resolve_type_or_row(&ty)).unwrap_or(ty))
+    }
+
+    /// The catalog's name of a table, from the parts of the name that is written.
+    fn table_name(&self, parts: &[String]) -> String {
+        match (parts, self.types) {
+            ([name], Some(types)) => types.names.look_up(NameKind::Relation, name),
+            _ => catalog_name(parts),
+        }
     }
 
     /// The type of `name%TYPE`, where the name is that of a variable, a field or a column.
@@ -158,7 +173,7 @@ impl BodyParser<'_> {
                 };
                 (table.ok_or_else(|| self.unsupported("%TYPE of a field of a RECORD", "name a table's column"))?, field)
             }
-            (None, Some((column, table))) if !table.is_empty() => (catalog_name(table), column.clone()),
+            (None, Some((column, table))) if !table.is_empty() => (self.table_name(table), column.clone()),
             (None, _) => return Err(self.syntax_error(&format!("there is no variable \"{}\"", parts.join(".")))),
         };
         Ok(VariableType::Column { table, column })
@@ -194,6 +209,7 @@ impl BodyParser<'_> {
     fn reference(&mut self) -> Result<Target> {
         let parts = self.peek_qualified_name();
         let target = self.find_target(&parts).ok_or_else(|| self.expected("a parameter or a declared name"))?;
+        self.needs_format_13 |= parts.len() > 1 || matches!(self.token(), Token::Placeholder(_));
         self.at += 2 * parts.len() - 1;
         Ok(target)
     }

@@ -50,13 +50,21 @@ def run_over_iproto(executor, record, instance):
     return slt.compare(record, result["rows"]) if record.kind == "query" else None
 
 
-def run_through_port(connections, record, instance):
-    """Like `run_over_iproto`. A query runs in all modes, and any other statement in one of them."""
+def pattern_of_effects(records):
+    """Matches a query that cannot be repeated, because it writes, also through a function or a view of its file."""
+    words = ["insert", "update", "delete", "call", "nextval"]
+    for record in records:
+        defined = re.match(r"CREATE (?:OR REPLACE )?(?:FUNCTION|VIEW) (\w+)(.*)", record.sql, re.DOTALL)
+        if defined and re.search(rf"\b(create|{'|'.join(words)})\b", defined[2], re.IGNORECASE):
+            words.append(defined[1])
+    return re.compile(rf"\b({'|'.join(words)})\b", re.IGNORECASE)
+
+
+def run_through_port(connections, effects, record, instance):
+    """Like `run_over_iproto`. A query without `effects` runs in all modes, and any other statement in one of them."""
     if re.search(r";\s*\S", record.sql):
         modes = PORT_MODES[:1]
-    elif record.kind == "query" and not re.search(
-        r"\b(insert|update|delete|call|nextval)\b", record.sql, re.IGNORECASE
-    ):
+    elif record.kind == "query" and not effects.search(record.sql):
         modes = PORT_MODES
     else:
         modes = [PORT_MODES[record.line % len(PORT_MODES)]]
@@ -100,7 +108,7 @@ def cluster(shared_factory, way):
 
 
 @pytest.fixture
-def run(cluster, way):
+def run(cluster, way, path):
     """A function that runs a record on an instance."""
     if way != "port":
         yield functools.partial(run_over_iproto, way)
@@ -108,7 +116,7 @@ def run(cluster, way):
     connections = {instance.name: pg.connect(instance) for instance in cluster}
     for connection in connections.values():
         pg_text.register(connection.adapters)
-    yield functools.partial(run_through_port, connections)
+    yield functools.partial(run_through_port, connections, pattern_of_effects(slt.parse(path)))
     for connection in connections.values():
         connection.close()
 

@@ -26,6 +26,11 @@ FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 # As PostgreSQL does, the port accepts several statements in one text, sums BIGINT without overflow, and prints the
 # conditions in `information_schema` in its own way.
 ONLY_IPROTO = re.compile(r"^(SELECT 1; SELECT 2|BEGIN; SELECT 1|SELECT sum\(b\) FROM measure)$|\bcheck_clause\b")
+LEFT_OBJECTS = {
+    "ROUTINE": "SELECT oid::regprocedure::text FROM pg_proc WHERE proname::text IN (SELECT name FROM _pico_routine)"
+    " AND pronamespace = 2200",
+    "TYPE": "SELECT oid::regtype::text FROM pg_type WHERE typtype = 'e' AND typnamespace = 2200",
+}
 # The options of psycopg for a simple query, a prepared statement, and one with a binary result.
 PORT_MODES = [{"prepare": False}, {"prepare": True}, {"prepare": False, "binary": True}]
 
@@ -99,7 +104,7 @@ def way(request):
 
 @pytest.fixture(scope="module")
 def cluster(shared_factory, way):
-    """Each way gets a new cluster, because the files leave functions and sequences behind. Replicas take no part in
+    """Each way gets a new cluster, because the files leave sequences and extensions behind. Replicas take no part in
     executing a statement, so one run with them is enough."""
     copies = 2 if way == "auto" else 1
     cluster = shared_factory.cluster(2 * copies, replication_factor=copies)
@@ -122,14 +127,20 @@ def run(cluster, way, path):
 
 
 @pytest.fixture
-def dropped_tables(cluster, path):
+def dropped_objects(cluster, path):
+    """Drops the tables, routines and enums of a file, whose names the next one may use."""
     yield
-    for table in slt.created_tables(slt.parse(path)):
-        cluster[0].sql(f"DROP TABLE IF EXISTS {table} CASCADE")
+    records, db = slt.parse(path), cluster[0]
+    for table in slt.created_tables(records):
+        db.sql(f"DROP TABLE IF EXISTS {table} CASCADE")
+    if any(re.search(r"\b(FUNCTION|PROCEDURE|ENUM)\b", record.sql) for record in records):
+        for kind, query in LEFT_OBJECTS.items():
+            for [name] in db.sql(query):
+                db.sql(f"DROP {kind} IF EXISTS {name} CASCADE")
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
-@pytest.mark.usefixtures("dropped_tables")
+@pytest.mark.usefixtures("dropped_objects")
 def test_file(cluster, way, run, path):
     records = slt.parse(path)
     if way == "port":

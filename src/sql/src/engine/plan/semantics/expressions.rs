@@ -136,6 +136,8 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let is_sort = matches!(node, LogicalPlan::Sort(_));
         let mut renamed = |expr: Expr| {
             let name = names.save(&expr);
+            // The columns of VALUES keep their planned types, but `'a' || 1` becomes a string of the other type.
+            let is_utf8_cell = is_values && matches!(expr.get_type(&schema), Ok(DataType::Utf8));
             let expr = expr.transform_up(&mut |part| match convert::unwrap_as_written(&part) {
                 // Keep the wrapper in windows: if two became equal, DataFusion would mistake them for a common
                 // subexpression.
@@ -144,6 +146,12 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
                 None if is_values => rewrite(part, &schema),
                 None => rewrite(part, &schema)?.transform_data(|part| Ok(share_long_literal(part))),
             })?;
+            let expr = expr.update_data(|expr| {
+                match is_utf8_cell && matches!(expr.get_type(&schema), Ok(DataType::Utf8View)) {
+                    true => Expr::Cast(Cast::new(Box::new(expr), DataType::Utf8)),
+                    false => expr,
+                }
+            });
             Ok(expr.update_data(|expr| name.restore(expr)))
         };
         let node = node.map_exprs(&mut |expr| match expr {

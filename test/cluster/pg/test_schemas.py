@@ -149,6 +149,16 @@ def test_definitions_bind_the_functions_of_the_path(cluster):
             connection.execute(f"CREATE FUNCTION scaled(n INT) RETURNS INT IMMUTABLE RETURN n * {factor}")
         red.execute("CREATE FUNCTION label(s shade) RETURNS TEXT RETURN s::text")
         red.execute("DROP FUNCTION label(shade)")
+        # The test of the dump restores these two with an empty path.
+        red.execute("CREATE FUNCTION own_shade() RETURNS TEXT LANGUAGE sql AS $$ SELECT 'red'::shade::text $$")
+        red.execute("CREATE VIEW doubled AS SELECT scaled(1)::text, n FROM scaled(2) AS s (n)")
+        assert "FROM red.scaled(2)" in value(blue, "SELECT pg_get_viewdef('red.doubled')")
+        for query in [
+            "SELECT scaled(1)::text",
+            "SELECT scaled FROM doubled",
+            "UPDATE item SET n = 0 RETURNING scaled(n)",
+        ]:
+            assert red.execute(query).description[0].name == "scaled"
         red.execute("CREATE TABLE crate (id INT PRIMARY KEY, n INT DEFAULT scaled(1) CHECK (scaled(n) < 9))")
         red.execute("CREATE UNIQUE INDEX ON crate (scaled(n))")
         red.execute("CREATE FUNCTION negate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.n = -1; RETURN NEW; END'")

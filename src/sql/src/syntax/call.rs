@@ -71,6 +71,17 @@ impl FunctionCall {
     }
 }
 
+/// The part of an expression after which its column is named, if that part is a call.
+pub fn naming_part(mut expr: &Expr) -> &Expr {
+    loop {
+        expr = match expr {
+            Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => &**inner,
+            Expr::Case { else_result: Some(inner), .. } => &**inner,
+            _ => return expr,
+        };
+    }
+}
+
 fn called_function(name: &ObjectName) -> Option<String> {
     match &name.0[..] {
         [ObjectNamePart::Identifier(mark), ObjectNamePart::Identifier(name)] if mark.quote_style == Some('[') => {

@@ -62,6 +62,15 @@ impl Speller<'_> {
 }
 
 impl RewritingVisitor for Speller<'_> {
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor
+            && let Some((stored, _)) = function_name_in_public_schema(name)
+        {
+            self.spell(name, &stored);
+        }
+        Ok(())
+    }
+
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
             Expr::Function(call) => {

@@ -215,7 +215,8 @@ impl RewritingVisitor for Expansion<'_> {
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
-            let name = WrittenCall::of_expr(expr, self.schema).map(|call| call.sql_name().to_owned());
+            let called = WrittenCall::of_expr(call::naming_part(expr), self.schema);
+            let name = called.map(|call| self.schema.split_name(call.sql_name()).1.to_owned());
             if let Some(name) = name.or_else(|| ExtensionCall::of(expr).map(|call| call.name)) {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
             }

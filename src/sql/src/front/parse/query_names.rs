@@ -6,7 +6,7 @@
 
 use super::name_scope::{NameKind, NameScope};
 use crate::functions::is_callable_by_users;
-use crate::syntax::call::builtin_call;
+use crate::syntax::call::{builtin_call, naming_part};
 use crate::syntax::nextval::sequence_function_of;
 use crate::syntax::parts::{alias, quoted};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
@@ -255,12 +255,13 @@ impl RewritingVisitor for Resolver<'_> {
         for item in &mut select.projection {
             if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) = item {
                 self.wildcard(name)?;
-            } else if let SelectItem::UnnamedExpr(Expr::Function(call)) = &*item
+            } else if let SelectItem::UnnamedExpr(expr) = &*item
+                && let Expr::Function(call) = naming_part(expr)
                 && self.pass == Pass::Rewrite
                 && self.stored_function_name(&call.name)?.is_some()
                 && let Some(label) = folded(&call.name).pop()
             {
-                *item = SelectItem::ExprWithAlias { expr: Expr::Function(call.clone()), alias: quoted(&label) };
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&label) };
             }
         }
         Ok(())

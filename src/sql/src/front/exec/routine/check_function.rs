@@ -81,10 +81,15 @@ impl Execution<'_> {
             self.allow_missing_objects(self.check_body(&routine).await)?;
             return Ok(routine);
         };
+        let needs_of_defaults = routine.needs.clone();
         routine.needs.extend(needs);
         match self.plan_call(&routine).await {
             // A dump may create the overload that takes these arguments later.
             Err(error) if error.code == Code::Argument && !self.checks_function_bodies() => {}
+            // A dump has created all types, so this one is named without its schema, and is looked up in each call.
+            Err(error) if error.sqlstate() == sqlstate::UNDEFINED_OBJECT && !self.checks_function_bodies() => {
+                return Ok(Routine { is_interpreted: true, needs: needs_of_defaults, ..routine });
+            }
             planned => self.allow_missing_objects(planned)?,
         }
         Ok(routine)

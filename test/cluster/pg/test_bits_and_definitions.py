@@ -71,10 +71,6 @@ def test_the_search_path_finds_the_functions_of_a_definition(db):
         connection.execute("DROP SCHEMA strict_checks CASCADE")
 
 
-def test_an_integer_parameter_of_to_hex_is_a_bigint(db):
-    assert db.sql("SELECT to_hex(?), to_hex(?::int)", -1, -1) == [["f" * 16, "f" * 8]]
-
-
 def test_an_array_parameter_becomes_json_with_returning_too(db):
     assert db.sql("INSERT INTO flags (id, data) VALUES (1, ?) RETURNING data::text", [1, 2]) == [["[1, 2]"]]
 

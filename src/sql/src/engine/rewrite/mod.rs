@@ -168,7 +168,6 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
         typed::slice_last_dimension(expr);
-        typed::cast_literal_of_to_hex(expr);
         typed::keep_spaces_of_printed_literals(expr);
         quantified::expand_array_literal(expr)
     }

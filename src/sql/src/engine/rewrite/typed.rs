@@ -126,22 +126,6 @@ pub fn slice_last_dimension(expr: &mut Expr) {
     }
 }
 
-/// Makes the literal of `to_hex(-1)` an INTEGER, which has 8 digits. The value of a parameter, which has no position in
-/// the text, stays a BIGINT: the number of digits must not depend on it.
-pub fn cast_literal_of_to_hex(expr: &mut Expr) {
-    if let Expr::Function(function) = expr
-        && let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
-            (&function.name.0[..], &mut function.args)
-        && name.value.eq_ignore_ascii_case("to_hex")
-        && let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] = &mut list.args[..]
-        && let Expr::UnaryOp { expr: digits, .. } = &*value
-        && matches!(&**digits, Expr::Value(written) if written.span.start.line > 0)
-        && matches!(literal::constant_value(value), Some(Ok(model::Value::Integer(it))) if i32::try_from(it).is_ok())
-    {
-        *value = cast(value.clone(), DataType::Integer(None));
-    }
-}
-
 /// Drops the cast of `N'a '` to CHAR in the functions that print values of any type, and so keep trailing spaces.
 pub fn keep_spaces_of_printed_literals(expr: &mut Expr) {
     let Expr::Function(function) = expr else { return };

@@ -1,4 +1,4 @@
-"""Makes psycopg return times, intervals and JSON as PostgreSQL's text, even if they were sent in the binary format."""
+"""Makes psycopg return times, intervals, JSON and bit strings as PostgreSQL's text, even in the binary format."""
 
 import datetime
 import struct
@@ -36,7 +36,13 @@ def _interval(data):
     return " ".join(parts)
 
 
+def _bits(data):
+    return "".join(f"{byte:08b}" for byte in data[4:])[: int.from_bytes(data[:4], "big")]
+
+
 BINARY_AS_TEXT = {
+    "bit": _bits,
+    "varbit": _bits,
     "date": lambda data: _date(int.from_bytes(data, "big", signed=True)),
     "time": lambda data: _clock(int.from_bytes(data, "big")),
     "timestamp": _timestamp,

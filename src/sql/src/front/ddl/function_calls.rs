@@ -16,10 +16,9 @@ use crate::front::program::user_calls::{parse_if_calling, qualify_user_calls, wi
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::DefaultDraft;
 use crate::syntax::{literal, parts};
-use model::routine::Volatility;
 use model::{
     Code, Column, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights, Routine,
-    SchemaChange, Table, Value, sqlstate,
+    SchemaChange, Table, Value,
 };
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use std::sync::Arc;
@@ -55,22 +54,6 @@ pub(super) fn inline(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) ->
     function::inline(&mut inlined)
         .map_err(|error| if error.code == Code::Unsupported { not_inlined() } else { error })?;
     Ok(with_inlined_form(written, inlined))
-}
-
-/// Like `inline`, for an expression whose value is stored with each row.
-///
-/// Errors: also `InvalidStatement` for a function that is not declared IMMUTABLE.
-pub(super) fn inline_immutable(expr: &Expr, table: &Table, schema: &dyn Schema) -> Result<Expr> {
-    let called = ChosenCalls::of(expr, Some(table), schema)?.map(|calls| calls.routines).unwrap_or_default();
-    // Older functions have no declaration. The compiler checks the inlined expression in any case.
-    match called.iter().find(|routine| routine.volatility.is_some_and(|declared| declared != Volatility::Immutable)) {
-        Some(routine) => {
-            let message = format!("{expr} is not immutable: function \"{}\" is not marked so", routine.sql_name());
-            Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_OBJECT_DEFINITION, message)
-                .with_hint("declare it IMMUTABLE"))
-        }
-        None => inline(expr, Some(table), schema),
-    }
 }
 
 /// An expression that calls users' functions.

@@ -20,7 +20,8 @@ pub(super) fn compile_immutable(
     table: &Table,
     schema: &dyn Schema,
 ) -> Result<(CompiledExpression, ColumnType)> {
-    let expr = &function_calls::inline_immutable(expr, table, schema)?;
+    // As in PostgreSQL, an inlined function is judged by its body and not by its declared volatility.
+    let expr = &function_calls::inline(expr, Some(table), schema)?;
     check_no_named_zones(table, expr)?;
     let (columns, context) = (&columns_of(table), ExprContext::Conversion);
     let scope = Scope { table: &table.name, columns, variables: &[], context, form: AllowedSteps::Sql };

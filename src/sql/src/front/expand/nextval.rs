@@ -59,22 +59,22 @@ pub(in crate::front) async fn evaluate_nextval(
 
 /// Replaces the calls with 1, in a query that is only planned.
 ///
-/// Errors: `NoSuchTable` and `Unsupported`, as for `evaluate_nextval`.
+/// Errors: `NoSuchTable`; `Unsupported` for a function that calls `nextval` for each row.
 pub(in crate::front) fn stub_nextval(query: &mut Query, schema: &dyn Schema) -> Result<()> {
     let number = |found: Call| match found.call {
         SequenceCall::Next { name } => require_sequence(schema, &name).map(|_| 1),
         _ => Ok(1),
     };
-    let numbers = Finder::of(query, true)?.into_iter().map(number).collect::<Result<_>>()?;
+    let numbers = Finder::of(query, false)?.into_iter().map(number).collect::<Result<_>>()?;
     walk::change(query, &mut Filler(numbers))
 }
 
 /// Whether a query has a call that `evaluate_nextval` replaces.
 pub(in crate::front) fn has_nextval(query: &Query) -> Result<bool> {
-    Ok(!Finder::of(query, true)?.is_empty())
+    Ok(!Finder::of(query, false)?.is_empty())
 }
 
-/// Errors: `Unsupported` if the query calls `nextval` for each row, as every query that reads a view would.
+/// Errors: `Unsupported` if the query calls `nextval` for each row, which that of a view or a function may not.
 pub(in crate::front) fn reject_nextval_for_each_row(query: &Query) -> Result<()> {
     Finder::of(query, true).map(drop)
 }

@@ -139,6 +139,7 @@ impl Execution<'_> {
         let Some(FunctionCall { name, mut body, arguments }) = expand_call(routine, samples, &*schema)? else {
             return Ok(());
         };
+        nextval::reject_nextval_for_each_row(&body)?;
         nextval::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();

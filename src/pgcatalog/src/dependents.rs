@@ -4,8 +4,8 @@
 
 use crate::definitions::foreign_key_text;
 use crate::names::identifier;
-use crate::triggers::{Spellings, create_trigger_text, function_name};
 use crate::relations::PUBLIC;
+use crate::triggers::{Spellings, create_trigger_text, function_name};
 use catalog::State;
 use catalog::access::Object;
 use model::Table;

@@ -2,8 +2,8 @@
 
 use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::fold_case;
-use crate::syntax::types::{column_type, spelling, user_type_name};
 use crate::syntax::interpreted::Callee;
+use crate::syntax::types::{column_type, spelling, user_type_name};
 use model::ColumnType;
 use sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField,

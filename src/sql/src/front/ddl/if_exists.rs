@@ -3,8 +3,8 @@
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::index_name;
 use crate::front::statement::{SchemaAction, TableAlterationDraft};
-use model::trigger::TriggerChange;
 use model::namespace::NamespaceChange;
+use model::trigger::TriggerChange;
 use model::{Code, SchemaChange, Table};
 
 /// Whether an action that has failed with this code in this schema is skipped.

@@ -220,10 +220,7 @@ fn alter(
         }
         TableAlterationDraft::AddPrimaryKey { name, columns } => {
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
-            // The name that `Table::key_name` derives would include the schema.
-            let (_, bare) = names.schema.split_name(&table.name);
-            let name = name.clone().or_else(|| (bare != table.name).then(|| format!("{bare}_pkey")));
-            Alteration::AddPrimaryKey { columns, name }
+            Alteration::AddPrimaryKey { columns, name: name.clone().or_else(|| key_name_outside_public(table, names)) }
         }
         TableAlterationDraft::AddKeyUsingIndex { name, index, is_primary } => {
             return constraint_names::add_key_using_index(table, name.as_ref(), index, *is_primary, names);
@@ -259,6 +256,12 @@ fn alter(
         }
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
+}
+
+/// The default name of a primary key, if the one that `Table::key_name` derives would include the schema.
+fn key_name_outside_public(table: &Table, names: NameResolver<'_>) -> Option<String> {
+    let (_, bare) = names.schema.split_name(&table.name);
+    (bare != table.name).then(|| format!("{bare}_pkey"))
 }
 
 /// Builds a change that the catalog refuses if the table has been altered meanwhile.

@@ -71,7 +71,8 @@ def test_the_catalog_describes_routines_as_postgresql_does(ours, empty):
 def test_a_dump_creates_the_same_routines_in_postgresql(pg_cluster, ours, empty):
     options = ["pg_dump", "-w", "--no-owner", "--no-privileges"]
     dump = subprocess.run(options, env=pg.environment(pg_cluster[0]), capture_output=True, check=True).stdout
-    psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", empty.info.dsn]
+    address = f"host={empty.info.host} port={empty.info.port} user={empty.info.user} dbname={empty.info.dbname}"
+    psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", address]
     done = subprocess.run(psql, input=dump, capture_output=True, check=False)
     assert done.returncode == 0, done.stderr.decode()
     assert_same(ours, empty)
@@ -85,6 +86,12 @@ def test_the_declared_type_of_a_parameter_chooses_the_overload(ours):
     with pytest.raises(psycopg.errors.UndefinedFunction):
         ours.execute("SELECT width(%s)", [True])
     assert ours.execute("CALL bump(%s, NULL)", [5]).fetchall() == [(6, 5)]
+
+
+def test_a_numeric_output_parameter_has_no_padding(ours):
+    ours.execute("CREATE PROCEDURE halve(INOUT n NUMERIC) LANGUAGE plpgsql AS 'BEGIN n := n * 0.5; END'")
+    assert str(ours.execute("CALL halve(3)").fetchone()[0]) == "1.5"
+    ours.execute("DROP PROCEDURE halve")
 
 
 def test_each_overload_has_its_own_privileges(pg_cluster, ours):

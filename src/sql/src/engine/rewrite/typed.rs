@@ -126,19 +126,30 @@ pub fn slice_last_dimension(expr: &mut Expr) {
     }
 }
 
-/// Makes the literal of `to_hex(-1)` an INTEGER, which has 8 digits. The value of a parameter, which has no position in
-/// the text, stays a BIGINT: the number of digits must not depend on it.
-pub fn cast_literal_of_to_hex(expr: &mut Expr) {
-    if let Expr::Function(function) = expr
-        && let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
-            (&function.name.0[..], &mut function.args)
-        && name.value.eq_ignore_ascii_case("to_hex")
-        && let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] = &mut list.args[..]
-        && let Expr::UnaryOp { expr: digits, .. } = &*value
-        && matches!(&**digits, Expr::Value(written) if written.span.start.line > 0)
-        && matches!(literal::constant_value(value), Some(Ok(model::Value::Integer(it))) if i32::try_from(it).is_ok())
+/// Drops the cast of `N'a '` to CHAR in the functions that print values of any type, and so keep trailing spaces.
+pub fn keep_spaces_of_printed_literals(expr: &mut Expr) {
+    let Expr::Function(function) = expr else { return };
+    let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+        (&function.name.0[..], &mut function.args)
+    else {
+        return;
+    };
+    let is_among = |names: &str| names.split(' ').any(|known| name.value.eq_ignore_ascii_case(known));
+    let has_pattern = is_among("concat_ws format");
+    if !has_pattern
+        && !is_among("concat to_json to_jsonb json_build_array json_build_object jsonb_build_array jsonb_build_object")
     {
-        *value = cast(value.clone(), DataType::Integer(None));
+        return;
+    }
+    for argument in list.args.iter_mut().skip(has_pattern.into()) {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
+            && let Expr::Cast { expr: operand, data_type: data_type @ DataType::Char(_), .. } = &*value
+            && let Some(Ok(model::Value::Text(written))) = literal::constant_value(operand)
+            && let Ok(ColumnType::Char { length }) = column_type(data_type)
+            && length as usize == written.chars().count()
+        {
+            *value = cast(text(&written), DataType::Text);
+        }
     }
 }
 

@@ -81,10 +81,15 @@ impl Execution<'_> {
             self.allow_missing_objects(self.check_body(&routine).await)?;
             return Ok(routine);
         };
+        let needs_of_defaults = routine.needs.clone();
         routine.needs.extend(needs);
         match self.plan_call(&routine).await {
             // A dump may create the overload that takes these arguments later.
             Err(error) if error.code == Code::Argument && !self.checks_function_bodies() => {}
+            // A dump has created all types, so this one is named without its schema, and is looked up in each call.
+            Err(error) if error.sqlstate() == sqlstate::UNDEFINED_OBJECT && !self.checks_function_bodies() => {
+                return Ok(Routine { is_interpreted: true, needs: needs_of_defaults, ..routine });
+            }
             planned => self.allow_missing_objects(planned)?,
         }
         Ok(routine)
@@ -134,6 +139,7 @@ impl Execution<'_> {
         let Some(FunctionCall { name, mut body, arguments }) = expand_call(routine, samples, &*schema)? else {
             return Ok(());
         };
+        nextval::reject_nextval_for_each_row(&body)?;
         nextval::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();

@@ -1,7 +1,8 @@
 //! Recognises the calls of user-defined functions in a syntax tree.
 //!
 //! Once `overloads` has chosen among the functions of a name, the call has the catalog's name of that function, behind
-//! a mark in backquotes. The dialect has no such quotes, so no SQL text can contain the mark.
+//! a mark in backquotes. The dialect has no such quotes, so no SQL text can contain the mark. Another mark lists
+//! the overloads among which a stored expression may choose.
 
 use crate::cluster::Schema;
 use crate::functions;
@@ -17,6 +18,7 @@ use sqlparser::ast::{
 use std::sync::Arc;
 
 const CHOSEN_MARK: &str = "chosen";
+const KEPT_MARK: &str = "kept";
 
 /// A call of a user-defined function.
 pub(super) struct WrittenCall<'a> {
@@ -41,6 +43,9 @@ impl<'a> WrittenCall<'a> {
     fn new(name: &ObjectName, arguments: &'a [FunctionArg], schema: &dyn Schema) -> Option<Self> {
         if let Some(chosen) = marked(name, CHOSEN_MARK) {
             return Some(Self { functions: vec![schema.routine(chosen)?], is_chosen: true, arguments });
+        }
+        if let Some(functions) = kept_functions(name, schema) {
+            return (!functions.is_empty()).then_some(Self { functions, is_chosen: false, arguments });
         }
         let mut functions = schema.routines_named(&sql_name(name)?);
         functions.retain(|routine| routine.kind == RoutineKind::Function);
@@ -107,6 +112,45 @@ pub(super) fn with_mark(mark: &str, name: &str) -> ObjectName {
 pub(super) fn marked<'n>(name: &'n ObjectName, mark: &str) -> Option<&'n str> {
     let [ObjectNamePart::Identifier(first), ObjectNamePart::Identifier(name)] = &name.0[..] else { return None };
     (first.quote_style == Some('`') && first.value == mark).then_some(name.value.as_str())
+}
+
+/// Limits the calls in a stored expression to the functions that it was created with, whose names in the catalog
+/// `is_kept` accepts. Otherwise anyone who may create an overload could have it run as the users of the expression.
+pub(in crate::front) fn keep_functions(
+    expr: &mut Expr,
+    is_kept: &dyn Fn(&str) -> bool,
+    schema: &dyn Schema,
+) -> Result<()> {
+    struct Keeper<'a> {
+        is_kept: &'a dyn Fn(&str) -> bool,
+        schema: &'a dyn Schema,
+    }
+    impl RewritingVisitor for Keeper<'_> {
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            let mut functions = WrittenCall::of_expr(expr, self.schema).map(|call| call.functions).unwrap_or_default();
+            functions.retain(|function| (self.is_kept)(&function.name));
+            let Expr::Function(call) = expr else { return Ok(()) };
+            match &functions[..] {
+                [] => {}
+                [only] => call.name = chosen_name(only),
+                several => {
+                    let mut parts = vec![Ident::with_quote('`', KEPT_MARK)];
+                    parts.extend(several.iter().map(|function| quoted(&function.name)));
+                    call.name = ObjectName::from(parts);
+                }
+            }
+            Ok(())
+        }
+    }
+    walk::change(expr, &mut Keeper { is_kept, schema })
+}
+
+/// The functions that `keep_functions` has listed in a name; None for any other name.
+fn kept_functions(name: &ObjectName, schema: &dyn Schema) -> Option<Vec<Arc<Routine>>> {
+    let mut parts = name.0.iter().filter_map(ObjectNamePart::as_ident);
+    let mark = parts.next()?;
+    let is_marked = mark.quote_style == Some('`') && mark.value == KEPT_MARK;
+    is_marked.then(|| parts.filter_map(|part| schema.routine(&part.value)).collect())
 }
 
 /// The parts of a call in FROM around its arguments.

@@ -6,10 +6,11 @@
 use super::interpreter::{Interpreter, holds};
 use super::scope::RoutineEntry;
 use crate::cluster::Schema;
-use crate::front::body::Action;
 use crate::front::body::datum::{Datum, Record, Scalar, row_type_of};
+use crate::front::body::{Action, Body};
 use crate::front::exec::Execution;
 use crate::front::exec::search_path::key_of_body;
+use crate::front::expand::calls::keep_functions;
 use crate::front::expand::variables::{Binder, Computation, Environment, Expected, Input};
 use crate::front::expand::{nextval, views};
 use crate::front::params::substitute;
@@ -65,7 +66,8 @@ impl Execution<'_> {
             let key = format!("{}\0when\0{}", call.table.name, call.trigger.name);
             let condition = self.compiled_for_table(&key, call.table, &|known| known.body == *text, &|| {
                 let routine = Arc::new(anonymous_routine(text, Language::Plpgsql));
-                let compiled = CompiledBody::for_table(parse_trigger_condition(&routine)?, call.table, &*schema)?;
+                let body = stored_condition(&routine, call.trigger, &*schema)?;
+                let compiled = CompiledBody::for_table(body, call.table, &*schema)?;
                 Ok(Procedure::interpreted(routine, compiled))
             })?;
             // The condition is not within the trigger yet, as `pg_trigger_depth` shows.
@@ -156,6 +158,15 @@ impl Execution<'_> {
             _ => Err(not_boolean_error()),
         }
     }
+}
+
+/// Parses the WHEN of an existing trigger, which is the text of `routine`. It does not call overloads created since.
+fn stored_condition(routine: &Routine, trigger: &Trigger, schema: &dyn Schema) -> Result<Body> {
+    let mut body = parse_trigger_condition(routine)?;
+    if let Some(Action::Return(Some(condition))) = body.block.steps.first_mut().map(|step| &mut step.action) {
+        keep_functions(&mut condition.tree, &|name| trigger.condition_functions.iter().any(|it| it == name), schema)?;
+    }
+    Ok(body)
 }
 
 fn not_boolean_error() -> Error {

@@ -1,5 +1,7 @@
 //! Matches the arguments of a call to the parameters of its routine, by their positions and names.
 
+use crate::cluster::Schema;
+use crate::front::expand::calls::keep_functions;
 use crate::front::expand::function::cast;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Call;
@@ -7,7 +9,7 @@ use crate::syntax::call::expression_of;
 use crate::syntax::variadic::variadic_array;
 use crate::syntax::{Name, fold_case, literal};
 use model::routine::{Parameter, ParameterMode, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result, sqlstate};
+use model::{Code, ColumnType, Error, PrivilegeTarget, Result, sqlstate};
 use sqlparser::ast::{Array, Expr, FunctionArg, FunctionArgExpr};
 use std::ops::Range;
 
@@ -109,6 +111,16 @@ pub(in crate::front) fn default_argument(parameter: &Parameter) -> Result<Expr> 
         None => parameter.default.as_ref().map(literal::expression),
     };
     default.ok_or_else(|| Error::internal(format!("parameter \"{}\" has no default", parameter.name)))
+}
+
+/// Like `default_argument`, for a call of an existing routine. The default does not call overloads created since.
+pub(super) fn stored_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema) -> Result<Expr> {
+    let is_kept = |name: &str| {
+        routine.needs.iter().any(|need| matches!(&need.on, PrivilegeTarget::Routine(called) if called == name))
+    };
+    let mut default = default_argument(parameter)?;
+    keep_functions(&mut default, &is_kept, schema)?;
+    Ok(default)
 }
 
 /// Orders the arguments of a call by parameter; None where a constant default applies. This is for callers that

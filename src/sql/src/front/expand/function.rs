@@ -5,7 +5,7 @@
 //! `syntax::call`. Calls of the functions of extensions are lowered here too.
 
 use crate::cluster::Schema;
-use crate::front::expand::arguments::{Arguments, default_argument};
+use crate::front::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
@@ -311,17 +311,17 @@ impl<'a> Expansion<'a> {
         for (source, input) in written.sources(function)?.iter().zip(function.inputs()) {
             let value = match written.value(source, input)? {
                 Some(value) => value,
-                None => self.default_of(input)?,
+                None => self.default_of(function, input)?,
             };
             arguments.push(convert_to_type(value, input.ty)?);
         }
         Ok((Arc::clone(function), arguments))
     }
 
-    fn default_of(&mut self, input: &Parameter) -> Result<Expr> {
+    fn default_of(&mut self, function: &Routine, input: &Parameter) -> Result<Expr> {
         let Some(text) = &input.default_expression else { return default_argument(input) };
         self.budget.take_call(text.len())?;
-        let mut query = select_expression(default_argument(input)?)?;
+        let mut query = select_expression(stored_default(function, input, self.schema)?)?;
         overloads::choose(&mut query, CallSite::Statement(&[]), self.schema, self.budget)?;
         expression_of(&query).cloned().ok_or_else(|| Error::internal("a default is not an expression"))
     }

@@ -8,7 +8,7 @@
 //! candidates that its caller may execute, and the chosen one is checked to be among them.
 
 use crate::cluster::Schema;
-use crate::front::expand::arguments::{Arguments, Source, default_argument, passed_parameters};
+use crate::front::expand::arguments::{Arguments, Source, passed_parameters, stored_default};
 use crate::front::expand::best_match::{best_matches, overloading_type};
 use crate::front::expand::calls::{TableCall, WrittenCall, chosen_name};
 use crate::front::expand::function::ExpansionBudget;
@@ -350,7 +350,7 @@ fn resolve_call(
     let mut values = Vec::with_capacity(sources.len());
     for (source, parameter) in sources.iter().zip(&routine.parameters) {
         values.push(match arguments.value(source, parameter)? {
-            None if parameter.default_expression.is_some() => Some(default_argument(parameter)?),
+            None if parameter.default_expression.is_some() => Some(stored_default(routine, parameter, schema)?),
             value => value,
         });
     }

@@ -106,6 +106,21 @@ def test_each_overload_has_its_own_privileges(pg_cluster, ours):
     expect_error("INVALID_STATEMENT", db.sql, "GRANT EXECUTE ON FUNCTION width TO measurer")
 
 
+def test_only_the_owner_can_overload_a_routine(pg_cluster, ours):
+    db = Client(pg_cluster[0])
+    db.sql(f"CREATE USER author PASSWORD '{PASSWORD}'")
+    db.sql("GRANT CREATE ON SCHEMA public TO author")
+    user = Client(pg_cluster[1], "author", PASSWORD)
+    definition = "(day DATE) RETURNS INT LANGUAGE sql AS 'SELECT 0'"
+    with user.connection:
+        expect_error("ACCESS_DENIED", user.sql, f"CREATE FUNCTION width{definition}")
+        user.sql(f"CREATE FUNCTION height{definition}")
+        expect_error("ACCESS_DENIED", user.sql, "ALTER FUNCTION height RENAME TO width")
+        user.sql("CREATE FUNCTION height(n INT) RETURNS INT LANGUAGE sql AS 'SELECT n'")
+        assert user.sql("SELECT height(3)") == [[3]]
+    db.sql("DROP FUNCTION height(DATE), height(INT)")
+
+
 def test_or_replace_with_other_types_adds_an_overload_only_on_the_port(pg_cluster, ours):
     db, count = pg_cluster[0], "SELECT count(*) FROM _pico_routine WHERE name = 'changing'"
     for parameter in ("INT", "TEXT"):

@@ -12,7 +12,7 @@ use crate::front::statement::routines::{DeferredDefinition, RoutineAttributes, S
 use model::routine::{Routine, RoutineKind};
 use model::table::NAME_BYTES_MAX;
 use model::user_type::HasTypes;
-use model::{Code, Error, Result, SchemaChange, sqlstate};
+use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
 use postgres::variables::Variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(in crate::front) fn complete_definition(
     let inputs = routine.input_types();
     match named.iter().find(|known| replaces_only || known.input_types() == inputs) {
         Some(known) => (routine.name, routine.overloads) = (known.name.clone(), known.overloads.clone()),
-        None => set_name(&mut routine, &parsed.name, schema),
+        None => set_name(&mut routine, &parsed.name, schema)?,
     }
     Ok(routine)
 }
@@ -64,10 +64,18 @@ fn check_row_type(name: &str, schema: &dyn Schema) -> Result<()> {
 }
 
 /// Gives a routine a name in SQL, and an unused one in the catalog. Before format 13 the two are always the same.
-fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) {
+///
+/// Errors: `AccessDenied` if a routine of another owner has the name.
+fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Result<()> {
+    // A closer overload would take over the calls of the others, and run with the privileges of their callers.
+    for known in schema.routines_named(sql_name) {
+        schema
+            .require_ownership(&PrivilegeTarget::Routine(known.name.clone()))
+            .map_err(|error| error.with_hint("only its owner can overload a routine: choose another name"))?;
+    }
     (routine.name, routine.overloads) = (sql_name.to_owned(), None);
     if schema.routine(sql_name).is_none() || !schema.supports_overloads() {
-        return;
+        return Ok(());
     }
     // The name with the types may be too long, or may have stayed with a routine whose parameters were replaced.
     let typed =
@@ -76,6 +84,7 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) {
     if let Some(name) = candidates.find(|name| schema.routine(name).is_none()) {
         (routine.name, routine.overloads) = (name, Some(sql_name.to_owned()));
     }
+    Ok(())
 }
 
 /// Applies SET and RESET clauses. A function with settings cannot be inlined, because they apply only to its body.
@@ -142,7 +151,7 @@ pub(super) fn rename(name: &RoutineName, to: &str, names: NameResolver<'_>) -> R
         return Ok(SchemaChange::RenameRoutine { name, to: to.to_owned() });
     };
     let mut routine = Routine::clone(&routine);
-    set_name(&mut routine, to, names.schema);
+    set_name(&mut routine, to, names.schema)?;
     let renamed = SchemaChange::RenameRoutine { name, to: routine.name.clone() };
     if routine.overloads.is_none() {
         return Ok(renamed);

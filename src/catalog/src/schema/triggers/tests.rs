@@ -89,7 +89,9 @@ fn a_request_that_does_not_know_an_enabled_trigger_is_refused() {
 #[test]
 fn triggers_wait_for_their_format() {
     assert_eq!(prepare(create_trigger()).format(), FORMAT_WITH_TRIGGERS);
-    assert!(make(&mut State { format: FORMAT_12, ..cluster() }, create_trigger()).is_err());
+    let bytes = Entry::new(prepare(create_trigger())).to_bytes().unwrap();
+    assert_eq!(Entry::from_bytes(&bytes, FORMAT_12).map(drop).map_err(|error| error.code), Err(Code::Corrupted));
+    assert!(Entry::from_bytes(&bytes, FORMAT_WITH_TRIGGERS).is_ok());
 }
 
 #[test]

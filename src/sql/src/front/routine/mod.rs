@@ -161,7 +161,8 @@ struct Counts {
     statements: usize,
     writes: usize,
     bodies: usize,
-    /// Whether it calls a procedure whose statements are not counted. Such a call counts as one write.
+    /// Whether it calls a procedure that is overloaded, or not basic. Such a call counts as one write. So does that of
+    /// a Lua procedure, but the compiler of scripts still checks its arguments.
     has_general_callee: bool,
 }
 
@@ -194,7 +195,7 @@ impl Counts {
                             Some(callee) => self.add(&callee, schema, outermost, depth + 1)?,
                             None => {
                                 (self.steps, self.writes) = (self.steps + 1, self.writes + 1);
-                                self.has_general_callee = true;
+                                self.has_general_callee |= !is_only_in_lua(&call.name, schema);
                             }
                         },
                         other => {
@@ -208,6 +209,11 @@ impl Counts {
         }
         Ok(())
     }
+}
+
+/// Whether a name identifies one routine, which is in Lua.
+fn is_only_in_lua(name: &Name, schema: &dyn Schema) -> bool {
+    schema.routines_named(&name.text).iter().all(|it| it.overloads.is_none() && it.language == Language::Lua)
 }
 
 /// The body of a called procedure; None unless the name identifies one, and that has a basic body.

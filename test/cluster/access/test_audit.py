@@ -157,8 +157,8 @@ def test_statements_are_logged_in_full_without_passwords(audited):
     for number, text in enumerate(
         [
             "EXPLAIN CREATE USER u0 PASSWORD 'hush hush'",
-            "DO $$ BEGIN CREATE USER u1 PASSWORD 'hush hush'; END $$",
-            "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u2 PASSWORD 'hush hush'; END $$",
+            "DO $$ BEGIN CREATE USER u1 PASSWORD 'hush hush' hush; END $$",
+            "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u2 PASSWORD 'hush hush' hush; END $$",
             "\ufeffCREATE USER u3 PASSWORD 'hush hush'",
             "CRATE USER u4 PASSWORD 'hush hush'",
             "CREATE USER u5 PASSWORD hush hush",
@@ -168,6 +168,11 @@ def test_statements_are_logged_in_full_without_passwords(audited):
             boss.sql(text)
         assert "hush" not in str(raised.value), text
         assert "hush" not in wait_for(first, "statement", user="boss", text=f"USER u{number}")["text"]
+    boss.sql("DO $$ BEGIN CREATE USER u6 PASSWORD 'hush hush'; END $$")
+    boss.sql("CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u6 PASSWORD 'hush hush'; END $$")
+    boss.sql("CALL p()")
+    wait_for(first, "statement", user="boss", text="CALL p()")
+    assert not [line for line in lines(first) if "hush" in str(line)]
 
 
 def test_change_events_describe_the_change(audited):

@@ -112,12 +112,11 @@ def test_only_the_owner_can_overload_a_routine(pg_cluster, ours):
     db.sql("GRANT CREATE ON SCHEMA public TO author")
     user = Client(pg_cluster[1], "author", PASSWORD)
     definition = "(day DATE) RETURNS INT LANGUAGE sql AS 'SELECT 0'"
-    with user.connection:
-        expect_error("ACCESS_DENIED", user.sql, f"CREATE FUNCTION width{definition}")
-        user.sql(f"CREATE FUNCTION height{definition}")
-        expect_error("ACCESS_DENIED", user.sql, "ALTER FUNCTION height RENAME TO width")
-        user.sql("CREATE FUNCTION height(n INT) RETURNS INT LANGUAGE sql AS 'SELECT n'")
-        assert user.sql("SELECT height(3)") == [[3]]
+    expect_error("ACCESS_DENIED", user.sql, f"CREATE FUNCTION width{definition}")
+    user.sql(f"CREATE FUNCTION height{definition}")
+    expect_error("ACCESS_DENIED", user.sql, "ALTER FUNCTION height RENAME TO width")
+    user.sql("CREATE FUNCTION height(n INT) RETURNS INT LANGUAGE sql AS 'SELECT n'")
+    assert user.sql("SELECT height(3)") == [[3]]
     db.sql("DROP FUNCTION height(DATE), height(INT)")
 
 

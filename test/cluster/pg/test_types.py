@@ -286,13 +286,16 @@ def test_a_value_that_only_postgresql_has_is_refused(both, name, text):
         ("SELECT (s || '.50')::numeric FROM (SELECT id::text AS s FROM t) AS x", []),  # It loses its last zero.
         ("SELECT sum(r) FROM t", []),  # It is a double precision.
         ("SELECT max(c) FROM t", []),  # It is not padded.
-        ("SELECT $1::varchar[]", ["{a}"]),  # The column is named text.
         ("SELECT $1::bytea", ["\\x0"]),  # The error is 22P02, not 22023.
         ("SELECT $1::time", ["25:00"]),  # The error is 22007, not 22008.
     ],
 )
 def test_known_differences(both, text, values):
     compare(both, execute, text, values)
+
+
+def test_a_cast_to_an_array_of_varchar_names_its_column(both):
+    assert compare(both, execute, "SELECT $1::varchar[]", ["{a}"])["rows"]
 
 
 @pytest.mark.parametrize("text", DESCRIBED, ids=range(len(DESCRIBED)))

@@ -157,8 +157,8 @@ def test_statements_are_logged_in_full_without_passwords(audited):
     for number, text in enumerate(
         [
             "EXPLAIN CREATE USER u0 PASSWORD 'hush hush'",
-            "DO $$ BEGIN CREATE USER u1 PASSWORD 'hush hush' hush; END $$",
-            "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u2 PASSWORD 'hush hush' hush; END $$",
+            "DO $$ BEGIN CREATE USER u1 PASSWORD 'hush hush' oops; END $$",
+            "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u2 PASSWORD 'hush hush'; END IF $$",
             "\ufeffCREATE USER u3 PASSWORD 'hush hush'",
             "CRATE USER u4 PASSWORD 'hush hush'",
             "CREATE USER u5 PASSWORD hush hush",

@@ -42,6 +42,8 @@ pub const FORMAT_WITH_POSTGRES: Format = Format(11);
 pub const FORMAT_12: Format = Format(12);
 /// The first format with triggers, interpreted functions and schemas other than `public`.
 pub const FORMAT_WITH_TRIGGERS: Format = Format(13);
+/// Cluster format version 14. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_14: Format = Format(14);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -281,6 +283,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_14() => FORMAT_14,
             Op::SchemaPrepare { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,
             Op::SchemaPrepare { change, .. } if change.needs_format_9() => FORMAT_WITH_TRANSACTIONS,

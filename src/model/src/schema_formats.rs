@@ -1,4 +1,4 @@
-//! Finds the schema changes that builds before the formats 11 and 13 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11, 13 and 14 cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
 use crate::precision::rounded_digits;
@@ -24,6 +24,13 @@ impl SchemaChange {
             SchemaChange::Comment { on: CommentTarget::Object(target, _), .. } => target.needs_format_13(),
             SchemaChange::CreateRoutine { routine, .. } => routine.needs_format_13(),
             SchemaChange::CreateTable { table } => !table.triggers.is_empty(),
+            _ => false,
+        })
+    }
+
+    /// Whether this change, or a part of this batch, needs format 14.
+    pub fn needs_format_14(&self) -> bool {
+        self.parts().iter().any(|part| match part {
             _ => false,
         })
     }

@@ -155,6 +155,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_13(&self) -> bool {
         true
     }
+    /// Whether all instances know what format 14 adds: see `docs/architecture/catalog.md`.
+    fn supports_format_14(&self) -> bool {
+        true
+    }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

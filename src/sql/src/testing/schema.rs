@@ -58,6 +58,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_WITH_TRIGGERS
     }
 
+    fn supports_format_14(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_14
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_WITH_SQL_EXPRESSIONS
     }

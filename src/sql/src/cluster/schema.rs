@@ -159,6 +159,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_14(&self) -> bool {
         true
     }
+    /// Whether this is the schema of an expression that the catalog may store, whose results must never change.
+    fn is_for_stored_expression(&self) -> bool {
+        false
+    }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

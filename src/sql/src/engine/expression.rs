@@ -4,18 +4,22 @@ use super::limits::depth;
 use super::lowering::standalone;
 use super::session::Session;
 use super::types::stored_type;
+use super::with_row_limits;
 use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::parameter::{ParameterType, Parameters};
+use crate::syntax::parts;
 use light::planner::unsupported;
+use light::{Abort, Budget};
 use model::expression::SqlExpression;
 use model::user_type::{HasTypes, UserType};
 use model::{
     AccessChange, Column, ColumnType, Distribution, Error, InstanceName, PrivilegeTarget, ReplicasetName,
-    RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
+    RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName, Value, View,
 };
 use postgres::dialect::Dialect;
+use sqlparser::ast::{CastKind, DataType, Expr, Query, SelectItem};
 use sqlparser::parser::Parser;
 use std::sync::{Arc, LazyLock};
 use zones::TimeZone;
@@ -36,15 +40,37 @@ pub struct LoweredExpression {
 ///
 /// Errors: type errors; `Unsupported`.
 pub fn plan_expression(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<LoweredExpression> {
-    static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
     let parser = Parser::new(&PicodataDialect).try_with_sql(&format!("SELECT {text} AS v FROM {TABLE_NAME} AS i"));
     let mut query =
         parser.and_then(|mut parser| parser.parse_query()).map_err(|_| unsupported("it cannot be stored as text"))?;
     balance(&mut *query);
+    plan_query(&query, inputs, zone)
+}
+
+/// Computes an expression without columns, and returns its value as text; None for NULL.
+///
+/// Errors: those of `plan_expression`, and of the computation.
+pub(super) fn constant_as_text(expr: &Expr, now_us: i64) -> Result<Option<String>> {
+    let (expr, data_type) = (Box::new(expr.clone()), DataType::Text);
+    let expr = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+    let item = SelectItem::ExprWithAlias { expr, alias: parts::quoted("v") };
+    let lowered =
+        plan_query(&parts::select(vec![item], vec![parts::table(&[TABLE_NAME], "i")], None), &[], TimeZone::UTC)?;
+    let inputs = [Value::TimestampTz(now_us), Value::Null];
+    match with_row_limits(|| lowered.expr.evaluate(&inputs, &Budget::unlimited())).map(|value| value.into_owned()) {
+        Ok(Value::Text(text)) => Ok(Some(text)),
+        Ok(_) => Ok(None),
+        Err(Abort::Evaluation(error)) => Err(*error),
+        Err(other) => Err(Error::internal(format!("an expression ended with {other:?}"))),
+    }
+}
+
+fn plan_query(query: &Query, inputs: &[ColumnType], zone: TimeZone) -> Result<LoweredExpression> {
+    static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
     let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs, zone));
     let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
-    depth::check_depth(&*query)?;
-    let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
+    depth::check_depth(query)?;
+    let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, query, &[], Some(&parameters))?.0)?;
     let (expr, bytes) = standalone::lower_expression(&plan, &parameters)?;
     let field = plan.schema().field(0);
     let ty = stored_type(field);
@@ -120,6 +146,9 @@ impl Schema for InputSchema {
     }
     fn supports_sql_expressions(&self) -> bool {
         false
+    }
+    fn is_for_stored_expression(&self) -> bool {
+        true
     }
     fn with_change(&self, _: &SchemaChange) -> Result<Arc<dyn Schema>> {
         no_catalog()

@@ -245,7 +245,7 @@ impl Session {
             .and_then(outer_columns::expose_outer_columns)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
-            .and_then(marked_types::rewrite_marked_types)
+            .and_then(|plan| marked_types::rewrite_marked_types(plan, &**schema))
             .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;

@@ -127,6 +127,7 @@ impl Dialect for PicodataDialect {
         } else {
             set_subquery::parse(parser)
                 .or_else(|| variadic::parse(parser))
+                .or_else(|| super::array_assignment::parse(parser))
                 .or_else(|| operators::parse_prefix_operator(parser))
         }
     }

@@ -1,5 +1,6 @@
 //! SQL syntax shared by the front end and the engine: the dialect, names, types, literals and source positions.
 
+pub mod array_assignment;
 pub mod balance;
 pub mod call;
 pub mod collation;
@@ -16,6 +17,7 @@ pub mod operators;
 pub mod parameter;
 pub mod parts;
 pub mod position;
+pub mod search_and_cycle;
 pub mod server_functions;
 pub mod set_functions;
 mod set_subquery;

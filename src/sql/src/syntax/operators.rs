@@ -12,6 +12,7 @@
 //! | `a ISNULL`                     | a column named `isnull`           | `a IS NULL`                        |
 //! | `a::text COLLATE "C"`          | refused                           | `(a::text) COLLATE "C"`            |
 //! | `a BETWEEN b = c AND d`        | refused                           | `a BETWEEN (b = c) AND d`          |
+//! | `a BETWEEN SYMMETRIC b AND c`  | refused                           | two BETWEENs, joined by OR         |
 //! | `a IN ((q), 7)`                | refused                           | a list that begins with a subquery |
 //! | `a member`                     | refused                           | a column named `member`            |
 //! | `a ? b`, `a ?\| b`, `a ?& b`   | refused: `?` is a parameter       | the operators of `jsonb`           |
@@ -40,6 +41,8 @@ const HIGHEST: u8 = u8::MAX;
 const COPY_DEPTH_MAX: usize = 2_048;
 /// The maximum number of times that nested operators may copy one subexpression.
 const COPIES_MAX: usize = 16;
+/// The maximum number of expressions in the operands of BETWEEN SYMMETRIC, which each level of nesting doubles.
+const SYMMETRIC_NODES_MAX: usize = 256;
 /// The maximum number of parentheses around a subquery at the start of an IN list.
 const PARENTHESES_MAX: usize = 16;
 
@@ -279,10 +282,35 @@ fn has_key(parser: &mut Parser, left: Box<Expr>) -> Parsed {
 fn between(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     let negated = parser.parse_keyword(Keyword::NOT);
     parser.expect_keyword_is(Keyword::BETWEEN)?;
+    // The words are not reserved, so they may also name a column.
+    let has_operand = keyword(parser, 1) != Keyword::AND
+        && !matches!(token(parser, 1), Token::Period | Token::DoubleColon | Token::Mul | Token::Div | Token::LBracket);
+    let is_symmetric = has_operand
+        && parser.parse_one_of_keywords(&[Keyword::SYMMETRIC, Keyword::ASYMMETRIC]) == Some(Keyword::SYMMETRIC);
     let low = up_to_and(parser)?;
     parser.expect_keyword_is(Keyword::AND)?;
     let high = Box::new(parser.parse_subexpr(level(Precedence::Between))?);
-    Ok(Expr::Between { expr, negated, low, high })
+    if !is_symmetric {
+        return Ok(Expr::Between { expr, negated, low, high });
+    }
+    let mut size = NodeBudget(SYMMETRIC_NODES_MAX);
+    for operand in [&expr, &low, &high] {
+        walk::read(operand, &mut size).map_err(|_| ParserError::RecursionLimitExceeded)?;
+    }
+    let right = Box::new(Expr::Between { expr: expr.clone(), negated, low: high.clone(), high: low.clone() });
+    let op = if negated { BinaryOperator::And } else { BinaryOperator::Or };
+    let left = Box::new(Expr::Between { expr, negated, low, high });
+    Ok(Expr::Nested(Box::new(Expr::BinaryOp { left, op, right })))
+}
+
+/// Fails a walk that meets more than this number of expressions.
+struct NodeBudget(usize);
+
+impl walk::ReadingVisitor for NodeBudget {
+    fn enter_expr(&mut self, _: &Expr) -> model::Result<()> {
+        self.0 = self.0.checked_sub(1).ok_or_else(|| Error::internal("an operand is too large to copy"))?;
+        Ok(())
+    }
 }
 
 fn collate(parser: &mut Parser, expr: Box<Expr>) -> Parsed {

@@ -1,5 +1,6 @@
 //! Prepares the values that a statement assigns for a session whose time zone is not UTC.
 
+use super::array_assignment::assigned_part;
 use super::literal;
 use super::types::{column_type, data_type_of};
 use model::{ColumnType, Value, text};
@@ -29,7 +30,16 @@ pub fn defer_instant_literal(expr: &mut Expr, zone: TimeZone) {
 
 /// Returns the expression to assign to a column of type `ty`. The storage, which does the rest of the conversion, knows
 /// no session.
-pub fn assignment_in_zone(value: Expr, ty: ColumnType, zone: TimeZone) -> Expr {
+pub fn assignment_in_zone(mut value: Expr, ty: ColumnType, zone: TimeZone) -> Expr {
+    if !zone.is_utc()
+        && let Some(part) = assigned_part(&mut value)
+    {
+        let of_value = if part.is_slice { ty } else { ty.scalar() };
+        for (operand, ty) in [(part.array, ty), (part.value, of_value)] {
+            *operand = assignment_in_zone(std::mem::replace(operand, literal::expression(&Value::Null)), ty, zone);
+        }
+        return value;
+    }
     if !zone.is_utc()
         && ty.element().is_some_and(ColumnType::is_temporal)
         && let Ok(data_type) = data_type_of(ty)

@@ -6,6 +6,7 @@
 
 pub mod ages;
 pub mod arithmetic;
+mod array_assignment;
 pub mod array_rows;
 pub mod array_slices;
 pub mod arrays;
@@ -242,6 +243,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         bytes::functions(),
         digests::functions(),
         arrays::functions(),
+        array_assignment::functions(),
         array_rows::functions(),
         subscripts::functions(),
         quantified::functions(),

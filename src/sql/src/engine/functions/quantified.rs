@@ -23,13 +23,17 @@ pub const NAME: &str = "compare_with_elements";
 /// The name in error messages.
 pub const NAME_IN_ERRORS: &str = "ANY or ALL";
 
-const OPERATORS: [(&str, Operator); 6] = [
+const OPERATORS: [(&str, Operator); 10] = [
     ("=", Operator::Eq),
     ("<>", Operator::NotEq),
     ("<", Operator::Lt),
     ("<=", Operator::LtEq),
     (">", Operator::Gt),
     (">=", Operator::GtEq),
+    ("~~", Operator::LikeMatch),
+    ("~~*", Operator::ILikeMatch),
+    ("!~~", Operator::NotLikeMatch),
+    ("!~~*", Operator::NotILikeMatch),
 ];
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {

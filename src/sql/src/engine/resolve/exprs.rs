@@ -6,9 +6,10 @@ use crate::engine::resolve::from::row_present_column_of;
 use crate::engine::resolve::interpreted::select_field_of_call;
 use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
+use crate::engine::resolve::row_uses::last_of;
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
 use crate::engine::resolve::select::strip_parentheses;
-use crate::engine::resolve::whole_rows::columns_of_row;
+use crate::engine::resolve::whole_rows::{columns_of_row, row_as_value};
 use crate::engine::rewrite::{call, text};
 use crate::functions;
 use crate::syntax::PUBLIC_SCHEMA;
@@ -16,12 +17,11 @@ use crate::syntax::call::FunctionCall;
 use crate::syntax::fold_case;
 use crate::syntax::parts::query;
 use crate::syntax::position::locate_at_name;
-use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
     AccessExpr, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArgumentList, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, SetExpr, Subscript,
+    FunctionArguments, Ident, Query, SetExpr, Subscript,
 };
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -36,6 +36,7 @@ impl Resolver<'_> {
             call: None,
             array: None,
             scalar: None,
+            row_use: None,
             takes_row: false,
         };
         walk::change(part, &mut names)
@@ -61,7 +62,7 @@ impl Resolver<'_> {
         Err(with_name_hint(error, name, columns.map(|column| column.name.as_str())))
     }
 
-    fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
+    pub(super) fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
         let (table, name) = match parts {
             [table, name] => (fold_case(table).text, fold_case(name).text),
             [schema, table, name] if SCHEMAS.contains(&fold_case(schema).text.as_str()) => {
@@ -143,7 +144,7 @@ impl Resolver<'_> {
     }
 
     /// Whether an unqualified name is that of a table and not of a column.
-    fn is_row(&self, name: &str) -> bool {
+    pub(super) fn is_row(&self, name: &str) -> bool {
         let is_table = |level: &QueryLevel| matches!(level.relation(name), Ok(Some(_)));
         let is_column = |level: &QueryLevel| !matches!(level.column(name), Ok(None));
         let is_output = |level: &QueryLevel| level.outputs_visible && !matches!(level.output(name), Ok(None));
@@ -173,6 +174,8 @@ struct NameVisitor<'r, 'a> {
     call: Option<FunctionCall>,
     /// The query of the `ARRAY(query)` that is being visited. It is resolved in the same way.
     array: Option<Box<Query>>,
+    /// The resolved form of the expression with a whole row that is being visited.
+    row_use: Option<Expr>,
     /// The result column name for the scalar subquery that is visited next.
     scalar: Option<String>,
     /// Whether the next expression visited may reference a whole table row, such as `t.*`, instead of a column.
@@ -204,16 +207,17 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
         self.call = FunctionCall::take_from(expr);
         self.array = array_query::take_array_subquery(expr);
         select_field_of_call(expr)?;
+        self.row_use = self.resolver.take_row_use(expr)?;
         match expr {
             Expr::Subquery(query) => self.scalar = Some(scalar_subquery_column_name(query)),
             Expr::CompoundFieldAccess { root, access_chain } => {
                 join_qualified_root(root, access_chain);
                 access_chain.iter_mut().for_each(field_as_subscript);
             }
-            Expr::Function(function) => self.expand_row_arguments(function),
+            Expr::Function(function) => self.resolver.mark_row_arguments(function),
             Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
                 strip_parentheses(inner);
-                self.takes_row = self.row_named(inner).is_some();
+                self.takes_row = self.resolver.row_named(inner).is_some();
             }
             _ => {}
         }
@@ -229,7 +233,11 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             *expr = self.resolver.resolve_array_query(query)?;
             return Ok(());
         }
-        if let Some(table) = self.row_named(expr) {
+        if let Some(resolved) = self.row_use.take() {
+            *expr = resolved;
+            return Ok(());
+        }
+        if let Some(table) = self.resolver.row_named(expr) {
             if !std::mem::take(&mut self.takes_row) {
                 return Err(row_as_value());
             }
@@ -245,8 +253,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             }
             Expr::Function(function) => {
                 self.check_clauses(function)?;
-                self.rows_as_json(function)?;
-                self.count_rows(function)?;
+                self.resolver.resolve_row_arguments(function)?;
                 inherit_order(function, self.resolver.levels.last().map_or(&[], QueryLevel::sorts));
             }
             _ => {}
@@ -256,15 +263,6 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
 }
 
 impl NameVisitor<'_, '_> {
-    /// Returns the table if an expression is a whole row: `a.*`, or `a` if no column has that name.
-    fn row_named(&self, expr: &Expr) -> Option<String> {
-        match expr {
-            Expr::QualifiedWildcard(name, _) => Some(last_of(name)),
-            Expr::Identifier(name) => Some(fold_case(name).text).filter(|name| self.resolver.is_row(name)),
-            _ => None,
-        }
-    }
-
     /// Rejects clauses that a function does not support. The planner would silently ignore them.
     fn check_clauses(&self, function: &Function) -> Result<()> {
         let list = if let FunctionArguments::List(list) = &function.args { Some(list) } else { None };
@@ -296,66 +294,6 @@ impl NameVisitor<'_, '_> {
         };
         Err(Error::new(Code::InvalidStatement, format!("{} {fault}", function.name)))
     }
-
-    /// Rewrites `count(a)` as `count(a.*)` if `a` is a table.
-    fn expand_row_arguments(&self, function: &mut Function) {
-        let FunctionArguments::List(list) = &mut function.args else { return };
-        for arg in &mut list.args {
-            if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) = arg
-                && self.resolver.is_row(&fold_case(name).text)
-            {
-                *arg = FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(ObjectName::from(vec![name.clone()])));
-            }
-        }
-    }
-
-    /// Replaces the whole rows among the arguments of a function that converts them to JSON.
-    fn rows_as_json(&mut self, function: &mut Function) -> Result<()> {
-        let name = last_of(&function.name);
-        let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
-        if function.name.0.len() > 1 || !takes_row_as_json(&name) {
-            return Ok(());
-        }
-        if name == ROW_TO_JSON {
-            if !matches!(&list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))]) {
-                let error = Error::new(Code::Unsupported, "row_to_json takes only the name of a table or a subquery");
-                return Err(error.with_hint("use to_json or json_build_object"));
-            }
-            function.name = ObjectName::from(vec![Ident::new("to_json")]);
-        }
-        for arg in &mut list.args {
-            let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = arg else { continue };
-            let row = self.resolver.row_as_json(&last_of(table))?;
-            *arg = FunctionArg::Unnamed(FunctionArgExpr::Expr(row));
-        }
-        Ok(())
-    }
-
-    fn count_rows(&mut self, function: &mut Function) -> Result<()> {
-        let is_count =
-            matches!(&function.name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "count");
-        let FunctionArguments::List(FunctionArgumentList { duplicate_treatment, args, .. }) = &mut function.args else {
-            return Ok(());
-        };
-        for arg in args {
-            let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = arg else { continue };
-            if !is_count || matches!(duplicate_treatment, Some(DuplicateTreatment::Distinct)) {
-                return Err(row_as_value());
-            }
-            let row = self.resolver.count_argument_for_table(&last_of(name))?;
-            *arg = FunctionArg::Unnamed(FunctionArgExpr::Expr(row));
-        }
-        Ok(())
-    }
-}
-
-fn row_as_value() -> Error {
-    Error::new(Code::Unsupported, "a whole row as a value is not supported")
-        .with_hint("name the columns, or use to_json")
-}
-
-fn last_of(name: &ObjectName) -> String {
-    name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text).unwrap_or_default()
 }
 
 pub fn no_such_table_in_from(table: &str) -> Error {

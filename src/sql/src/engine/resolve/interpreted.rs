@@ -66,8 +66,11 @@ impl Resolver<'_> {
 
     /// Resolves `(row).*` in a select list.
     ///
-    /// Errors: `Unsupported` unless an interpreted function returns the row.
+    /// Errors: `Unsupported` unless it is a whole row, a row constructor or the result of an interpreted function.
     pub fn resolve_all_fields(&mut self, row: &Expr) -> Result<Vec<Column>> {
+        if let Some(fields) = self.all_fields_of_row(row)? {
+            return Ok(fields);
+        }
         let Some(callee) = Callee::of(row).filter(|callee| callee.is_row) else {
             let error = Error::new(Code::Unsupported, ".* after an expression is not supported here");
             return Err(error.with_hint("name the columns, or call the function in FROM"));

@@ -30,6 +30,9 @@ fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
         Expr::CompoundIdentifier(names) => {
             return names.last().map(|name| (fold_case(name).text, NameStrength::Strong));
         }
+        Expr::QualifiedWildcard(table, _) => {
+            return table.0.last()?.as_ident().map(|name| (fold_case(name).text, NameStrength::Strong));
+        }
         Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return derive_name(inner),
         Expr::CompoundFieldAccess { root, access_chain } => {
             let field = access_chain.iter().rev().find_map(|access| match access {

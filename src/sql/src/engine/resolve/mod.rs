@@ -33,9 +33,12 @@ mod labels;
 mod order;
 mod outputs;
 mod rename;
+mod row_uses;
 mod scope;
+mod search_and_cycle;
 mod select;
 mod table_functions;
+mod ties;
 mod whole_rows;
 mod windows;
 mod with;
@@ -69,6 +72,7 @@ pub fn resolve(
         hidden: Vec::new(),
         ctes: Vec::new(),
         operands: 0,
+        subquery_depth: 0,
         recursive: BTreeSet::new(),
         is_in_recursive_term: false,
         once_count: 0,
@@ -95,6 +99,8 @@ struct Resolver<'a> {
     ctes: Vec<CteDefinition>,
     /// The number of operands so far in the set operation that is being resolved.
     operands: usize,
+    /// The number of queries around the current clause, without the operands of set operations.
+    subquery_depth: usize,
     /// The planner's names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
     recursive: BTreeSet<String>,
     is_in_recursive_term: bool,
@@ -113,7 +119,9 @@ impl Resolver<'_> {
     /// Resolves a subquery, as opposed to an operand of the enclosing set operation.
     fn subquery(&mut self, query: &mut Query, naming: OutputNaming<'_>) -> Result<Vec<Output>> {
         let operands = std::mem::take(&mut self.operands);
+        self.subquery_depth += 1;
         let outputs = self.query(query, naming);
+        self.subquery_depth -= 1;
         self.operands = operands;
         outputs
     }
@@ -124,6 +132,8 @@ impl Resolver<'_> {
             self.define_ctes(with)?;
         }
         without_parentheses(query);
+        ties::check_order(query)?;
+        search_and_cycle::check_absent(query)?;
         let outputs = match &mut *query.body {
             SetExpr::Select(select) => self.select(select, Some(&mut query.order_by), naming)?,
             body => {
@@ -138,6 +148,8 @@ impl Resolver<'_> {
         self.resolve_exprs(&mut query.limit_clause)?;
         self.check_no_aggregate_or_window("LIMIT", &query.limit_clause)?;
         self.resolve_exprs(&mut query.fetch)?;
+        self.check_no_aggregate_or_window("FETCH", &query.fetch)?;
+        self.keep_ties(query, &outputs)?;
         self.ctes.truncate(known);
         Ok(outputs)
     }

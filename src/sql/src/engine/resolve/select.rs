@@ -89,12 +89,12 @@ impl Resolver<'_> {
                     }
                     strip_column_parentheses(&mut expr);
                     let name = default_column_name(&expr);
-                    self.resolve_exprs(&mut expr)?;
+                    self.resolve_selected(&mut expr)?;
                     columns.push(Column { name, expr });
                 }
                 SelectItem::ExprWithAlias { mut expr, alias } => {
                     strip_column_parentheses(&mut expr);
-                    self.resolve_exprs(&mut expr)?;
+                    self.resolve_selected(&mut expr)?;
                     columns.push(Column { name: fold_case(&alias).text, expr });
                 }
                 SelectItem::Wildcard(_) => {

@@ -1,50 +1,151 @@
-//! Rewrites a whole row that a function converts to JSON, as in `json_agg(t)`, to the JSON object of its columns.
+//! Rewrites a whole row, `t` or `t.*`, as an expression of its columns, so that the executors need no type for rows.
 //!
-//! The object is concatenated from the `to_json` of each column, so the executors need no type for rows.
+//! | as written                          | as planned                                                  |
+//! |-------------------------------------|-------------------------------------------------------------|
+//! | `json_agg(t)`                       | an object that is concatenated from `to_json` of each column |
+//! | `t::text`, `format('%s', t)`        | the text of a record of the columns' texts                  |
+//! | `t = u`, `t IS DISTINCT FROM u`     | comparisons of the columns, in which NULL equals NULL       |
+//! | `SELECT t`, `array_agg(t)`          | `named_struct` of the columns                               |
+//!
+//! Each is NULL where an outer join has found no row. `row_uses` finds these places.
 
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::exprs::no_such_table_in_from;
-use crate::engine::resolve::scope::{Column, Relation};
-use crate::engine::rewrite::{call, text};
-use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
+use crate::engine::resolve::scope::{Column, QueryLevel, Relation};
+use crate::engine::rewrite::{boolean, call, text};
+use crate::syntax::whole_rows::{EXCLUDED, ROW_NUMBER_COLUMN};
 use model::table::is_hidden_name;
-use model::{Code, Error, Result};
+use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{CaseWhen, CastKind, DataType, Expr};
 
-impl Resolver<'_> {
-    /// Returns a row as JSON, which is NULL where an outer join has found no row.
+/// A whole row of a table in FROM, or the values of `ROW(...)`.
+pub(super) struct Row {
+    pub fields: Vec<Column>,
+    /// The condition that the row is not NULL itself.
+    pub is_present: Expr,
+    /// Whether it is the only column of a function. As in PostgreSQL, the function's name then stands for that value.
+    is_scalar: bool,
+    /// Whether a record is known to keep the types of the fields. It loses the marks of JSON, enums and the like.
+    fits_record: bool,
+}
+
+impl Row {
+    /// A row constructor, whose fields are called `f1`, `f2` and so on.
+    pub fn of_values(values: Vec<Expr>) -> Self {
+        let field = |(at, expr): (usize, Expr)| Column { name: format!("f{}", at + 1), expr };
+        let fields = values.into_iter().enumerate().map(field).collect();
+        Self { fields, is_present: boolean(true), is_scalar: false, fits_record: false }
+    }
+
+    pub fn into_json(self) -> Expr {
+        self.into_value(|fields| object_of(&fields), Some(DataType::JSON))
+    }
+
+    /// `concat` prints a value as a record does, in the session's time zone.
+    pub fn into_text(self) -> Expr {
+        let printed = |field: Column| {
+            let value = Expr::Nested(Box::new(field.expr));
+            only_if(Expr::IsNotNull(Box::new(value.clone())), call("concat", vec![value]))
+        };
+        let record = |fields: Vec<Column>| match fields.is_empty() {
+            true => text("()"),
+            false => cast(call("struct", fields.into_iter().map(printed).collect()), DataType::Text),
+        };
+        self.into_value(record, None)
+    }
+
+    /// `is_result` says that the record goes to the client, so that nothing reads its fields.
     ///
-    /// Errors: `NoSuchTable`; `Unsupported` in RETURNING and DO UPDATE.
-    pub fn row_as_json(&mut self, name: &str) -> Result<Expr> {
-        for at in (0..self.levels.len()).rev() {
-            let Some(relation) = self.levels[at].relation(name)? else { continue };
-            match &relation.columns[..] {
-                // As in PostgreSQL, the name of a function that returns one column stands for that value.
-                [only] if relation.is_function => {
-                    let value = only.expr.clone();
-                    return self.note_outer_reference(at, value);
-                }
-                [first, ..] if relation.table.is_none() && first.name == ROW_NUMBER_COLUMN => {
-                    let message = "a whole row is not supported in RETURNING and DO UPDATE";
-                    let hint = "put the statement in WITH with RETURNING *, and convert the rows of that query";
-                    return Err(Error::new(Code::Unsupported, message).with_hint(hint));
-                }
-                _ => {}
+    /// Errors: `Unsupported` if fields could be read with other types than they have.
+    pub fn into_record(self, is_result: bool) -> Result<Expr> {
+        if self.fields.is_empty() || !(is_result || self.fits_record || self.is_scalar) {
+            return Err(row_as_value());
+        }
+        let record = |fields: Vec<Column>| {
+            call("named_struct", fields.into_iter().flat_map(|field| [text(&field.name), field.expr]).collect())
+        };
+        Ok(self.into_value(record, None))
+    }
+
+    fn into_value(mut self, build: impl FnOnce(Vec<Column>) -> Expr, ty: Option<DataType>) -> Expr {
+        if self.is_scalar
+            && let Some(only) = self.fields.pop()
+        {
+            return only.expr;
+        }
+        ty.into_iter().fold(only_if(self.is_present, build(self.fields)), cast)
+    }
+}
+
+impl Resolver<'_> {
+    /// Returns the row of a table in FROM.
+    ///
+    /// Errors: `NoSuchTable`; `Unsupported` in RETURNING, for another table than the changed one.
+    pub(super) fn whole_row(&mut self, name: &str) -> Result<Row> {
+        let (at, relation) = self.relation_with_all_columns(name)?;
+        let columns = columns_of_row(relation);
+        let required = columns.iter().find(|(_, is_required)| *is_required).map(|(column, _)| column.expr.clone());
+        let is_scalar = relation.is_function && relation.columns.len() == 1;
+        let is_plain = |column: &model::Column| column.hidden || is_kept_by_record(column.ty);
+        let fits_record = relation.table.as_ref().is_some_and(|table| table.columns.iter().all(is_plain));
+        let is_present = match required {
+            _ if is_scalar || is_changed_rows(relation) => boolean(true),
+            Some(column) => Expr::IsNotNull(Box::new(column)),
+            None => Expr::IsNotNull(Box::new(self.count_argument_for_table(name)?)),
+        };
+        let is_present = self.note_outer_reference(at, is_present)?;
+        Ok(Row { fields: self.fields_of_row(name)?, is_present, is_scalar, fits_record })
+    }
+
+    /// Returns the columns of a whole row. Errors: those of `whole_row`.
+    pub(super) fn fields_of_row(&mut self, name: &str) -> Result<Vec<Column>> {
+        let (at, relation) = self.relation_with_all_columns(name)?;
+        let fields: Vec<Column> = columns_of_row(relation).into_iter().map(|(column, _)| column.clone()).collect();
+        for field in &fields {
+            self.copies.take(&field.expr, COPIES_OF_FIELD)?;
+            self.note_outer_reference(at, field.expr.clone())?;
+        }
+        Ok(fields)
+    }
+
+    /// Returns a table of FROM, with the position of its query level.
+    fn relation_with_all_columns(&self, name: &str) -> Result<(usize, &Relation)> {
+        for (at, level) in self.levels.iter().enumerate().rev() {
+            let Some(relation) = level.relation(name)? else { continue };
+            if lacks_columns(relation, level) {
+                let message = format!("the whole row of "{name}" is not supported in RETURNING");
+                return Err(Error::new(Code::Unsupported, message).with_hint("name its columns"));
             }
-            let (object, required) = object_of(relation);
-            let required = match required {
-                Some(column) => column,
-                None => self.count_argument_for_table(name)?,
-            };
-            let conditions = vec![CaseWhen { condition: Expr::IsNotNull(Box::new(required)), result: object }];
-            let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
-            let row = Expr::Case { case_token, end_token, operand: None, conditions, else_result: None };
-            self.copies.take(&row, 1)?;
-            return self.note_outer_reference(at, cast(row, DataType::JSON));
+            return Ok((at, relation));
         }
         Err(no_such_table_in_from(name))
     }
+}
+
+/// About as many expression nodes as the rewrites build for one column.
+const COPIES_OF_FIELD: usize = 7;
+
+pub(super) fn row_as_value() -> Error {
+    Error::new(Code::Unsupported, "a whole row as a value is not supported here")
+        .with_hint("name the columns, or use to_json")
+}
+
+/// Whether a relation has the rows that RETURNING or DO UPDATE reads.
+fn is_changed_rows(relation: &Relation) -> bool {
+    relation.table.is_none() && relation.columns.first().is_some_and(|first| first.name == ROW_NUMBER_COLUMN)
+}
+
+/// In RETURNING, the tables after the changed one have only the columns that the list names.
+fn lacks_columns(relation: &Relation, level: &QueryLevel) -> bool {
+    is_changed_rows(relation)
+        && level.relations().next().is_some_and(|first| first.planned != relation.planned)
+        && level.relations().all(|other| other.name.as_deref() != Some(EXCLUDED))
+}
+
+fn is_kept_by_record(ty: ColumnType) -> bool {
+    let ty = ty.scalar();
+    !ty.is_json() && !ty.is_canonical_text() && ty != ColumnType::Interval
 }
 
 /// Returns the columns that make up a whole row, and for each whether it is known to be NOT NULL.
@@ -65,13 +166,10 @@ pub(super) fn columns_of_row(relation: &Relation) -> Vec<(&Column, bool)> {
     columns.collect()
 }
 
-/// Returns the text of a row's object, and a column that no row has NULL in, if one is known.
-fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
-    let (mut pieces, mut required) = (Vec::new(), None);
-    for (Column { name, expr }, is_required) in columns_of_row(relation) {
-        if required.is_none() && is_required {
-            required = Some(expr.clone());
-        }
+/// Returns the text of a row's object.
+fn object_of(fields: &[Column]) -> Expr {
+    let mut pieces = Vec::new();
+    for Column { name, expr } in fields {
         let mut key = String::from(if pieces.is_empty() { "{" } else { "," });
         model::json::write_string(name, &mut key);
         key.push(':');
@@ -79,7 +177,17 @@ fn object_of(relation: &Relation) -> (Expr, Option<Expr>) {
         pieces.extend([text(&key), call("coalesce", vec![value, text("null")])]);
     }
     pieces.push(text(if pieces.is_empty() { "{}" } else { "}" }));
-    (call("concat", pieces), required)
+    call("concat", pieces)
+}
+
+/// Builds an expression that is NULL unless the condition holds.
+pub(super) fn only_if(condition: Expr, result: Expr) -> Expr {
+    if condition == boolean(true) {
+        return result;
+    }
+    let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
+    let conditions = vec![CaseWhen { condition, result }];
+    Expr::Case { case_token, end_token, operand: None, conditions, else_result: None }
 }
 
 fn cast(value: Expr, data_type: DataType) -> Expr {

@@ -6,8 +6,10 @@ use crate::engine::resolve::from::apply_alias;
 use crate::engine::resolve::order::{SortColumn, sort_columns_of};
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::unused_name;
+use crate::engine::resolve::search_and_cycle::Term;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, query};
+use crate::syntax::search_and_cycle::traversals;
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, TableAlias, With};
 use std::cell::Cell;
@@ -100,8 +102,14 @@ impl Resolver<'_> {
         self.ctes[at].columns = apply_alias(Some(&cte.alias), outputs.clone())?;
         self.ctes[at].is_later = false;
         let was_in_recursive_term = std::mem::replace(&mut self.is_in_recursive_term, true);
-        self.body(right, OutputNaming::Operand(1))?;
+        let next_outputs = self.body(right, OutputNaming::Operand(1))?;
         self.is_in_recursive_term = was_in_recursive_term;
+        let clauses = traversals(order_by.as_ref());
+        if !clauses.is_empty() {
+            *order_by = None;
+            let terms = [Term { body: left, outputs: &outputs }, Term { body: right, outputs: &next_outputs }];
+            self.add_traversal_columns(at, &clauses, terms)?;
+        }
         let has_more = with.is_some() || order_by.is_some() || limit_clause.is_some() || fetch.is_some();
         if let Some(order_by) = order_by {
             self.resolve_set_order_by(order_by, &outputs)?;

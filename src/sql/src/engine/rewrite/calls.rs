@@ -65,6 +65,9 @@ impl QueryRewriter<'_> {
         if let Some(other) = self.rewrite_jsonb_call(&name, function)? {
             return Ok(Some(other));
         }
+        if name == crate::syntax::array_assignment::ASSIGN_FUNCTION {
+            self.require_format_14("assignment to a part of an array")?;
+        }
         let name = crate::functions::resolve_list_alias(&name).unwrap_or(name);
         let plain = arguments(function);
         if let Some(other) = self.rewrite_session_call(&name, &plain)? {

@@ -24,6 +24,7 @@ mod array_casts;
 mod arrays;
 mod calls;
 mod catalog_casts;
+mod frame_offsets;
 mod grouping;
 pub mod interpreted;
 mod interval;
@@ -35,6 +36,7 @@ mod numeric_casts;
 mod quantified;
 mod rows;
 mod session;
+mod similar_substring;
 mod time_precision;
 mod typed;
 pub mod untyped;
@@ -164,6 +166,7 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        frame_offsets::replace_with_literals(expr, self.now_us, self.time_placeholder.is_some())?;
         catalog_casts::rewrite_as_call(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
@@ -203,8 +206,11 @@ impl QueryRewriter<'_> {
                 }
                 None
             }
-            Expr::Substring { substring_from: Some(from), substring_for: Some(_), .. } if is_text_literal(from) => {
-                return Err(Error::new(Code::Unsupported, "SUBSTRING(text FROM pattern FOR escape) is not supported"));
+            Expr::Substring { expr: value, substring_from: Some(from), substring_for: Some(escape), .. }
+                if is_text_literal(from) =>
+            {
+                self.require_format_14("SUBSTRING with a pattern and an escape")?;
+                Some(similar_substring::rewrite(value, from, escape)?)
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } if is_long_plain_list(right) => {
                 array_items(right).map(|list| Expr::InList { expr: left.clone(), list: list.to_vec(), negated: false })
@@ -219,7 +225,7 @@ impl QueryRewriter<'_> {
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
                 None => match self.rewrite_row_any(left, compare_op, right)? {
-                    None => quantified::compare_with_elements(left, compare_op, right, quantified::Quantifier::Any)?,
+                    None => self.compare_with_elements(left, compare_op, right, quantified::Quantifier::Any)?,
                     of_rows => of_rows,
                 },
             },
@@ -230,7 +236,7 @@ impl QueryRewriter<'_> {
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
                 None => match self.rewrite_row_all(left, compare_op, right)? {
-                    None => quantified::compare_with_elements(left, compare_op, right, quantified::Quantifier::All)?,
+                    None => self.compare_with_elements(left, compare_op, right, quantified::Quantifier::All)?,
                     of_rows => of_rows,
                 },
             },
@@ -286,6 +292,18 @@ impl QueryRewriter<'_> {
 }
 
 impl QueryRewriter<'_> {
+    /// Errors: `Unsupported` where an instance of an earlier build may have to plan or evaluate `what`.
+    fn require_format_14(&self, what: &str) -> Result<()> {
+        if self.schema.is_for_stored_expression() {
+            return Err(Error::new(Code::Unsupported, format!("{what} is supported only in queries")));
+        }
+        if !self.schema.supports_format_14() {
+            let error = Error::new(Code::Unsupported, format!("{what} needs cluster format 14"));
+            return Err(error.with_hint("upgrade all instances"));
+        }
+        Ok(())
+    }
+
     /// Gives a CAST a distinct name, since the planner names it after its operand. A literal is not wrapped for the
     /// first type that it is cast to, so that the planner sees a constant where it requires one.
     fn cast_named(&mut self, cast: &Expr) -> Option<Expr> {
@@ -323,8 +341,7 @@ impl QueryRewriter<'_> {
             return Ok(None);
         }
         let Some(patterns) = array_items(all.unwrap_or(pattern)) else {
-            let message = "LIKE ANY and LIKE ALL are supported only with ARRAY[pattern, ...]";
-            return Err(Error::new(Code::Unsupported, message));
+            return self.like_with_elements(expr).map(Some);
         };
         self.copies.take(&**value, patterns.len())?;
         let mut each = Vec::with_capacity(patterns.len());
@@ -374,7 +391,7 @@ pub fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
     Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }
 }
 
-fn negated_if(negated: bool, expr: Expr) -> Expr {
+pub fn negated_if(negated: bool, expr: Expr) -> Expr {
     match negated {
         true => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(Expr::Nested(Box::new(expr))) },
         false => expr,
@@ -382,7 +399,7 @@ fn negated_if(negated: bool, expr: Expr) -> Expr {
 }
 
 /// Chains the conditions with `op`; returns `empty` if there are none.
-fn chain_conditions(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
+pub fn chain_conditions(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
     let mut level: Vec<Expr> = conditions.map(|condition| Expr::Nested(Box::new(condition))).collect();
     // The tree is balanced, because the time to plan a chain is quadratic in its depth.
     while level.len() > 1 {
@@ -408,13 +425,8 @@ pub fn call(name: &str, args: Vec<Expr>) -> Expr {
 }
 
 fn limit_of(fetch: Fetch, limit: Option<LimitClause>) -> Result<LimitClause> {
-    let unsupported = |what: &str| Err(Error::new(Code::Unsupported, format!("{what} is not supported")));
-    if fetch.with_ties {
-        return unsupported("FETCH ... WITH TIES")
-            .map_err(|error| error.with_hint("compare rank() OVER (ORDER BY ...)"));
-    }
     if fetch.percent {
-        return unsupported("FETCH ... PERCENT");
+        return Err(Error::new(Code::Unsupported, "FETCH ... PERCENT is not supported"));
     }
     let limit_count = Some(fetch.quantity.unwrap_or_else(literal_one));
     match limit {

@@ -8,6 +8,7 @@ use super::rules::{
     is_float, is_integer, is_known, operand_type, text_if_untyped,
 };
 use crate::front::expand::probe::probed_call;
+use crate::syntax::array_assignment::ASSIGN_FUNCTION;
 use crate::syntax::fold_case;
 use crate::syntax::interpreted::typed_result;
 use model::types::DECIMAL_PRECISION_MAX;
@@ -134,6 +135,9 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
     let first = arguments.first().copied().unwrap_or(NOT_INFERRED);
     let is_exact = is_integer(first) || first == NUMERIC;
     match (name, arguments) {
+        (ASSIGN_FUNCTION, [_, _, _]) => (&[ARRAY, INT4, SAME], ARRAY),
+        (ASSIGN_FUNCTION, _) => (&[ARRAY, INT4, INT4, ARRAY], ARRAY),
+        ("all", _) => (&[Type::TEXT_ARRAY], TEXT),
         ("sum", [Type::INT2 | Type::INT4]) => (&[ANY], INT8),
         ("sum" | "avg", _) if is_exact => (&[ANY], NUMERIC),
         ("avg", _) if is_float(first) => (&[ANY], FLOAT8),

@@ -12,10 +12,11 @@ use crate::front::dml::whole_rows::with_values;
 use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
-use crate::front::statement::Assignment;
+use crate::front::statement::{Insert, OnConflict};
 use crate::syntax::Name;
 use crate::syntax::parts::quoted;
 use crate::syntax::time_zone;
+use crate::syntax::whole_rows::EXCLUDED;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{BinaryOperator, Expr, Query};
 use std::collections::HashSet;
@@ -23,8 +24,6 @@ use std::sync::Arc;
 
 /// Rows whose new values are computed by one query.
 const CHUNK_ROWS: usize = 1_000;
-/// The name of the row proposed for insertion.
-const EXCLUDED: &str = "excluded";
 
 /// A change, and the row as it is afterwards.
 pub(in crate::front) type ChangedRow = (RowChange, Vec<Value>);
@@ -55,11 +54,13 @@ impl ConflictUpdate {
         table: &Table,
         names: &NameResolver<'_>,
         arbiter: &Arbiter,
-        assignments: &[Assignment],
-        selection: Option<&Expr>,
+        insert: &Insert,
         returning: Option<&Returning>,
         params: &[Value],
     ) -> Result<Self> {
+        let OnConflict::Update { assignments, selection } = &insert.on_conflict else {
+            return Err(Error::internal("the INSERT has no DO UPDATE"));
+        };
         let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
         let set = names.columns(table, &targets)?;
         let written = assignments.iter().zip(&set);
@@ -69,7 +70,7 @@ impl ConflictUpdate {
             substitute(&mut expr, params);
             expr
         };
-        let selection = selection.map(bound);
+        let selection = selection.as_deref().map(bound);
         let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
             Some(value) => {
                 time_zone::assignment_in_zone(bound(value), table.columns[*column].ty, names.schema.time_zone())
@@ -77,7 +78,8 @@ impl ConflictUpdate {
             None => crate::front::dml::default_expression(table, *column),
         });
         let values: Vec<Expr> = values.collect();
-        let mut read = columns_read(table, values.iter().chain(selection.as_ref()));
+        let qualifier = &insert.alias.as_ref().unwrap_or(&insert.table).text;
+        let mut read = columns_read(table, qualifier, values.iter().chain(selection.as_ref()));
         // The arbiter key must be unchanged too, or the row no longer conflicts.
         read.extend(&arbiter.columns);
         read.extend(returning.into_iter().flat_map(Returning::columns_read).filter(|at| !set.contains(at)));

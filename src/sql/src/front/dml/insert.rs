@@ -47,12 +47,10 @@ impl DmlExecution<'_> {
             self.catch_up(&table).await?;
         }
         let changed = match &insert.on_conflict {
-            OnConflict::Update { assignments, selection } => {
+            OnConflict::Update { .. } => {
                 let names = NameResolver { schema: &*schema, text: self.text };
                 let [arbiter] = &arbiters[..] else { return Err(Error::internal("DO UPDATE needs one conflict key")) };
-                let (selection, returning) = (selection.as_deref(), returning.as_ref());
-                let update =
-                    ConflictUpdate::new(&table, &names, arbiter, assignments, selection, returning, self.params)?;
+                let update = ConflictUpdate::new(&table, &names, arbiter, insert, returning.as_ref(), self.params)?;
                 self.update_or_insert(&table, &qualifier, arbiter, &update, rows).await?
             }
             // RETURNING shows only the inserted rows, so they must be known before the write.

@@ -114,7 +114,7 @@ impl Returning {
                 }
                 Output::Computed(item) => {
                     if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = &**item {
-                        read.extend(columns_read(&self.table, std::iter::once(expr)));
+                        read.extend(columns_read(&self.table, &self.qualifier, std::iter::once(expr)));
                     }
                 }
             }

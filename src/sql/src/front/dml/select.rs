@@ -19,7 +19,6 @@ use crate::syntax::Name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{self, quoted};
 use crate::syntax::time_zone::assignment_in_zone;
-use crate::syntax::whole_rows::takes_row_as_json;
 use crud::change::ChangeColumns;
 use generics::walk;
 use model::{Error, Result, Table, Value};
@@ -215,7 +214,7 @@ impl DmlExecution<'_> {
         let mut read = match moves {
             // A change of the primary key reinserts the row, so all other columns are read.
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),
-            false => columns_read(&table, values.iter().chain(selection.as_ref())),
+            false => columns_read(&table, &qualifier.text, values.iter().chain(selection.as_ref())),
         };
         if let Some(returning) = &returning {
             let known = |at: &usize| read.contains(at) || table.primary_key.contains(at);
@@ -287,8 +286,8 @@ pub(super) fn computed_defaults(table: &Table, assignments: &[Assignment], set: 
 
 /// The columns outside the primary key that the expressions name. A name in a subquery may belong to another table;
 /// then an extra value is compared, which is harmless.
-pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Expr>) -> Vec<usize> {
-    struct Names<'t>(&'t Table, BTreeSet<usize>);
+pub(super) fn columns_read<'e>(table: &Table, qualifier: &str, exprs: impl Iterator<Item = &'e Expr>) -> Vec<usize> {
+    struct Names<'t>(&'t Table, BTreeSet<usize>, &'t str);
     impl Names<'_> {
         fn add_all(&mut self) {
             self.1.extend(self.0.visible_positions().filter(|column| !self.0.primary_key.contains(column)));
@@ -303,7 +302,7 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
         }
 
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            if may_take_row(expr, self.0) {
+            if may_take_row(expr, self.0, self.2) {
                 self.add_all();
             }
             let name = match expr {
@@ -316,7 +315,7 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
             Ok(())
         }
     }
-    let mut names = Names(table, BTreeSet::new());
+    let mut names = Names(table, BTreeSet::new(), qualifier);
     for expr in exprs {
         // The visitor never fails.
         let _ = walk::read(expr, &mut names);
@@ -324,29 +323,15 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
     names.1.into_iter().collect()
 }
 
-/// Whether an expression may be a whole row of this table. The parser limits the depth of parentheses.
-fn may_be_row(expr: &Expr, table: &Table) -> bool {
+/// Whether an expression may be the whole row of the table that the statement calls `qualifier`, or pass it to a
+/// function.
+fn may_take_row(expr: &Expr, table: &Table, qualifier: &str) -> bool {
+    let is_row = |arg: &FunctionArg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)));
     match expr {
-        Expr::Nested(inner) => may_be_row(inner, table),
-        Expr::Identifier(name) => table.column_position(&fold_case(name).text).is_none(),
+        Expr::Identifier(name) => fold_case(name).text == qualifier && table.column_position(qualifier).is_none(),
+        Expr::Function(call) => matches!(&call.args, FunctionArguments::List(list) if list.args.iter().any(is_row)),
         other => matches!(other, Expr::QualifiedWildcard(..)),
     }
-}
-
-/// Whether an expression tests a whole row for NULL or converts it to JSON. It may be a row of this table.
-fn may_take_row(expr: &Expr, table: &Table) -> bool {
-    if let Expr::IsNull(operand) | Expr::IsNotNull(operand) = expr {
-        return may_be_row(operand, table);
-    }
-    let Expr::Function(function) = expr else { return false };
-    let FunctionArguments::List(list) = &function.args else { return false };
-    let is_row = |arg: &FunctionArg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)) => true,
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => may_be_row(value, table),
-        _ => false,
-    };
-    let name = function.name.0.last().and_then(ObjectNamePart::as_ident);
-    name.is_some_and(|name| takes_row_as_json(&fold_case(name).text)) && list.args.iter().any(is_row)
 }
 
 /// Builds the FROM item for the target table.

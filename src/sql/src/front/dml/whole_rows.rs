@@ -79,12 +79,11 @@ impl DmlExecution<'_> {
             OnConflict::Fail => ConflictAction::Fail,
             OnConflict::Skip => ConflictAction::Skip(keys),
             OnConflict::Replace => ConflictAction::Update(Arbiter::primary(&table), None),
-            OnConflict::Update { assignments, selection } => {
+            OnConflict::Update { .. } => {
                 let (Some(key), true) = (keys.pop(), keys.is_empty()) else {
                     return Err(Error::internal("DO UPDATE needs one conflict key"));
                 };
-                let update =
-                    ConflictUpdate::new(&table, &names, &key, assignments, selection.as_deref(), None, self.params)?;
+                let update = ConflictUpdate::new(&table, &names, &key, insert, None, self.params)?;
                 ConflictAction::Update(key, Some(Box::new(update)))
             }
         };

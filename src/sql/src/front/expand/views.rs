@@ -230,8 +230,8 @@ pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<B
 pub(in crate::front) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = parse_query_template("SELECT 1 LIMIT 0")?.limit_clause;
-    // Keep FETCH with WITH TIES or PERCENT, which the engine rejects, so that an unreadable view is not created.
-    probe.fetch = probe.fetch.take().filter(|fetch| fetch.with_ties || fetch.percent);
+    // Keep FETCH with PERCENT, which the engine rejects, so that an unreadable view is not created.
+    probe.fetch = probe.fetch.take().filter(|fetch| fetch.percent);
     Ok(probe)
 }
 

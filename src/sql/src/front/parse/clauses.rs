@@ -5,6 +5,7 @@
 use crate::front::names::{Relation, unknown_schema};
 use crate::front::parse::name_scope::{NameScope, unknown_database};
 use crate::front::parse::query_names;
+use crate::front::parse::tokens::fetch_counts;
 use crate::functions;
 use crate::syntax::literal;
 use crate::syntax::locks::misplaced_lock_error;
@@ -105,6 +106,7 @@ fn unquote_count(count: &mut Expr) -> Result<()> {
 
 impl walk::RewritingVisitor for Clauses<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        fetch_counts::restore_count(query);
         let Query {
             with,
             body: _,

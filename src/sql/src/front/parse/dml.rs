@@ -4,9 +4,10 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
+use crate::syntax::array_assignment::{assigned_part, part_and_value, with_part};
 use crate::syntax::balance::balance;
 use crate::syntax::call::row_values;
-use crate::syntax::parts::attach_with;
+use crate::syntax::parts::{attach_with, column};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, fold_case, has_only_body};
 use generics::walk;
@@ -18,6 +19,9 @@ use sqlparser::ast::{
 
 /// The maximum total number of expressions when the query of `SET (a, b) = (SELECT ...)` is copied for each column.
 const COPIED_EXPRS_MAX: usize = 250_000;
+
+/// The maximum number of assignments to parts of arrays. Those of one column become nested calls.
+const ARRAY_PARTS_MAX: usize = 32;
 
 /// Counts the expressions of a query.
 struct ExprCounter {
@@ -68,7 +72,8 @@ impl StatementParser<'_> {
         let columns = Some(columns?).filter(|columns| !columns.is_empty());
         let conflict_constraint =
             constraint_of(insert.on.as_ref()).map(|name| self.unqualified_name(name)).transpose()?;
-        let (on_conflict, mut conflict_target) = self.on_conflict(insert.on)?;
+        let (table, alias) = self.resolve_target(table, insert.table_alias.map(|alias| fold_case(&alias.alias)))?;
+        let (on_conflict, mut conflict_target) = self.on_conflict(insert.on, alias.as_ref().unwrap_or(&table))?;
         let conflict_index = conflict_target.as_mut().and_then(|columns| {
             let at = columns.first()?.at;
             let (_, index) = self.conflict_indexes.iter().find(|(location, _)| Position::of(*location) == at)?;
@@ -79,7 +84,6 @@ impl StatementParser<'_> {
             None => InsertSource::Defaults,
             Some(query) => self.insert_source(query)?,
         };
-        let (table, alias) = self.resolve_target(table, insert.table_alias.map(|alias| fold_case(&alias.alias)))?;
         Ok(Insert {
             table,
             alias,
@@ -95,7 +99,7 @@ impl StatementParser<'_> {
         })
     }
 
-    fn on_conflict(&self, on: Option<ast::OnInsert>) -> Result<(OnConflict, Option<Vec<Name>>)> {
+    fn on_conflict(&self, on: Option<ast::OnInsert>, table: &Name) -> Result<(OnConflict, Option<Vec<Name>>)> {
         let conflict = match on {
             None => return Ok((OnConflict::Fail, None)),
             Some(ast::OnInsert::OnConflict(conflict)) => conflict,
@@ -114,7 +118,7 @@ impl StatementParser<'_> {
                 Err(Error::new(Code::InvalidStatement, message).with_hint("for example ON CONFLICT (id) DO UPDATE"))
             }
             (ast::OnConflictAction::DoUpdate(update), _) => {
-                let assignments = self.assignments(update.assignments)?;
+                let assignments = self.assignments(update.assignments, table)?;
                 let mut selection = update.selection.map(Box::new);
                 selection.iter_mut().for_each(balance);
                 Ok((OnConflict::Update { assignments, selection }, target))
@@ -155,19 +159,32 @@ impl StatementParser<'_> {
             Some(UpdateTableFromKind::BeforeSet(_)) => return Err(self.unsupported("FROM before SET", None)),
         };
         from.iter_mut().for_each(balance);
-        let assignments = self.assignments(update.assignments)?;
+        let assignments = self.assignments(update.assignments, alias.as_ref().unwrap_or(&table))?;
         let mut selection = update.selection;
         selection.iter_mut().for_each(balance);
         Ok(Update { with, table, alias, assignments, from, selection, returning: returning(update.returning) })
     }
 
-    /// Splits the assignments into one per column.
-    pub(super) fn assignments(&self, written: Vec<ast::Assignment>) -> Result<Vec<Assignment>> {
+    /// Splits the assignments into one per column. `table` is the statement's name for the changed table.
+    pub(super) fn assignments(&self, written: Vec<ast::Assignment>, table: &Name) -> Result<Vec<Assignment>> {
+        if written.iter().filter(|it| part_and_value(&it.value).is_some()).count() > ARRAY_PARTS_MAX {
+            let message = format!("SET assigns at most {ARRAY_PARTS_MAX} parts of arrays");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("assign a slice or the whole array"));
+        }
         let mut assignments = Vec::with_capacity(written.len());
         for assignment in written {
             match assignment.target {
                 AssignmentTarget::ColumnName(target) => {
-                    assignments.push((self.unqualified_name(&target)?, none_if_default_keyword(assignment.value)));
+                    let name = self.unqualified_name(&target)?;
+                    let Some((part, value)) = part_and_value(&assignment.value) else {
+                        assignments.push((name, none_if_default_keyword(assignment.value)));
+                        continue;
+                    };
+                    let value = none_if_default_keyword(value.clone())
+                        .ok_or_else(|| self.unsupported("DEFAULT for a part of an array", name.at))?;
+                    let array = take_assigned_parts(&mut assignments, &name);
+                    let array = with_part(array.unwrap_or_else(|| column(&table.text, &name.text)), part, value)?;
+                    assignments.push((name, Some(array)));
                 }
                 AssignmentTarget::Tuple(targets) => {
                     let names = targets.iter().map(|name| self.unqualified_name(name)).collect::<Result<Vec<_>>>()?;
@@ -255,6 +272,14 @@ impl StatementParser<'_> {
         self.reject_if(alias.as_ref().is_some_and(|a| !a.columns.is_empty()), "an alias with columns here")?;
         self.resolve_target(&name, alias.map(|alias| fold_case(&alias.name)))
     }
+}
+
+/// Removes the earlier assignment to parts of a column, and returns the array that it builds.
+fn take_assigned_parts(assignments: &mut Vec<Assignment>, column: &Name) -> Option<Expr> {
+    let has_parts =
+        |(name, value): &mut Assignment| name.text == column.text && value.as_mut().and_then(assigned_part).is_some();
+    let at = assignments.iter_mut().position(has_parts)?;
+    assignments.remove(at).1
 }
 
 fn constraint_of(on: Option<&ast::OnInsert>) -> Option<&ast::ObjectName> {

@@ -99,7 +99,7 @@ impl StatementParser<'_> {
         self.expect_word("ON")?;
         let start = self.parser.index();
         let join = Join { table, alias, source, on: self.merge_expr()? };
-        let clauses = self.merge_clauses()?;
+        let clauses = self.merge_clauses(join.alias.as_ref().unwrap_or(&join.table))?;
         if (self.parser.index() - start) * clauses.len() > COPIED_TOKENS_MAX {
             return Err(Error::new(Code::LimitExceeded, "MERGE is too long for this many WHEN clauses"));
         }
@@ -118,7 +118,7 @@ impl StatementParser<'_> {
         self.checked(expr)
     }
 
-    fn merge_clauses(&mut self) -> Result<Vec<Clause>> {
+    fn merge_clauses(&mut self, table: &Name) -> Result<Vec<Clause>> {
         let mut clauses: Vec<Clause> = Vec::new();
         while clauses.is_empty() || self.is_word("WHEN") {
             let at = self.position();
@@ -134,12 +134,12 @@ impl StatementParser<'_> {
             }
             let condition = if self.take_word("AND") { Some(self.merge_expr()?) } else { None };
             self.expect_word("THEN")?;
-            clauses.push(Clause { is_matched, condition, action: self.merge_action(is_matched)? });
+            clauses.push(Clause { is_matched, condition, action: self.merge_action(is_matched, table)? });
         }
         Ok(clauses)
     }
 
-    fn merge_action(&mut self, is_matched: bool) -> Result<Action> {
+    fn merge_action(&mut self, is_matched: bool, table: &Name) -> Result<Action> {
         if self.take_word("DO") {
             return self.expect_word("NOTHING").map(|()| Action::Nothing);
         }
@@ -153,7 +153,7 @@ impl StatementParser<'_> {
         self.expect_word("SET")?;
         let mut written = self.parse_with(|parser| parser.parse_comma_separated(Parser::parse_assignment))?;
         written.iter_mut().try_for_each(|it| reject_unsupported_in_statement(&mut it.value, &self.calls))?;
-        self.assignments(written).map(Action::Update)
+        self.assignments(written, table).map(Action::Update)
     }
 
     fn merge_insert(&mut self) -> Result<Action> {

@@ -225,7 +225,10 @@ pub(super) fn parse_tokens(
     let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
+    tokens::table_queries::tables_to_selects(&mut tokens);
     remove_only(&mut tokens);
+    tokens::array_targets::move_subscripts(&mut tokens);
+    tokens::frame_offsets::enclose_casts(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);
     catalog_names::unquote_types(&mut tokens);
     if let Some(names) = names {
@@ -238,6 +241,9 @@ pub(super) fn parse_tokens(
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
     normalize_locking_clauses(&mut tokens);
+    tokens::search_and_cycle::move_into_queries(&mut tokens);
+    tokens::fetch_counts::counts_to_limits(&mut tokens);
+    tokens::similar_substrings::similar_to_from(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);

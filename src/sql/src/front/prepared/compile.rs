@@ -257,9 +257,8 @@ impl Compiler<'_> {
         let arbiters = dml::arbiters(insert, table, &names)?;
         let lookups = || arbiters.iter().map(|arbiter| KeyLookup::new(table, &arbiter.columns)).collect::<Result<_>>();
         Ok(match (&insert.on_conflict, &arbiters[..]) {
-            (OnConflict::Update { assignments, selection }, [arbiter]) => {
-                let (selection, params) = (selection.as_deref(), self.dml.params);
-                let update = ConflictUpdate::new(table, &names, arbiter, assignments, selection, returning, params)?;
+            (OnConflict::Update { .. }, [arbiter]) => {
+                let update = ConflictUpdate::new(table, &names, arbiter, insert, returning, self.dml.params)?;
                 if !update.defaults.is_empty() {
                     return Err(unsupported("it assigns a computed default"));
                 }

@@ -15,16 +15,13 @@ use crate::front::statement::Statement;
 use crate::syntax::literal;
 use crate::syntax::parts::{select, without_joins};
 use crate::syntax::types::{column_type, user_type_name};
-use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json};
+use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
 use model::{Code, Error, Result, Value, sqlstate, text};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     self, BinaryOperator, CaseWhen, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, SelectItem, TableFactor, UnaryOperator,
 };
-
-/// The functions that take a record as its text.
-const TEXT_FUNCTIONS: [&str; 5] = ["concat", "concat_ws", "format", "quote_literal", "quote_nullable"];
 
 /// The kind of value that the place of an expression needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -311,7 +308,7 @@ impl Binder<'_> {
         let is_bound = ["array_lower", "array_upper"].contains(&name.as_str());
         let view = match () {
             () if takes_row_as_json(&name) => Some(RecordView::Json),
-            () if TEXT_FUNCTIONS.contains(&name.as_str()) => Some(RecordView::Text),
+            () if takes_row_as_text(&name) => Some(RecordView::Text),
             () if is_bound || name == "row" => None,
             () => return Ok(None),
         };

@@ -83,6 +83,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     }
     source.expect_word("CREATE")?;
     let replace = source.parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]);
+    if source.parser.parse_keywords(&[Keyword::RECURSIVE, Keyword::VIEW]) {
+        return view::create_recursive_view(source, replace);
+    }
     if replace {
         if let Some(kind) = routine_kind(source) {
             return create_routine(source, kind, replace);

@@ -5,30 +5,50 @@ use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish_statement;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
-use crate::syntax::fold_case;
+use crate::syntax::{Name, fold_case, parts};
 use model::Result;
-use sqlparser::ast::SetExpr;
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{Cte, Query, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, With};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Span, Token};
 
 /// Parses what follows `CREATE [OR REPLACE] VIEW`.
 pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
+    view(source, replace, false)
+}
+
+/// Parses what follows `CREATE [OR REPLACE] RECURSIVE VIEW`.
+pub(super) fn create_recursive_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
+    view(source, replace, true)
+}
+
+fn view(source: &mut StatementParser, replace: bool, is_recursive: bool) -> Result<SchemaStatement> {
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
     let name = source.new_object_name()?;
+    let last_part = match &source.parser.get_current_token().token {
+        Token::Word(word) => fold_case(&word.to_ident(Span::empty())).text,
+        _ => name.text.clone(),
+    };
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
         columns =
             source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
         source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
+    if is_recursive && columns.is_empty() {
+        return source.expected("the columns of the recursive view");
+    }
     if source.take_word("WITH") {
         options(source)?;
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
+    if is_recursive {
+        *query = read_recursively(&last_part, &columns, query.clone());
+    }
     clauses::reject_unsupported(&mut query, &source.calls)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
@@ -38,6 +58,16 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     }
     balance(&mut query);
     finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })
+}
+
+/// Builds `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.
+fn read_recursively(name: &str, columns: &[Name], query: Box<Query>) -> Query {
+    let defined = |column: &Name| TableAliasColumnDef { name: parts::quoted(&column.text), data_type: None };
+    let alias = TableAlias { explicit: false, columns: columns.iter().map(defined).collect(), ..parts::alias(name) };
+    let cte = Cte { alias, query, from: None, materialized: None, closing_paren_token: AttachedToken::empty() };
+    let with = With { with_token: AttachedToken::empty(), recursive: true, cte_tables: vec![cte] };
+    let items = columns.iter().map(|column| SelectItem::UnnamedExpr(parts::column(name, &column.text))).collect();
+    Query { with: Some(with), ..parts::select(items, vec![parts::table(&[name], name)], None) }
 }
 
 /// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may

@@ -2,12 +2,15 @@
 //! into an equivalent form that it accepts.
 
 pub(super) mod all_fields;
+pub(super) mod array_targets;
 pub(super) mod array_types;
 pub(crate) mod catalog_names;
 pub(super) mod column_definitions;
 pub(super) mod conflict_targets;
 pub(crate) mod current_user;
 pub(crate) mod empty_select;
+pub(super) mod fetch_counts;
+pub(super) mod frame_offsets;
 pub(crate) mod identity_options;
 pub(crate) mod interval_precision;
 pub(super) mod locking;
@@ -16,4 +19,7 @@ pub(super) mod only;
 pub(crate) mod parentheses;
 pub(super) mod path_names;
 pub(super) mod question_marks;
+pub(super) mod search_and_cycle;
 pub(super) mod set_columns;
+pub(super) mod similar_substrings;
+pub(super) mod table_queries;

@@ -1,18 +1,28 @@
-//! Removes ONLY from `FROM ONLY schema.table`, as `pg_dump` writes it. Tables do not inherit, so it changes nothing.
+//! Removes ONLY before the name of a table, as in `FROM ONLY t`. Tables do not inherit, so it changes nothing.
 //!
-//! Before a name without a schema it stays: the word is not reserved, so `FROM only t` reads a table called `only`.
+//! The word is not reserved: where no name follows, as in `FROM only WHERE`, it names a table itself.
 
 use crate::front::parse::word_is;
+use sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub(in crate::front) fn remove_only(tokens: &mut Vec<TokenWithSpan>) {
-    let has_only = |window: &[TokenWithSpan]| {
-        word_is(window.first(), "from")
-            && word_is(window.get(1), "only")
-            && matches!((&window[2].token, &window[3].token), (Token::Word(_), Token::Period))
+    let is = |at: usize, word| word_is(tokens.get(at), word);
+    let begins_table = |at: usize| {
+        // IS DISTINCT FROM is followed by a value.
+        is(at - 1, "from") && !is(at.wrapping_sub(2), "distinct")
+            || is(at - 1, "into") && is(at.wrapping_sub(2), "merge")
+            || ["join", "update", "using"].into_iter().any(|word| is(at - 1, word))
     };
-    let found = tokens.windows(4).enumerate().filter(|(_, window)| has_only(window));
-    let removed: Vec<usize> = found.map(|(at, _)| at + 1).collect();
+    let is_name = |at: usize| match tokens.get(at).map(|token| &token.token) {
+        Some(Token::Word(word)) => {
+            word.keyword != Keyword::AS && !RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword)
+                || tokens.get(at + 1).is_some_and(|next| next.token == Token::Period)
+        }
+        _ => false,
+    };
+    let removed: Vec<usize> =
+        (1..tokens.len()).filter(|at| is(*at, "only") && begins_table(*at) && is_name(at + 1)).collect();
     let mut positions = 0..;
     tokens.retain(|_| positions.next().is_none_or(|at| removed.binary_search(&at).is_err()));
 }

@@ -208,7 +208,7 @@ fn cast_from(from: ColumnType, cast: &Cast) -> DfResult<Expr> {
 
 /// Returns the replacement of a call; None if it stays.
 fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option<Expr>> {
-    let ScalarFunction { func, args } = call;
+    let ScalarFunction { func, args } = &*call;
     let mark = |values: &[Expr]| values.iter().find_map(|value| mark_of(value, schema));
     Ok(match (func.name(), &args[..]) {
         (CAST_TO_MARKED, [value, name]) => {
@@ -239,18 +239,20 @@ fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option
             let branch = (Box::new(left.eq(right)), Box::new(lit(ScalarValue::try_new_null(&arrow_type(ty))?)));
             Some(convert_to(Expr::Case(Case::new(None, vec![branch], Some(Box::new(value.clone())))), ty))
         }
-        ("greatest" | "least", values) => {
-            let ty = values.iter().find_map(|value| type_compared_by_key(value, schema));
-            let Some(ty) = ty.filter(|ty| supports_sort_key_prefix(*ty)) else { return Ok(None) };
-            let keyed =
-                values.iter().map(|value| Ok(with_sort_key(convert_to_marked_type(value.clone(), ty, schema)?, ty)));
-            Some(without_sort_key(func.call(keyed.collect::<DfResult<_>>()?), ty))
-        }
+        ("greatest" | "least", _) => extreme_by_sort_key(call, schema)?,
         (name @ ("enum_first" | "enum_last" | "enum_range"), [value]) => {
             mark_of(value, schema).and_then(|ty| labels(name, ty))
         }
         _ => None,
     })
+}
+
+/// Returns the replacement of `greatest` or `least`; None if the order of the values is that of Arrow.
+pub(super) fn extreme_by_sort_key(call: &ScalarFunction, schema: &DFSchema) -> DfResult<Option<Expr>> {
+    let ty = call.args.iter().find_map(|value| type_compared_by_key(value, schema));
+    let Some(ty) = ty.filter(|ty| supports_sort_key_prefix(*ty)) else { return Ok(None) };
+    let keyed = call.args.iter().map(|value| Ok(with_sort_key(convert_to_marked_type(value.clone(), ty, schema)?, ty)));
+    Ok(Some(without_sort_key(call.func.call(keyed.collect::<DfResult<_>>()?), ty)))
 }
 
 /// The result of a function that lists labels; None if the type is not an enum.

@@ -8,9 +8,11 @@
 mod arrays;
 mod bits;
 mod expressions;
+mod interval_extremes;
 mod jsonb;
 mod nodes;
 
+use crate::cluster::Schema;
 use crate::engine::functions::jsonb::Operation;
 use crate::engine::plan::replace::map_keeping_names;
 use crate::engine::types::{TYPE_MARK, stored_type};
@@ -28,8 +30,8 @@ use std::sync::Arc;
 /// Rewrites the operations on `jsonb`, `inet` and enums, so that they do not treat these values as text.
 ///
 /// Errors: `WrongType` for an operator or a cast that does not apply.
-pub fn rewrite_marked_types(plan: LogicalPlan) -> DfResult<LogicalPlan> {
-    if is_needed(&plan)? { Rewriter::default().plan(plan) } else { Ok(plan) }
+pub fn rewrite_marked_types(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+    if is_needed(&plan)? { Rewriter::default().plan(plan) } else { interval_extremes::compare_by_length(plan, schema) }
 }
 
 fn is_needed(plan: &LogicalPlan) -> DfResult<bool> {

@@ -130,6 +130,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (query::running::CANCEL_RPC, query::running::serve_peer_cancel),
     (query::activity::cluster::ACTIVITY_RPC, query::activity::cluster::serve),
     (query::advisory::ADVISORY_RPC, query::advisory::serve),
+    (crate::notifications::NOTIFICATIONS_RPC, crate::notifications::serve),
     (query::statistics::LIST_RPC, query::statistics::serve_peer_list),
     (query::statistics::RESET_RPC, query::statistics::serve_peer_reset),
     (query::fragments::FRAGMENT_RPC, query::fragments::serve_start_fragment),

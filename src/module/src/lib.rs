@@ -23,6 +23,7 @@
 //! | `placement` | passes the leader's placement plan on to operators |
 //! | `moving` | bucket moves between replicasets, sender and receiver |
 //! | `router` | routes a key to the master that owns it |
+//! | `notifications` | LISTEN and NOTIFY: the log of this instance, and the readers of the others' logs |
 //! | `storage` | rows in spaces of this instance |
 //! | `access` | callers and their privileges; logins |
 //! | `replication` | acknowledgements, the lease, upstreams, data copies for joining instances |
@@ -51,6 +52,7 @@ mod mastership;
 mod moving;
 mod net;
 mod node;
+mod notifications;
 mod pg;
 mod placement;
 mod query;

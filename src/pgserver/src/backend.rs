@@ -34,6 +34,9 @@ pub trait SessionBackend: Send + Sync {
     /// Releases the session's advisory locks.
     fn unlock_all(&self) -> BoxFuture<'static, Result<()>>;
 
+    /// Removes all channels of the session at once.
+    fn unlisten_all(&self) -> BoxFuture<'static, Result<()>>;
+
     /// Makes the advisory locks of the open transaction survive its commit, until `release_kept_locks`. Returns whether
     /// it has kept any lock that was not kept already.
     fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>>;

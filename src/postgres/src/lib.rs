@@ -13,6 +13,7 @@ pub mod excerpt;
 pub mod joined;
 pub mod local_time;
 pub mod notices;
+pub mod notifications;
 pub mod objects;
 pub mod oids;
 pub mod refusals;

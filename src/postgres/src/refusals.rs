@@ -2,11 +2,6 @@
 
 use model::{Code, Error};
 
-pub fn notification_error() -> Error {
-    Error::new(Code::Unsupported, "LISTEN and NOTIFY are not supported")
-        .with_hint("use a task queue to pass work between clients")
-}
-
 pub fn replication_error() -> Error {
     Error::new(Code::Unsupported, "PostgreSQL's replication is not supported").with_hint("use COPY to export rows")
 }
@@ -28,9 +23,6 @@ pub fn unsupported_function_error(name: &str) -> Option<Error> {
         let error = Error::new(Code::Unsupported, format!("function \"{name}\" of pgcrypto is not supported"));
         return Some(error.with_hint("hash passwords and encrypt values in the application"));
     }
-    match name.strip_prefix("pg_")? {
-        "notify" | "listening_channels" | "notification_queue_usage" => Some(notification_error()),
-        rest if rest.contains("replication_") || rest.starts_with("logical_") => Some(replication_error()),
-        _ => None,
-    }
+    let rest = name.strip_prefix("pg_")?;
+    (rest.contains("replication_") || rest.starts_with("logical_")).then(replication_error)
 }

@@ -6,6 +6,7 @@
 use crate::activity::Activity;
 use crate::copy::CopySource;
 use crate::notices::{NoticeQueue, QueuedNotice};
+use crate::notifications::Listener;
 use crate::objects::SessionObjects;
 use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
@@ -33,6 +34,7 @@ pub fn server_start_us() -> i64 {
 pub struct ClientSession {
     pub identity: SessionIdentity,
     pub activity: Activity,
+    pub listener: Listener,
     pub objects: SessionObjects,
     pub table_locks: TableLocks,
     pub sequence_values: SequenceValues,
@@ -107,6 +109,7 @@ impl ClientSession {
         Self {
             identity,
             activity: Activity::default(),
+            listener: Listener::default(),
             objects: SessionObjects::default(),
             table_locks: TableLocks::default(),
             sequence_values: SequenceValues::default(),

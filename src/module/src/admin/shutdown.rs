@@ -15,6 +15,7 @@ use crate::host::{Deadline, WaitOutcome, clock, fiber};
 use crate::interactive;
 use crate::local::notes;
 use crate::node::{self, Node};
+use crate::notifications;
 use crate::query::fragments;
 use crate::roles;
 use crate::router::stopping;
@@ -94,6 +95,9 @@ pub fn run(end_idle_sessions: fn()) -> Result<()> {
     }
     watchdog::close_all_program_groups();
     drain::await_running(Deadline::after(STEP), || true);
+    if let Err(error) = notifications::close(Deadline::after(STEP)) {
+        log::warn!("stopping: {error}");
+    }
     hand_raft_over(node);
     stopping::await_responses_delivered(node, notified, Deadline::after(STEP));
     notes::write_number(notes::SHUTDOWN_TIME_KEY, clock::wall_us().unsigned_abs())

@@ -147,6 +147,15 @@ impl SessionBackend for InstanceSession {
         on_fiber(unlock).boxed()
     }
 
+    fn unlisten_all(&self) -> BoxFuture<'static, Result<()>> {
+        let client = Arc::clone(&self.registration.client);
+        let unlisten = move || {
+            crate::notifications::unlisten_all(&client);
+            Ok(())
+        };
+        on_fiber(unlisten).boxed()
+    }
+
     fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>> {
         let client = Arc::clone(&self.registration.client);
         on_fiber(move || Ok(advisory::keep_transaction_locks(&client))).boxed()

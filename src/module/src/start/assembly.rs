@@ -134,6 +134,7 @@ fn on_catalog_change(state: &Arc<State>) {
     tell(&|| mastership::on_catalog_change(node, state));
     tell(&|| history::on_catalog_change(node, state));
     tell(&|| offline::on_catalog_change(node, state));
+    tell(&|| crate::notifications::on_catalog_change(node, state));
     tell(&|| report::on_catalog_change(node, state));
     tell(&|| reconciler::on_catalog_change());
     tell(&|| inspector::on_catalog_change(state));

@@ -116,6 +116,8 @@ impl Session<'_> {
                 self.client.sequence_values.discard();
                 Ok(CommandOutcome::done("DISCARD SEQUENCES"))
             }
+            Command::Unlisten(sql) if self.client.listener.is_used() => self.run_sql(sql, invocation).await,
+            Command::Unlisten(_) => Ok(CommandOutcome::done("UNLISTEN")),
             Command::NothingToDo(tag) => Ok(CommandOutcome::done(tag)),
         }
     }
@@ -180,6 +182,9 @@ impl Session<'_> {
             return Err(state_error(sqlstate::ACTIVE_SQL_TRANSACTION, message));
         }
         self.wait(self.backend.unlock_all()).await?;
+        if self.client.listener.is_used() {
+            self.wait(self.backend.unlisten_all()).await?;
+        }
         self.portals.retain(|_| false);
         self.statements.remove_named();
         self.client.sequence_values.discard();

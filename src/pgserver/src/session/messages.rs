@@ -4,6 +4,7 @@ use crate::copy::{CopyDirection, CopyFormat};
 use bytes::{BufMut, BytesMut};
 use postgres::errors::message_fields;
 use postgres::notices::QueuedNotice;
+use postgres::notifications::Received;
 use postgres::tag::Tag;
 use postgres::types::{Field, Format, Type};
 use std::fmt::Write;
@@ -65,6 +66,14 @@ pub fn write_notice(out: &mut BytesMut, notice: &QueuedNotice) {
             string(out, &text);
         }
         out.put_u8(0);
+    });
+}
+
+pub fn write_notification(out: &mut BytesMut, received: &Received) {
+    message(out, b'A', |out| {
+        out.put_i32(received.pid);
+        string(out, &received.notification.channel);
+        string(out, &received.notification.payload);
     });
 }
 

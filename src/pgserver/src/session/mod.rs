@@ -9,6 +9,7 @@
 //! | `prepared`, `portals` | the objects of the extended protocol, which PREPARE and DECLARE create too |
 //! | `cursors` | DECLARE, FETCH and MOVE |
 //! | `copy` | the messages of COPY |
+//! | `notifications` | the notifications of LISTEN |
 //! | `rows`, `messages` | the output |
 //!
 //! Answers are collected until Sync, Flush or the end of a Query, and are then written at once. A large result is
@@ -19,6 +20,7 @@ mod cursors;
 mod execution;
 mod extended;
 mod messages;
+mod notifications;
 mod portals;
 mod prepared;
 mod rows;
@@ -124,7 +126,10 @@ impl Session<'_> {
                 "idle-in-transaction",
             ),
         };
-        let read = self.transport.read_idle(!matches!(self.transaction.idle_state(), SessionState::Idle));
+        let read = match self.can_send_notifications() {
+            true => Either::Left(Box::pin(self.read_while_listening())),
+            false => Either::Right(self.transport.read_idle(self.transaction.idle_state() != SessionState::Idle)),
+        };
         let Some(timeout) = timeout else { return read.await };
         tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
             let message = format!("terminating connection due to {name} timeout");
@@ -211,6 +216,9 @@ impl Session<'_> {
             return;
         }
         self.send_notices();
+        if self.can_send_notifications() && Box::pin(self.send_notifications()).await.is_err() {
+            return self.phase = Phase::Ended(None);
+        }
         let reports = self.client.variables().take_changed_parameters();
         for (name, value) in reports {
             messages::write_parameter_status(self.transport.output(), name, &value);

@@ -48,7 +48,9 @@ pub enum Command {
     Close(Option<String>),
     DiscardAll,
     DiscardSequences,
-    /// UNLISTEN, or DISCARD of something that no session has.
+    /// UNLISTEN, which pools send for every connection. Only a session that has run LISTEN passes it on.
+    Unlisten(SqlStatement),
+    /// DISCARD of something that no session has.
     NothingToDo(&'static str),
 }
 
@@ -124,9 +126,12 @@ impl Command {
             "move" => Self::Fetch(Fetch { is_move: true, ..cursors::parse_fetch(&mut words)? }),
             "close" => Self::Close(name_or_all(&mut words)?),
             "discard" => discard(&mut words)?,
-            "unlisten" if words.take_symbol('*') => Self::NothingToDo("UNLISTEN"),
-            "unlisten" => words.name().map(|_| Self::NothingToDo("UNLISTEN"))?,
-            "listen" | "notify" => return Err(refusals::notification_error()),
+            "unlisten" => {
+                if !words.take_symbol('*') {
+                    words.name()?;
+                }
+                Self::Unlisten(SqlStatement::new(text, Tag::plain("UNLISTEN")))
+            }
             "create" | "alter" | "drop" if words.take_any(&["publication", "subscription"]) => {
                 return Err(refusals::replication_error());
             }

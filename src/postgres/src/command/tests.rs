@@ -51,7 +51,7 @@ fn invalid_and_unsupported_commands_are_refused() {
         ("DECLARE c SCROLL CURSOR FOR SELECT 1", "0A000"),
         ("FETCH 1.5 c", "42601"),
         ("CLOSE a b", "42601"),
-        ("NOTIFY a", "0A000"),
+        ("UNLISTEN a b", "42601"),
     ] {
         assert_eq!(Command::parse(text).unwrap_err().sqlstate(), sqlstate, "{text}");
     }

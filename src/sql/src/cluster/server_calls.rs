@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use model::{ColumnType, Result, Value};
+use postgres::notifications::ChannelAction;
 
 /// Runs interpreted functions for a query. The front end implements this, because they execute statements.
 #[async_trait]
@@ -18,6 +19,9 @@ pub trait FunctionCaller: Sync {
         columns: &[(String, ColumnType)],
     ) -> Result<Vec<Vec<Value>>>;
 
+    /// Must precede calls of `pg_notify`. They count as writes, which a statement undoes before it is computed again.
+    fn before_notification(&self);
+
     /// Called after a series of calls, before the query goes on.
     async fn resume_query(&self) -> Result<()>;
 }
@@ -31,11 +35,12 @@ pub struct AdvisoryLock {
     pub is_shared: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerCall {
     Lock { lock: AdvisoryLock, is_for_transaction: bool, waits: bool },
     Unlock(AdvisoryLock),
     UnlockAll,
     Cancel { pid: i32 },
     Terminate { pid: i32, wait_ms: u64 },
+    Channels(Vec<ChannelAction>),
 }

@@ -193,6 +193,10 @@ impl FunctionCaller for SlotReleasingCaller<'_, '_> {
         self.caller.call_by_name(function, arguments, columns).await
     }
 
+    fn before_notification(&self) {
+        self.caller.before_notification();
+    }
+
     async fn resume_query(&self) -> Result<()> {
         self.slot.take().await
     }

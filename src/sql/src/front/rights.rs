@@ -64,6 +64,7 @@ impl PrivilegeCollector<'_> {
                 Ok(())
             }
             Statement::Maintenance(_) | Statement::SetConstraints(_) => Ok(()),
+            Statement::Channel(_) => Ok(()),
             Statement::LockTables(names) => {
                 names.iter().for_each(|name| self.add(table(name), Rights::SELECT));
                 Ok(())

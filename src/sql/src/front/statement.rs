@@ -24,6 +24,7 @@ use model::{
     AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
     ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
 };
+use postgres::notifications::ChannelAction;
 use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -48,6 +49,8 @@ pub enum Statement {
     /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
     LockTables(Vec<Name>),
     SetConstraints(SetConstraints),
+    /// LISTEN, UNLISTEN or NOTIFY.
+    Channel(ChannelAction),
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
@@ -528,6 +531,7 @@ impl Statement {
             Statement::Maintenance(Maintenance { is_vacuum: true, .. }) => "VACUUM",
             Statement::Maintenance(_) => "ANALYZE",
             Statement::LockTables(_) => "LOCK TABLE",
+            Statement::Channel(action) => action.kind(),
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",

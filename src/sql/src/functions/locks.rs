@@ -11,5 +11,6 @@ hashtext, hashtextextended | string; string, seed | INTEGER; BIGINT | PostgreSQL
 pg_blocking_pids | pid | array | the sessions for whose locks this one waits; 0 stands for a transaction of another protocol
 pg_cancel_backend | pid | BOOLEAN | cancels the session's statement; false if there is no such session
 pg_terminate_backend | pid [, milliseconds] | BOOLEAN | ends the session, and waits for that for up to the given time
+pg_notify | channel, payload | void | sends a [notification](notifications.md) when the transaction commits; a NULL payload is empty
 pg_sleep | seconds | void | waits
 ";

@@ -11,6 +11,8 @@ inet_server_addr, inet_server_port | | TEXT; INTEGER | the address and the port 
 pg_backend_pid | | INTEGER | the number of the session, which is unique in the cluster
 pg_client_encoding | | TEXT | the value of `client_encoding`
 pg_is_in_recovery | | BOOLEAN | false, because every instance accepts writes
+pg_listening_channels | | TEXT | one row for each channel that the session [listens](notifications.md) on
+pg_notification_queue_usage | | DOUBLE | the share of this instance's queue of notifications that is in use
 pg_postmaster_start_time | | TIMESTAMPTZ | when this instance opened its PostgreSQL port
 pg_trigger_depth | | INTEGER | the number of triggers within which the statement runs; for clients of any protocol
 ";

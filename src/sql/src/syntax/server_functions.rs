@@ -14,6 +14,7 @@ pub enum Effect {
     Cancel,
     Terminate,
     Sleep,
+    Notify,
     SetConfig,
     ReadSetting,
     Sequence(SequenceFunction),
@@ -50,7 +51,7 @@ pub const SET_CONFIG: &str = "set_config";
 /// `current_setting` in a query that also calls `set_config`, so that the order of the calls matters.
 pub const READ_SETTING: &str = "read_setting";
 
-pub const FUNCTIONS: [(&str, Effect); 20] = [
+pub const FUNCTIONS: [(&str, Effect); 21] = [
     ("pg_advisory_lock", lock(false, false, true)),
     ("pg_advisory_lock_shared", lock(true, false, true)),
     ("pg_advisory_xact_lock", lock(false, true, true)),
@@ -65,6 +66,7 @@ pub const FUNCTIONS: [(&str, Effect); 20] = [
     ("pg_cancel_backend", Effect::Cancel),
     ("pg_terminate_backend", Effect::Terminate),
     ("pg_sleep", Effect::Sleep),
+    ("pg_notify", Effect::Notify),
     (SET_CONFIG, Effect::SetConfig),
     (READ_SETTING, Effect::ReadSetting),
     SequenceFunction::Next.entry(),

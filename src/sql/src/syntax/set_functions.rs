@@ -16,15 +16,19 @@ pub const SUBSCRIPTS_ARRAY: &str = "subscripts_as_array";
 pub const MATCHES_ARRAY: &str = "all_matches";
 pub const EXPANDED_ARRAY: &str = "expanded_array";
 pub const ANCESTORS_ARRAY: &str = "partition_ancestors_as_array";
+pub const LISTENING_CHANNELS: &str = "pg_listening_channels";
+/// No function has this name: `rewrite::session` replaces its calls with their value.
+pub const CHANNELS_ARRAY: &str = "listening_channels_as_array";
 
 /// Each function except `unnest` and those of `json_rows`, with the function that returns its rows as an array.
-const AS_ARRAYS: [(&str, &str); 7] = [
+const AS_ARRAYS: [(&str, &str); 8] = [
     ("generate_series", SERIES_ARRAY),
     ("generate_subscripts", SUBSCRIPTS_ARRAY),
     ("regexp_matches", MATCHES_ARRAY),
     ("regexp_split_to_table", "regexp_split_to_array"),
     ("string_to_table", "string_to_array"),
     (EXPAND_ARRAY, EXPANDED_ARRAY),
+    (LISTENING_CHANNELS, CHANNELS_ARRAY),
     ("pg_partition_ancestors", ANCESTORS_ARRAY),
 ];
 

@@ -101,6 +101,7 @@ fn close(pid: i32) {
     entry.is_closed.set(true);
     entry.interrupt();
     _ = entry.ended.wait_until(Deadline::NEVER, "statements", || (entry.statements.get() == 0).then_some(()));
+    crate::notifications::unlisten_all(&entry.client);
     advisory::unlock_all(&entry.client);
     advisory::release_kept_transaction_locks(&entry.client);
     SESSIONS.with_borrow_mut(|sessions| sessions.remove(&pid));

@@ -1,4 +1,4 @@
-//! Carries out the SQL functions that act on sessions and advisory locks.
+//! Carries out the SQL functions that act on sessions, channels and advisory locks.
 
 use super::ClusterAdapter;
 use crate::bridge;
@@ -10,6 +10,7 @@ use catalog::Identity;
 use model::{Result, sqlstate};
 use postgres::session::{ClientSession, Notice, Severity};
 use sql::cluster::ServerCall;
+use std::sync::Arc;
 use std::time::Instant;
 
 impl ClusterAdapter {
@@ -18,7 +19,7 @@ impl ClusterAdapter {
         let (client, last_timeout) = (self.client_session.clone(), self.last_timeout());
         let by = self.admission.user().map_or_else(Identity::admin, |user| user.identity.clone());
         let work = self.work_in_statement(move |statement: &StatementScope| {
-            let result = run(call, client.as_deref(), statement, &by, Deadline::at(deadline));
+            let result = run(call, client.as_ref(), statement, &by, Deadline::at(deadline));
             result.inspect_err(|error| last_timeout.record(error))
         });
         bridge::on_own_fiber("pico_server_call", work).await
@@ -27,11 +28,12 @@ impl ClusterAdapter {
 
 fn run(
     call: ServerCall,
-    client: Option<&ClientSession>,
+    shared_client: Option<&Arc<ClientSession>>,
     statement: &StatementScope,
     by: &Identity,
     deadline: Deadline,
 ) -> Result<bool> {
+    let client = shared_client.map(Arc::as_ref);
     let session = || client.ok_or_else(advisory::no_session_error);
     let signal = |pid, signal| {
         let message = match cluster::signal(by, pid, signal, deadline)? {
@@ -52,6 +54,7 @@ fn run(
             session().map(|client| advisory::unlock(client, lock))
         }
         ServerCall::UnlockAll => session().map(advisory::unlock_all).map(|()| true),
+        ServerCall::Channels(actions) => statement.act_on_channels(shared_client, actions, deadline).map(|()| true),
         ServerCall::Cancel { pid } => signal(pid, Signal::Cancel),
         ServerCall::Terminate { pid, wait_ms } => signal(pid, Signal::Terminate { wait_ms }),
     }

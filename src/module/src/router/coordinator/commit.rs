@@ -37,7 +37,7 @@ impl StatementScope {
             holdings: member.holdings,
         };
         let members: Vec<_> = transaction.members.borrow().iter().map(describe).collect();
-        run(coordinator::commit(&FiberHost(self), &members, deadline))
+        transaction.channel_actions.commit_with(|| run(coordinator::commit(&FiberHost(self), &members, deadline)))
     }
 }
 

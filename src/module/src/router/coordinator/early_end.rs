@@ -58,6 +58,7 @@ impl Transaction {
         self.may_have_committed.set(false);
         self.global_rows.clear();
         self.checks.rollback_to(0);
+        self.channel_actions.rollback_to(0);
         self.state.set("active");
     }
 }
@@ -88,8 +89,10 @@ impl StatementScope {
 
     fn end_on_members(&self, boundary: TransactionBoundary, deadline: Deadline) -> Result<()> {
         let (transaction, next_id) = (&self.transaction, registry::next_id()?);
-        let commits = boundary != TransactionBoundary::Rollback && !transaction.members.borrow().is_empty();
-        let has_changes = transaction.has_changes();
+        let has_actions = !transaction.channel_actions.is_empty();
+        let commits =
+            boundary != TransactionBoundary::Rollback && (has_actions || !transaction.members.borrow().is_empty());
+        let has_changes = has_actions || transaction.has_changes();
         transaction.is_ending_early.set(true);
         let ended = guard::catch_panic(|| {
             let committed = if commits { self.commit(deadline) } else { Ok(()) };

@@ -8,6 +8,7 @@
 //! has timed out cannot change the transaction any more.
 
 mod backup_scan;
+mod channels;
 mod commit;
 mod constraints;
 mod early_end;
@@ -32,6 +33,7 @@ pub use staging::ReadLocks;
 
 use crate::host::{Deadline, clock, logical_clock};
 use crate::node::{self, propose};
+use crate::notifications::PendingActions;
 use catalog::op::FORMAT_WITH_TRANSACTIONS;
 use crud::retry::AttemptFailure;
 use model::access::ADMIN;
@@ -91,6 +93,7 @@ pub struct Transaction {
     is_changing_schema: Cell<bool>,
     global_rows: global_rows::GlobalRows,
     checks: constraints::ConstraintChecks,
+    channel_actions: PendingActions,
     on_rollback: RefCell<Option<RollbackHook>>,
 }
 
@@ -174,6 +177,7 @@ impl Transaction {
             is_changing_schema: Cell::new(false),
             global_rows: global_rows::GlobalRows::default(),
             checks: constraints::ConstraintChecks::default(),
+            channel_actions: PendingActions::default(),
             on_rollback: RefCell::default(),
         }))
     }

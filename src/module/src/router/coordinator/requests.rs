@@ -295,6 +295,7 @@ impl StatementScope {
         transaction.next_command();
         transaction.global_rows.rollback_to(command);
         transaction.checks.rollback_to(command);
+        transaction.channel_actions.rollback_to(command);
         let task = |(name, member): (&InstanceName, &Member)| -> Task<_> {
             let (name, context) = (name.clone(), transaction.context(member, None));
             Box::new(move || {

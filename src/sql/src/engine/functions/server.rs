@@ -37,7 +37,7 @@ pub fn void_field() -> Field {
 /// Returns the field of a function's result.
 pub fn result_field(effect: Effect) -> Field {
     match effect {
-        Effect::Lock { waits: true, .. } | Effect::UnlockAll | Effect::Sleep => void_field(),
+        Effect::Lock { waits: true, .. } | Effect::UnlockAll | Effect::Sleep | Effect::Notify => void_field(),
         Effect::SetConfig | Effect::ReadSetting => nullable(DataType::Utf8View),
         Effect::Sequence(_) => nullable(DataType::Int64),
         _ => nullable(DataType::Boolean),
@@ -70,6 +70,7 @@ impl ScalarUDFImpl for ServerFunction {
             (Some(Effect::Cancel | Effect::Terminate) | None, 1) => vec![Int32],
             (Some(Effect::Terminate), 2) => vec![Int32, Int64],
             (Some(Effect::Sleep), 1) => vec![Float64],
+            (Some(Effect::Notify), 2) => vec![Utf8View, Utf8View],
             (Some(Effect::SetConfig), 3) => vec![Utf8View, Utf8View, Boolean],
             (Some(Effect::ReadSetting), 2) => vec![Utf8View, Boolean],
             (Some(Effect::Sequence(SequenceFunction::Next | SequenceFunction::Current)), 1) => vec![sequence],

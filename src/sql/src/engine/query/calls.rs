@@ -22,7 +22,7 @@ use crate::engine::plan::server_calls::{
     plan_calls, visible_columns, with_columns, with_inputs,
 };
 use crate::engine::plan::unnest::lateral_subquery_of;
-use crate::syntax::server_functions::SequenceFunction;
+use crate::syntax::server_functions::{Effect, SequenceFunction};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::{Join, LogicalPlan};
 use futures::FutureExt;
@@ -185,6 +185,9 @@ impl CallMaker<'_> {
         }
         let first = round.calls.first().ok_or_else(|| Error::internal("a round has no call"))?;
         let input = if let Some(effect) = first.effect() {
+            if effect == Effect::Notify && first.reached_count(&batches) > 0 {
+                self.caller.inspect(|caller| caller.before_notification());
+            }
             let mut arrays = Vec::with_capacity(batches.len());
             for batch in &batches {
                 arrays.push(self.running.call_for_rows(effect, first.arguments(batch), first.reached(batch)).await?);

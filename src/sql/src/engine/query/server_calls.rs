@@ -11,6 +11,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result};
+use postgres::notifications::ChannelAction;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +43,9 @@ impl RunningQuery {
         if matches!(effect, Effect::SetConfig | Effect::ReadSetting) {
             return self.call_on_settings(effect, columns, reached);
         }
+        if effect == Effect::Notify {
+            return self.notify_for_rows(columns, reached).await;
+        }
         if let Effect::Sequence(function) = effect {
             let mut values = Vec::with_capacity(reached.len());
             for row in 0..reached.len() {
@@ -62,6 +66,22 @@ impl RunningQuery {
             DataType::Boolean => Arc::new(BooleanArray::from(results)),
             _ => Arc::new(results.into_iter().map(|result| result.map(|_| "")).collect::<StringViewArray>()),
         })
+    }
+
+    /// Calls `pg_notify` for all rows that reach the call at once. It takes NULL for an empty string.
+    async fn notify_for_rows(&self, arguments: &[ArrayRef], reached: &BooleanArray) -> Result<ArrayRef> {
+        let mut actions = Vec::new();
+        for (row, (channel, payload)) in
+            arguments[0].as_string_view().iter().zip(arguments[1].as_string_view()).enumerate()
+        {
+            if reached.value(row) {
+                actions.push(ChannelAction::notify(channel.unwrap_or_default(), payload.unwrap_or_default())?);
+            }
+        }
+        if !actions.is_empty() {
+            self.site.cluster.call_server(ServerCall::Channels(actions), self.site.deadline).await?;
+        }
+        Ok(Arc::new((0..reached.len()).map(|row| reached.value(row).then_some("")).collect::<StringViewArray>()))
     }
 
     /// Calls `set_config` or `current_setting` for each row that reaches the call.

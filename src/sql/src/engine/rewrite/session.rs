@@ -13,10 +13,12 @@ use crate::engine::functions::session::{FIND_SETTING, SESSION_VALUE, TERMINATOR}
 use crate::engine::rewrite::typed::cast;
 use crate::engine::rewrite::{QueryRewriter, boolean, call, null, text};
 use crate::syntax::server_functions::{READ_SETTING, SET_CONFIG};
+use crate::syntax::set_functions::{CHANNELS_ARRAY, LISTENING_CHANNELS, UNNEST};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use generics::walk;
 use model::namespace::{CATALOG_SCHEMA, SearchPath};
 use model::{Code, Error, Result, Value};
+use postgres::notifications::queue_usage;
 use postgres::session::{now_us, server_start_us};
 use postgres::variables::SERVER_VERSION;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -25,7 +27,7 @@ use sqlparser::ast::{ArrayElemTypeDef, CaseWhen, DataType, ExactNumberInfo, Expr
 const VERSION: &str = concat!("picodata ", env!("CARGO_PKG_VERSION"));
 
 /// The functions that only a PostgreSQL client can call.
-const CLIENT_FUNCTIONS: [&str; 14] = [
+const CLIENT_FUNCTIONS: [&str; 16] = [
     "current_catalog",
     "current_database",
     "current_schemas",
@@ -37,6 +39,8 @@ const CLIENT_FUNCTIONS: [&str; 14] = [
     "pg_backend_pid",
     "pg_client_encoding",
     "pg_is_in_recovery",
+    LISTENING_CHANNELS,
+    "pg_notification_queue_usage",
     "pg_postmaster_start_time",
     SET_CONFIG,
     "user",
@@ -60,6 +64,8 @@ impl QueryRewriter<'_> {
             }
             _ => {}
         }
+        let is_array = name == CHANNELS_ARRAY;
+        let name = if is_array { LISTENING_CHANNELS } else { name };
         let needs_client = CLIENT_FUNCTIONS.contains(&name);
         let Some(client) = self.client else {
             return match name {
@@ -93,6 +99,11 @@ impl QueryRewriter<'_> {
             ("pg_client_encoding", []) => text(&client.variables().show("client_encoding")?),
             // No instance is a read-only standby for its clients: each accepts writes.
             ("pg_is_in_recovery", []) => boolean(false),
+            (LISTENING_CHANNELS, []) => {
+                let channels = call(SESSION_VALUE, vec![text_array(client.listener.channels())]);
+                return Ok(Some(if is_array { channels } else { call(UNNEST, vec![channels]) }));
+            }
+            ("pg_notification_queue_usage", []) => cast(text(&queue_usage().to_string()), DataType::DoublePrecision),
             ("pg_postmaster_start_time", []) => instant(server_start_us()),
             ("user", []) => text(&identity.user),
             ("statement_timestamp", _) => instant(client.activity.progress().query_start_us.unwrap_or_else(now_us)),
@@ -139,16 +150,19 @@ impl QueryRewriter<'_> {
     }
 }
 
+fn text_array(names: Vec<String>) -> Expr {
+    let names = model::array::print(&names.into_iter().map(Value::Text).collect::<Vec<_>>(), |name| match name {
+        Value::Text(name) => name.clone(),
+        other => other.to_string(),
+    });
+    cast(text(&names), DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(DataType::Text), None)))
+}
+
 fn schemas(path: &SearchPath, with_implicit: &Expr) -> Expr {
     let branch = |is_with: bool| {
         let implicit = (is_with && path.existing().all(|name| name != CATALOG_SCHEMA)).then_some(CATALOG_SCHEMA);
-        let names = implicit.into_iter().chain(path.existing()).map(|name| Value::Text(name.to_owned()));
-        let names = model::array::print(&names.collect::<Vec<_>>(), |name| match name {
-            Value::Text(name) => name.clone(),
-            other => other.to_string(),
-        });
-        let ty = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(DataType::Text), None));
-        CaseWhen { condition: boolean(is_with), result: cast(text(&names), ty) }
+        let names = implicit.into_iter().chain(path.existing()).map(str::to_owned);
+        CaseWhen { condition: boolean(is_with), result: text_array(names.collect()) }
     };
     Expr::Case {
         case_token: AttachedToken::empty(),

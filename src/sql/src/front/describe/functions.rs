@@ -127,6 +127,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("pg_blocking_pids", &[INT4], Type::INT4_ARRAY),
     ("pg_cancel_backend pg_terminate_backend", &[INT4, INT8], BOOL),
     ("pg_sleep", &[FLOAT8], Type::VOID),
+    ("pg_notify", &[TEXT, TEXT], Type::VOID),
+    ("pg_notification_queue_usage", &[], FLOAT8),
+    ("pg_listening_channels", &[], TEXT),
 ];
 
 /// Returns the types of a function's parameters and of its result, for arguments of these types.

@@ -378,6 +378,7 @@ impl Execution<'_> {
                 self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
                 Ok(StatementResult::Count(0))
             }
+            Statement::Channel(action) => self.act_on_channel(action).await,
             Statement::Access(access) => self.execute_access(access).await,
             Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,

@@ -15,6 +15,7 @@ pub(crate) mod dml;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
+mod notifications;
 mod query_names;
 pub mod redact;
 pub mod scan;
@@ -365,6 +366,7 @@ fn transaction(
             }
             // A block with a CALL is a procedure, whose result is one count.
             call @ Statement::Call(_) if schema.is_none() && !in_block => statements.push(call),
+            action @ Statement::Channel(_) if schema.is_none() && !in_block => statements.push(action),
             _ => {
                 let what = "a transaction takes SELECT, INSERT, UPDATE, DELETE and CALL, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
@@ -636,6 +638,9 @@ impl<'a> StatementParser<'a> {
             Keyword::CALL => parse_call(self),
             Keyword::COPY => copy::parse_copy(self),
             _ if self.is_word("LOCK") => table_locks::parse_lock_table(self),
+            _ if notifications::FIRST_WORDS.iter().any(|word| self.is_word(word)) => {
+                notifications::parse_channel_action(self)
+            }
             Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
             _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
                 maintenance::parse_maintenance(self)
@@ -696,6 +701,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Schema(_)
             | Statement::Access(_)
             | Statement::Call(_)
+            | Statement::Channel(_)
             | Statement::Copy(_)
             | Statement::LockTables(_)
             | Statement::SetConstraints(_)

@@ -14,7 +14,7 @@ use sqlparser::ast::{Expr, SetExpr};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The first words of the statements that take no variables.
-const UTILITY_WORDS: [&str; 21] = [
+const UTILITY_WORDS: [&str; 22] = [
     "alter",
     "analyse",
     "analyze",
@@ -36,6 +36,7 @@ const UTILITY_WORDS: [&str; 21] = [
     "revoke",
     "show",
     "truncate",
+    "unlisten",
 ];
 const SESSION_USER: &str = "session_user";
 

@@ -270,9 +270,6 @@ def test_a_portal_that_was_bound_before_a_schema_change_writes_nothing(conn, pg_
 @pytest.mark.parametrize(
     ("text", "named"),
     [
-        ("LISTEN a", "LISTEN"),
-        ("NOTIFY a", "NOTIFY"),
-        ("SELECT pg_notify('a', 'b')", "NOTIFY"),
         ("SELECT lo_creat(-1)", "large objects"),
         ("SELECT pg_catalog.lo_get(1)", "large objects"),
         ("CREATE PUBLICATION p FOR ALL TABLES", "replication"),

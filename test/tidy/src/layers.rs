@@ -40,6 +40,7 @@ const LAYERS: [Layers; 4] = [
             "placement",
             "moving",
             "router",
+            "notifications",
             "storage",
             "access",
             "replication",

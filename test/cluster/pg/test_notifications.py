@@ -328,9 +328,10 @@ def test_a_commit_with_an_unknown_outcome_disconnects_the_listeners_of_its_chann
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     affected, unaffected = Listener(pg.connect(cluster[1]), "c"), Listener(pg.connect(cluster[1]))
     cluster[1].sql("INSERT INTO t SELECT n FROM generate_series(1, 20) s (n)")
-    remote = cluster[1].eval("return box.space.t:select()[1][1]")
+    # The other instance has most of the changed rows, and so decides the commit.
+    kept = ", ".join(str(row[0]) for row in db.eval("return box.space.t:select()")[0][1:])
     file.write_text("home.decided park 3000")
-    expect_error("UNKNOWN", db.sql, f"BEGIN; DELETE FROM t WHERE id = {remote}; NOTIFY c; COMMIT", timeout=1)
+    expect_error("UNKNOWN", db.sql, f"BEGIN; DELETE FROM t WHERE id NOT IN ({kept}); NOTIFY c; COMMIT", timeout=1)
     affected.expect_disconnect("is unknown")
     assert unaffected.all_from(pg.connect(db)) == []
 

@@ -1,0 +1,1 @@
+"""Loads the schemas of applications into picodata and PostgreSQL, and compares them."""

@@ -79,6 +79,7 @@ fn describe(change: &SchemaChange) -> String {
             format!("alter table {table} {}", describe_alteration(alteration))
         }
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
+        SchemaChange::RenameView { view, to } => format!("rename view {view} to {to}"),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
         SchemaChange::Sequence(change) => describe_sequence_change(change),

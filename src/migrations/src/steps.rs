@@ -207,7 +207,7 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
             Action::Drops { name: ObjectName::Routine(name.text.clone(), name.input_types()), cascade: true }
         }
         Truncate { table, .. } => Action::Erases(ObjectName::Table(table.text.clone())),
-        RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
+        RenameIndex { to, .. } | RenameView { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
         AlterSequence { change: SequenceChange::Rename { to, .. }, .. } => Action::RenamesTo(to.clone()),
         AlterSequence { .. } | RestartSequences { .. } | SetConstraints(_) => return None,
         AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),

@@ -101,6 +101,11 @@ pub enum SchemaChange {
     Type(TypeChange),
     /// Creates, renames or drops an SQL schema. Since format 13.
     Namespace(NamespaceChange),
+    /// Renames a view, or moves it to another schema. Since format 14.
+    RenameView {
+        view: String,
+        to: String,
+    },
 }
 
 /// One change of a table's definition.
@@ -248,7 +253,7 @@ impl SchemaChange {
             | SchemaChange::DropIndex { table, .. }
             | SchemaChange::Truncate { table }
             | SchemaChange::AlterTable { table, .. } => table,
-            SchemaChange::DropView { view, .. } => view,
+            SchemaChange::DropView { view, .. } | SchemaChange::RenameView { view, .. } => view,
             SchemaChange::Sequence(change) => change.object_name(),
             SchemaChange::Type(change) => change.name(),
             SchemaChange::Namespace(change) => change.name(),
@@ -354,6 +359,7 @@ impl SchemaChange {
         match self {
             SchemaChange::CreateView { .. }
             | SchemaChange::DropView { .. }
+            | SchemaChange::RenameView { .. }
             | SchemaChange::CreateSequence { .. }
             | SchemaChange::Sequence(_)
             | SchemaChange::Namespace(_)

@@ -31,6 +31,7 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 14.
     pub fn needs_format_14(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            SchemaChange::RenameView { .. } => true,
             _ => false,
         })
     }

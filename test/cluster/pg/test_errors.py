@@ -280,9 +280,6 @@ def test_a_long_key_has_no_detail(both):
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("CHECKPOINT", "checkpoint"),
-        ("REINDEX", "REINDEX TABLE parent"),
-        ("CLUSTER", "CLUSTER parent"),
         ("LOAD", "LOAD 'library'"),
         ("REFRESH MATERIALIZED VIEW", "REFRESH MATERIALIZED VIEW v"),
         ("SECURITY LABEL", "SECURITY LABEL ON TABLE parent IS 'x'"),

@@ -34,7 +34,7 @@ pub use roles::{LOGINS_MAX, ROLES_MAX};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Object {
     Table(TableId),
-    /// A view, identified by its name: views have no id and cannot be renamed.
+    /// A view, identified by its name: views have no id.
     View(String),
     Sequence(SequenceId),
     /// The schema `public`.
@@ -409,6 +409,7 @@ impl State {
             | SchemaChange::CreateIndex { table: name, .. }
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
+            | SchemaChange::RenameView { view: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),
@@ -484,12 +485,12 @@ impl State {
         }
     }
 
-    /// Moves the owner and the grants of a table to its new id.
-    pub(crate) fn transfer_table_access(&mut self, old: TableId, new: TableId) {
+    /// Moves the owner and the grants of a table to its new id, or those of a view to its new name.
+    pub(crate) fn transfer_access(&mut self, old: Object, new: Object) {
         if self.access.is_initial() {
             return;
         }
-        let (access, old, new) = (self.access.make_mut(), Object::Table(old), Object::Table(new));
+        let access = self.access.make_mut();
         access.set_owner(new.clone(), access.owner(&old));
         for role in access.roles.values_mut() {
             if let Some(grants) = role.grants.get(&old).cloned() {

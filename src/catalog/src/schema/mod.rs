@@ -404,6 +404,7 @@ impl State {
             SchemaChange::DropView { view, cascade } => {
                 self.schema.check_view_droppable(view, *cascade).map(|()| (change.clone(), 0))
             }
+            SchemaChange::RenameView { view, to } => self.check_view_rename(view, to).map(|()| (change.clone(), 0)),
             SchemaChange::CreateSequence { name, sequence } => {
                 self.check_new_name(name)?;
                 sequence.validate()?;
@@ -524,6 +525,7 @@ impl State {
             SchemaChange::Sequence(change) => self.change_sequence(change, version),
             SchemaChange::Type(change) => self.change_type(change, version),
             SchemaChange::Namespace(change) => self.change_namespace(change, version),
+            SchemaChange::RenameView { view, to } => self.rename_view(view, to, version),
             change => self.move_owned_sequences(change, version),
         };
         if let SchemaChange::Comment { on, comment } = &pending.change {
@@ -595,6 +597,7 @@ impl State {
             SchemaChange::CreateExtension { .. }
             | SchemaChange::Comment { .. }
             | SchemaChange::Batch { .. }
+            | SchemaChange::RenameView { .. }
             | SchemaChange::Namespace(_)
             | SchemaChange::Type(_)
             | SchemaChange::Sequence(_) => {}

@@ -1,12 +1,41 @@
 //! Views and their dependencies: an object that a view reads cannot be dropped or lose columns.
 
+use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
+use crate::state::State;
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, Result, View};
 use std::collections::BTreeSet;
 
 pub const VIEWS_MAX: usize = 10_000;
+
+impl State {
+    /// Errors: `NoSuchTable`, `AlreadyExists`; `InUse` if another view reads it, whose text has the old name.
+    pub(super) fn check_view_rename(&self, name: &str, to: &str) -> Result<()> {
+        self.schema.views.get(name).ok_or_else(|| missing_view(name))?;
+        self.check_new_name(to)?;
+        let what = format!("view \"{name}\" cannot be renamed");
+        self.schema.check_unused(name, &what, "drop the other view first and recreate it afterwards")
+    }
+
+    /// Renames a view. It keeps its owner, privileges and comments.
+    pub(super) fn rename_view(&mut self, name: &str, to: &str, version: u64) -> Result<()> {
+        let schema = self.schema.make_mut();
+        let view = schema.views.remove(name).ok_or_else(|| missing_view(name))?;
+        schema.views.insert(to.to_owned(), Shared::new(View { name: to.to_owned(), version, ..View::clone(&view) }));
+        let (old, new) = (Object::View(name.to_owned()), Object::View(to.to_owned()));
+        if let Some(comments) = schema.object_comments.remove(&old) {
+            schema.object_comments.insert(new.clone(), comments);
+        }
+        self.transfer_access(old, new);
+        Ok(())
+    }
+}
+
+fn missing_view(name: &str) -> Error {
+    Error::new(Code::NoSuchTable, format!("view \"{name}\" does not exist"))
+}
 
 impl Schema {
     /// Names of the views that read this table or view directly.

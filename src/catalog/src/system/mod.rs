@@ -148,6 +148,7 @@ pub fn check_names(change: &SchemaChange) -> Result<()> {
             SequenceChange::Rename { to, .. }
             | SequenceChange::Identity { change: IdentityChange::Add { name: Some(to), .. }, .. },
         )
+        | SchemaChange::RenameView { to, .. }
         | SchemaChange::RenameRoutine { to, .. } => to,
         _ => return Ok(()),
     };

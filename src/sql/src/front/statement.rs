@@ -77,12 +77,35 @@ pub struct CopyFrom {
     pub condition: Option<Box<Expr>>,
 }
 
-/// VACUUM or ANALYZE.
+/// A statement that maintains PostgreSQL's storage, and changes no result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Maintenance {
-    pub is_vacuum: bool,
+    pub kind: MaintenanceKind,
     /// The tables that it names, each with its columns.
     pub tables: Vec<(Name, Vec<Name>)>,
+    pub index: Option<Name>,
+    pub schema: Option<Name>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MaintenanceKind {
+    Vacuum,
+    Analyze,
+    Reindex,
+    Cluster,
+    Checkpoint,
+}
+
+impl MaintenanceKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Vacuum => "VACUUM",
+            Self::Analyze => "ANALYZE",
+            Self::Reindex => "REINDEX",
+            Self::Cluster => "CLUSTER",
+            Self::Checkpoint => "CHECKPOINT",
+        }
+    }
 }
 
 /// CALL of a procedure. Named arguments come last.
@@ -301,6 +324,12 @@ pub enum SchemaAction {
         name: Name,
         if_exists: bool,
         cascade: bool,
+    },
+    /// RENAME TO or SET SCHEMA.
+    RenameView {
+        name: Name,
+        to: Name,
+        if_exists: bool,
     },
     CreateSequence {
         name: Name,
@@ -525,8 +554,7 @@ impl Statement {
             Statement::Compound(compound) if compound.is_merge => "MERGE",
             Statement::Compound(_) => "WITH that changes rows",
             Statement::Copy(_) => "COPY",
-            Statement::Maintenance(Maintenance { is_vacuum: true, .. }) => "VACUUM",
-            Statement::Maintenance(_) => "ANALYZE",
+            Statement::Maintenance(maintenance) => maintenance.kind.name(),
             Statement::LockTables(_) => "LOCK TABLE",
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",
@@ -557,6 +585,7 @@ impl SchemaAction {
             },
             SchemaAction::CreateView { .. } => "CREATE VIEW",
             SchemaAction::DropView { .. } => "DROP VIEW",
+            SchemaAction::RenameView { .. } => "ALTER VIEW",
             SchemaAction::CreateSequence { .. } => "CREATE SEQUENCE",
             SchemaAction::AlterSequence { .. } => "ALTER SEQUENCE",
             SchemaAction::RestartSequences { .. } => "TRUNCATE",
@@ -578,6 +607,7 @@ impl SchemaAction {
 
 pub(super) const LOGGED: &str = "LOGGED";
 pub(super) const UNLOGGED: &str = "UNLOGGED";
+pub(super) const NOT_VALID: &str = "NOT VALID";
 
 /// The tier of a table that names none.
 pub(super) const DEFAULT_TIER: &str = "default";

@@ -190,7 +190,6 @@ fn invalid_definitions_get_specific_errors() {
         ("CREATE TABLE t (a INT NULL NOT NULL)".into(), Code::InvalidStatement, "both NULL and NOT NULL"),
         (table("a INT)"), Code::InvalidStatement, "named twice"),
         (table("b INTERVAL DAY)"), Code::Unsupported, "INTERVAL"),
-        (table("b INT[][])"), Code::Unsupported, "several dimensions"),
         (table("b strng)"), Code::InvalidStatement, "no type \"strng\""),
         (table("b DECIMAL(39,1))"), Code::InvalidStatement, "from 1 to 38"),
         (table("b DECIMAL(3,4))"), Code::InvalidStatement, "the scale"),

@@ -97,7 +97,11 @@ pub fn check_supported(name: &str) -> Result<()> {
     if let Some(error) = postgres::refusals::unsupported_function_error(name) {
         return Err(error);
     }
-    let error = Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
+    let is_text_search = name.ends_with("to_tsvector")
+        || name.ends_with("to_tsquery")
+        || ["setweight", "ts_rank", "ts_rank_cd", "ts_headline"].contains(&name);
+    let reason = if is_text_search { ": full-text search is not supported" } else { "" };
+    let error = Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist{reason}"));
     Err(match closest_name(name, NAMES.iter().copied()) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,

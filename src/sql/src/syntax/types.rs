@@ -87,7 +87,7 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         D::Custom(name, modifiers) if name.to_string().eq_ignore_ascii_case("bpchar") => bpchar(modifiers)?,
         D::Custom(name, _) if name.to_string() == "\"char\"" => return Err(unsupported(ty, "CHAR(1)")),
         D::Custom(name, modifiers) if modifiers.is_empty() => type_by_name(&name.to_string())?,
-        D::Interval { fields: None, precision: None | Some(6) } => T::Interval,
+        D::Interval { fields: None, precision: None | Some(6..) } => T::Interval,
         D::Interval { .. } => return Err(unsupported(ty, "INTERVAL without fields and a precision")),
         D::Array(_) => match dimensions_and_element(ty) {
             (1, element) => check_no_time_rounding(element, "in an array").and_then(|()| column_type(element))?.array(),
@@ -304,6 +304,12 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 
 /// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
 fn type_by_name(name: &str) -> Result<ColumnType> {
+    if ["tsvector", "tsquery"].iter().any(|known| name.eq_ignore_ascii_case(known)) {
+        return Err(Error::new(
+            Code::Unsupported,
+            format!("there is no type {name}: full-text search is not supported"),
+        ));
+    }
     ColumnType::from_name(name).ok_or_else(|| {
         let message = format!("there is no type \"{name}\"");
         let error = Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, message);

@@ -72,7 +72,7 @@ impl State {
             parents.chain(&mut constraints.referenced_by).filter(|id| **id == old).for_each(|id| *id = new);
             constraints.referenced_by.sort_unstable();
         }
-        self.transfer_table_access(old, new);
+        self.transfer_access(Object::Table(old), Object::Table(new));
     }
 }
 

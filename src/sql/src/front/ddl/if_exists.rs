@@ -66,6 +66,7 @@ fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
         A::DropTable { if_exists: true, .. }
         | A::Truncate { if_exists: true, .. }
         | A::DropView { if_exists: true, .. }
+        | A::RenameView { if_exists: true, .. }
         | A::AlterSequence { if_exists: true, .. }
         | A::Type { if_exists: true, .. }
         | A::RestartSequences { if_exists: true, .. }

@@ -1,16 +1,19 @@
-//! Translates ADD COLUMN with a computed default into catalog changes.
+//! Translates ADD COLUMN with a computed default or a sequence into catalog changes.
 //!
 //! A *stable* default, such as `now()`, is evaluated once, and the existing rows are not rewritten. A *volatile* one,
 //! such as `gen_random_uuid()`, is computed for each of them, like the values of a converted column.
 
 use crate::cluster::Cluster;
+use crate::front::ddl::constraints::alter_table_change;
 use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::dml::DefaultInputs;
 use crate::front::program::parse_text;
 use model::precision::rounded_digits;
 use model::program::Step;
 use model::seeded::SeededExpression;
-use model::{Alteration, Code, Column, CompiledExpression, Error, Result, Table};
+use model::sequence_change::{IdentityChange, OptionValue, SequenceChange, SequenceOptions};
+use model::types::TypeSpelling;
+use model::{Alteration, Code, Column, CompiledExpression, Error, Generated, Result, SchemaChange, Table};
 use zones::TimeZone;
 
 /// The inputs of the default for the existing rows.
@@ -52,6 +55,43 @@ pub(super) fn with_computed_default(
     steps.extend(rounded_digits(column.spelling).map(Step::RoundTime));
     let values = CompiledExpression { text: program.text.clone(), steps };
     Ok(vec![Alteration::AddFilledColumn { column: column.clone(), values }])
+}
+
+/// Returns the changes that add a column whose default is a sequence. The existing rows get NULL, so they fail for a NOT
+/// NULL column unless the table is empty: see `exec::numbered_columns`.
+pub(super) fn with_sequence(table: &Table, column: &Column) -> Vec<SchemaChange> {
+    let (alter, name) = (|alteration| alter_table_change(&table.name, alteration), || column.name.clone());
+    let plain = Column { nullable: true, generated: None, spelling: None, ..column.clone() };
+    // Only a NOT NULL column can become an identity. The rows are checked against the batch's final definition.
+    let mut changes =
+        vec![alter(Alteration::AddColumn { column: plain }), alter(Alteration::SetNotNull { column: name() })];
+    if let Some(Generated::Identity { sequence, always }) = &column.generated {
+        let options = SequenceOptions {
+            increment: Some(sequence.increment),
+            min: Some(OptionValue::Given(sequence.min)),
+            max: Some(OptionValue::Given(sequence.max)),
+            start: Some(sequence.start),
+            cache: Some(sequence.cache),
+            cycle: Some(sequence.cycle),
+            ..SequenceOptions::default()
+        };
+        let change = IdentityChange::Add { always: *always, name: None, options };
+        changes.push(SchemaChange::Sequence(SequenceChange::Identity {
+            table: table.name.clone(),
+            column: name(),
+            change,
+        }));
+    } else {
+        let generated = column.generated.clone();
+        changes.push(alter(Alteration::SetDefault { column: name(), default: None, generated }));
+    }
+    if column.spelling == Some(TypeSpelling::Serial) {
+        changes.push(alter(Alteration::SetType { column: name(), ty: column.ty, spelling: column.spelling }));
+    }
+    if column.nullable {
+        changes.push(alter(Alteration::DropNotNull { column: name() }));
+    }
+    changes
 }
 
 /// Whether the value depends on nothing but the statement's time.

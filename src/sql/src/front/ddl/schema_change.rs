@@ -109,11 +109,8 @@ fn change(
             dependents::drop_index(&table, &names.index_within(&table, name).text, names.schema)
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
-            if let TableAlterationDraft::RenameTable { to } = &**alteration
-                && names.schema.sequence(&table.text).is_some()
-            {
-                let renamed = SequenceChange::Rename { name: table.text.clone(), to: to.text.clone() };
-                return Ok(SchemaChange::Sequence(renamed));
+            if let Some(renamed) = rename_of_other_relation(table, alteration, names.schema) {
+                return Ok(renamed);
             }
             let table = match &**alteration {
                 TableAlterationDraft::Trigger(change) => table_of_triggers(table, change, names)?,
@@ -129,6 +126,10 @@ fn change(
         SchemaAction::DropView { name, cascade, .. } => {
             names.require_view(name)?;
             SchemaChange::DropView { view: name.text.clone(), cascade: *cascade }
+        }
+        SchemaAction::RenameView { name, to, .. } => {
+            names.require_view(name)?;
+            SchemaChange::RenameView { view: name.text.clone(), to: to.text.clone() }
         }
         SchemaAction::CreateSequence { name, sequence, owned_by, .. } => {
             sequences::create(name, sequence, owned_by.as_ref(), names)
@@ -159,6 +160,16 @@ fn change(
     })
 }
 
+/// As in PostgreSQL, ALTER TABLE also renames sequences and views.
+fn rename_of_other_relation(name: &Name, draft: &TableAlterationDraft, schema: &dyn Schema) -> Option<SchemaChange> {
+    let TableAlterationDraft::RenameTable { to } = draft else { return None };
+    let (name, to) = (name.text.clone(), to.text.clone());
+    if schema.sequence(&name).is_some() {
+        return Some(SchemaChange::Sequence(SequenceChange::Rename { name, to }));
+    }
+    schema.view(&name).map(|_| SchemaChange::RenameView { view: name, to })
+}
+
 fn alter(
     table: &Table,
     original: &Table,
@@ -181,6 +192,9 @@ fn alter(
             function_calls::compile_postponed_default(&mut column, names.schema)?;
             if form == AllowedSteps::Basic {
                 older_formats::adapt_default(&mut column)?;
+            }
+            if column.generated.as_ref().is_some_and(|default| default.sequence().is_some()) {
+                return Ok(constraints::version_checked_batch(new_column::with_sequence(table, &column), names.schema));
             }
             if let Some(Generated::Computed(program)) = &column.generated {
                 let zone = names.schema.time_zone();

@@ -9,6 +9,7 @@ mod compound;
 pub(crate) mod explain;
 mod locking;
 mod no_effect;
+mod numbered_columns;
 mod placement;
 mod prepare;
 mod recheck;

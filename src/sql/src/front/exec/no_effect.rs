@@ -2,29 +2,52 @@
 
 use crate::front::exec::Execution;
 use crate::front::names::NameResolver;
-use crate::front::statement::{LOGGED, Maintenance, SchemaAction, SchemaStatement, UNLOGGED};
+use crate::front::statement::{
+    LOGGED, Maintenance, MaintenanceKind, NOT_VALID, SchemaAction, SchemaStatement, UNLOGGED,
+};
 use crate::result::StatementResult;
 use model::index::IndexMethod;
+use model::namespace::missing_error;
 use model::{Result, sqlstate};
 use postgres::session::{Notice, Severity};
 
 impl Execution<'_> {
-    /// Executes VACUUM or ANALYZE, which only checks its names.
+    /// Executes a statement such as VACUUM, which only checks its names.
     pub(super) fn execute_maintenance(&self, statement: &Maintenance) -> Result<StatementResult> {
         let names = NameResolver { schema: &*self.cluster.schema(), text: self.text };
         for (table, columns) in &statement.tables {
             names.columns(&*names.table(table)?, columns)?;
         }
-        let message = match statement.is_vacuum {
-            true => "VACUUM has no effect: space is reclaimed automatically",
-            false => "ANALYZE has no effect: row counts are estimated automatically",
+        if let Some(index) = &statement.index {
+            match statement.tables.first() {
+                Some((table, _)) => {
+                    let table = names.table(table)?;
+                    if table.key_name().as_ref() != Some(&index.text) {
+                        names.require_index(&table, index)?;
+                    }
+                }
+                None if names.table_of_primary_key(index).is_some() => {}
+                None => _ = names.table_of_index(index)?,
+            }
+        }
+        if let Some(schema) = statement.schema.as_ref().filter(|it| !names.schema.namespaces().contains(&it.text)) {
+            return Err(missing_error(&schema.text));
+        }
+        let reason = match statement.kind {
+            MaintenanceKind::Vacuum => "space is reclaimed automatically",
+            MaintenanceKind::Analyze => "row counts are estimated automatically",
+            MaintenanceKind::Reindex => "indexes need no rebuilding",
+            MaintenanceKind::Cluster => "rows are stored in the order of their primary key",
+            MaintenanceKind::Checkpoint => "each instance writes its snapshots by itself",
         };
-        Ok(self.with_notices(StatementResult::Count(0), vec![message.to_owned()]))
+        let message = format!("{} has no effect: {reason}", statement.kind.name());
+        Ok(self.with_notices(StatementResult::Count(0), vec![message]))
     }
 
     pub(super) fn with_schema_notices(&self, result: StatementResult, schema: &SchemaStatement) -> StatementResult {
         let notice = |name: &String| match name.as_str() {
             LOGGED | UNLOGGED => format!("{name} has no effect: all changes are logged"),
+            NOT_VALID => "NOT VALID has no effect on a CHECK constraint: the existing rows were checked".to_owned(),
             _ => format!("the storage parameter \"{name}\" has no effect"),
         };
         let unbuilt = schema.actions.iter().filter_map(|action| match action {

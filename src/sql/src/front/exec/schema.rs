@@ -6,6 +6,7 @@ use crate::front::ddl::draft::DdlRecorder;
 use crate::front::ddl::format_10;
 use crate::front::ddl::routines::complete_definition;
 use crate::front::ddl::schema_change::{self, Context};
+use crate::front::exec::numbered_columns::adds_numbered_column;
 use crate::front::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::{function_tables, nextval, views};
@@ -51,6 +52,9 @@ impl Execution<'_> {
             actions if is_truncation_with_triggers(actions, &*self.cluster.schema()) => {
                 self.truncate_with_triggers(actions, deadline).await?
             }
+            actions if actions.iter().any(adds_numbered_column) => {
+                Box::pin(self.apply_with_numbered_columns(actions, deadline)).await?
+            }
             [action] if may_request_validation(action) => {
                 self.context.began_writing.store(true, Ordering::Relaxed);
                 if let Some(change) =
@@ -92,7 +96,7 @@ impl Execution<'_> {
     }
 
     /// Returns the batch of the actions, if they change anything, and the schema that results from it.
-    async fn draft_batch(
+    pub(super) async fn draft_batch(
         &self,
         actions: &[SchemaAction],
         deadline: Instant,
@@ -308,7 +312,7 @@ impl Execution<'_> {
         }
     }
 
-    async fn has_rows(&self, table: &str) -> Result<bool> {
+    pub(super) async fn has_rows(&self, table: &str) -> Result<bool> {
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
         let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC_SCHEMA, quoted(table)))?;

@@ -1,12 +1,17 @@
-//! Parses VACUUM and ANALYZE, which tools for PostgreSQL send after they have loaded rows.
+//! Parses VACUUM, ANALYZE, REINDEX, CLUSTER and CHECKPOINT, which tools and migrations for PostgreSQL send.
 
 use crate::front::parse::StatementParser;
-use crate::front::statement::{Maintenance, Statement};
+use crate::front::parse::name_scope::NameKind;
+use crate::front::statement::{Maintenance, MaintenanceKind, Statement};
 use crate::syntax::position::{Position, syntax_error};
 use model::Result;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
+pub(super) const FIRST_WORDS: [&str; 6] = ["VACUUM", "ANALYZE", "ANALYSE", "REINDEX", "CLUSTER", "CHECKPOINT"];
+const NO_OPTIONS: &[&str] = &[];
+const CLUSTER_OPTIONS: &[&str] = &["verbose"];
+const REINDEX_OPTIONS: &[&str] = &["concurrently", "verbose"];
 const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked"];
 const VACUUM_OPTIONS: &[&str] = &[
     "analyze",
@@ -22,25 +27,72 @@ const VACUUM_OPTIONS: &[&str] = &[
 ];
 
 pub(super) fn parse_maintenance(source: &mut StatementParser) -> Result<Statement> {
-    let is_vacuum = source.is_word("VACUUM");
-    source.parser.next_token();
-    if source.parser.peek_token_ref().token == Token::LParen {
-        let known = if is_vacuum { VACUUM_OPTIONS } else { ANALYZE_OPTIONS };
-        let options = source.parse_with(Parser::parse_utility_options)?;
-        let mut names = options.iter().map(|option| &option.name);
-        if let Some(name) = names.find(|name| !known.contains(&name.value.to_lowercase().as_str())) {
-            return Err(syntax_error(format!("unknown option \"{name}\""), source.text, Position::of(name.span.start)));
+    let (kind, options) = match source.parser.next_token().to_string().to_uppercase().as_str() {
+        "VACUUM" => (MaintenanceKind::Vacuum, VACUUM_OPTIONS),
+        "REINDEX" => (MaintenanceKind::Reindex, REINDEX_OPTIONS),
+        "CLUSTER" => (MaintenanceKind::Cluster, CLUSTER_OPTIONS),
+        "CHECKPOINT" => (MaintenanceKind::Checkpoint, NO_OPTIONS),
+        _ => (MaintenanceKind::Analyze, ANALYZE_OPTIONS),
+    };
+    let has_options = take_options(source, options)?;
+    let mut statement = Maintenance { kind, tables: Vec::new(), index: None, schema: None };
+    match kind {
+        MaintenanceKind::Vacuum | MaintenanceKind::Analyze => {
+            let is_vacuum = kind == MaintenanceKind::Vacuum;
+            let words = if is_vacuum { &["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"][..] } else { &["VERBOSE"] };
+            if !has_options {
+                words.iter().for_each(|word| _ = source.take_word(word));
+            }
+            let mut has_next = !is_at_end(source);
+            while has_next {
+                statement.tables.push((source.object_name()?, source.column_list()?));
+                has_next = source.parser.consume_token(&Token::Comma);
+            }
         }
-    } else {
-        for word in if is_vacuum { &["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"][..] } else { &["VERBOSE"] } {
-            source.take_word(word);
+        MaintenanceKind::Reindex => reindex_target(source, &mut statement)?,
+        MaintenanceKind::Cluster => {
+            source.take_word("VERBOSE");
+            if !is_at_end(source) {
+                statement.tables.push((source.object_name()?, Vec::new()));
+                statement.index = source.take_word("USING").then(|| source.bare_name()).transpose()?;
+            }
         }
+        MaintenanceKind::Checkpoint => {}
     }
-    let mut tables = Vec::new();
-    let mut has_next = !matches!(source.parser.peek_token_ref().token, Token::SemiColon | Token::EOF);
-    while has_next {
-        tables.push((source.object_name()?, source.column_list()?));
-        has_next = source.parser.consume_token(&Token::Comma);
+    Ok(Statement::Maintenance(statement))
+}
+
+fn is_at_end(source: &StatementParser) -> bool {
+    matches!(source.parser.peek_token_ref().token, Token::SemiColon | Token::EOF)
+}
+
+/// Parses options in parentheses; false if none follow.
+fn take_options(source: &mut StatementParser, known: &[&str]) -> Result<bool> {
+    if source.parser.peek_token_ref().token != Token::LParen {
+        return Ok(false);
     }
-    Ok(Statement::Maintenance(Maintenance { is_vacuum, tables }))
+    let options = source.parse_with(Parser::parse_utility_options)?;
+    let mut names = options.iter().map(|option| &option.name);
+    match names.find(|name| !known.contains(&name.value.to_lowercase().as_str())) {
+        Some(name) => {
+            Err(syntax_error(format!("unknown option \"{name}\""), source.text, Position::of(name.span.start)))
+        }
+        None => Ok(true),
+    }
+}
+
+fn reindex_target(source: &mut StatementParser, statement: &mut Maintenance) -> Result<()> {
+    let kinds = ["INDEX", "TABLE", "SCHEMA", "DATABASE", "SYSTEM"];
+    let Some(kind) = kinds.into_iter().find(|kind| source.take_word(kind)) else {
+        return source.expected("INDEX, TABLE, SCHEMA, DATABASE or SYSTEM");
+    };
+    source.take_word("CONCURRENTLY");
+    match kind {
+        "INDEX" => statement.index = Some(source.existing_name(NameKind::Index)?),
+        "TABLE" => statement.tables.push((source.object_name()?, Vec::new())),
+        "SCHEMA" => statement.schema = Some(source.name()?),
+        // There is one database, which has several names.
+        _ => _ = source.name()?,
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ pub(crate) mod copy;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
+mod excluded_features;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
@@ -619,6 +620,7 @@ impl<'a> StatementParser<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                excluded_features::check_definition(self)?;
                 if let Some(change) = ddl::namespace::parse_namespace_statement(self)? {
                     return Ok(Statement::Schema(change));
                 }
@@ -637,9 +639,7 @@ impl<'a> StatementParser<'a> {
             Keyword::COPY => copy::parse_copy(self),
             _ if self.is_word("LOCK") => table_locks::parse_lock_table(self),
             Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
-            _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
-                maintenance::parse_maintenance(self)
-            }
+            _ if maintenance::FIRST_WORDS.iter().any(|word| self.is_word(word)) => maintenance::parse_maintenance(self),
             _ => match access_statement(self)? {
                 Some(access) => Ok(Statement::Access(access)),
                 None => Err(self.unknown_statement()),
@@ -728,7 +728,7 @@ impl<'a> StatementParser<'a> {
             "SELECT", "INSERT", "UPDATE", "DELETE", "EXPLAIN", "CREATE", "ALTER", "DROP", "TRUNCATE", "VALUES",
             "GRANT", "REVOKE", "CALL",
         ];
-        const OTHERS: [&str; 22] = [
+        const OTHERS: &[&str] = &[
             "SHOW",
             "SET",
             "BEGIN",
@@ -744,9 +744,6 @@ impl<'a> StatementParser<'a> {
             "USE",
             "DESCRIBE",
             "COMMENT",
-            "CHECKPOINT",
-            "CLUSTER",
-            "REINDEX",
             "LOAD",
             "IMPORT FOREIGN SCHEMA",
             "REFRESH MATERIALIZED VIEW",
@@ -754,7 +751,7 @@ impl<'a> StatementParser<'a> {
         ];
         let word = self.parser.peek_token_ref().to_string();
         let is_next = |name: &&str| name.split(' ').enumerate().all(|(at, part)| self.is_word_at(at, part));
-        if let Some(name) = OTHERS.into_iter().find(is_next) {
+        if let Some(name) = OTHERS.iter().copied().find(is_next) {
             return self.unsupported(&format!("the statement {name}"), None);
         }
         let error = syntax_error(format!("no statement begins with \"{word}\""), self.text, self.position());

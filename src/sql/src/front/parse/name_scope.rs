@@ -210,6 +210,7 @@ fn introduced_name(action: &SchemaAction) -> Option<(NameKind, &str)> {
             _ => return None,
         },
         A::AlterSequence { change: SequenceChange::Rename { to, .. }, .. } => (NameKind::Relation, to.as_str()),
+        A::RenameView { to, .. } => (NameKind::Relation, to.text.as_str()),
         A::CreateRoutine { routine, .. } => (NameKind::Routine, routine.name.as_str()),
         A::RenameRoutine { to, .. } => (NameKind::Routine, to.text.as_str()),
         A::Type { change: TypeChange::Create(ty), .. } => (NameKind::Type, ty.name()),

@@ -8,7 +8,9 @@ use crate::cluster::{Schema, own_search_path};
 use crate::front::parse::name_scope::NameScope;
 use crate::front::parse::shadowing;
 use crate::front::statement::DeclaredType;
-use crate::syntax::types::{column_type, column_type_among, dimensions_and_element, spelling, user_type_name};
+use crate::syntax::types::{
+    array_type, column_type, column_type_among, dimensions_and_element, spelling, user_type_name,
+};
 use model::namespace::{PUBLIC_SCHEMA, SearchPath};
 use model::user_type::{TypeChange, UserType};
 use model::{ColumnType, Error, Result, Routine, enums, sqlstate};
@@ -97,7 +99,10 @@ impl StatementParser<'_> {
     ///
     /// Errors: those of `column_type`.
     pub fn declared_type(&self, written: &DataType) -> Result<DeclaredType> {
-        let written = &self.resolve_type(written);
+        let resolved = self.resolve_type(written);
+        // As in PostgreSQL, the declared number of dimensions means nothing.
+        let (dimensions, element) = dimensions_and_element(&resolved);
+        let written = &array_type(element.clone(), dimensions.min(1));
         let ty = match user_type_name(written).and_then(|name| self.user_type(&name)) {
             Some(UserType::Domain(domain)) => {
                 self.reject_if(dimensions_and_element(written).0 > 0, "an array of a domain")?;

@@ -8,7 +8,7 @@ use crate::front::parse::ddl::options::{TableOptions, table_options};
 use crate::front::parse::ddl::sequence::alter_identity;
 use crate::front::parse::ddl::{constraint, finish_multi_action_statement, finish_statement, index_columns};
 use crate::front::parse::name_scope::NameKind;
-use crate::front::statement::{LOGGED, SchemaAction, SchemaStatement, TableAlterationDraft, UNLOGGED};
+use crate::front::statement::{LOGGED, NOT_VALID, SchemaAction, SchemaStatement, TableAlterationDraft, UNLOGGED};
 
 use crate::syntax::{Name, fold_case};
 use model::Result;
@@ -94,6 +94,10 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
                 .into_iter()
                 .chain(ignored)
                 .collect())
+        }
+        AlterTableOperation::AddConstraint { constraint: check @ TableConstraint::Check(_), not_valid: true } => {
+            let ignored = TableAlterationDraft::SetStorageParameters { names: vec![NOT_VALID.to_owned()] };
+            Ok(vec![add_constraint(source, check, false)?, ignored])
         }
         operation => Ok(vec![draft(source, operation, actions_before)?]),
     }
@@ -202,7 +206,7 @@ fn add_constraint(
     not_valid: bool,
 ) -> Result<TableAlterationDraft> {
     let is_foreign = matches!(constraint, TableConstraint::ForeignKey(_));
-    source.reject_if(not_valid && !is_foreign, "NOT VALID for any constraint but a foreign key")?;
+    source.reject_if(not_valid && !is_foreign, "NOT VALID for a unique or primary key")?;
     match constraint {
         TableConstraint::Check(check) => Ok(TableAlterationDraft::AddCheck {
             name: constraint::check_constraint_name(source, &check)?,

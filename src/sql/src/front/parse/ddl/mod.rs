@@ -76,6 +76,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         if source.take_word("SEQUENCE") {
             return alter_sequence(source);
         }
+        if source.take_word("VIEW") {
+            return view::alter_view(source);
+        }
         return alter_table(source);
     }
     if source.is_word("COMMENT") {

@@ -70,7 +70,7 @@ fn set_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
     source.expect_word("ALTER")?;
     let word = source.parser.next_token().to_string().to_uppercase();
     let kind = match word.as_str() {
-        "TABLE" | "SEQUENCE" => NameKind::Relation,
+        "TABLE" | "VIEW" | "SEQUENCE" => NameKind::Relation,
         "TYPE" | "DOMAIN" => NameKind::Type,
         other if ROUTINE_KEYWORDS.contains(&other) => NameKind::Routine,
         other => {
@@ -101,6 +101,7 @@ fn set_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
             source.record_type_change(&change)?;
             SchemaAction::Type { change, if_exists }
         }
+        None if word == "VIEW" => SchemaAction::RenameView { name, to, if_exists },
         None if word == "SEQUENCE" => {
             SchemaAction::AlterSequence { change: SequenceChange::Rename { name: name.text, to: to.text }, if_exists }
         }

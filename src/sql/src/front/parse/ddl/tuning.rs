@@ -29,7 +29,33 @@ pub(super) fn parse_tuning_action(source: &mut StatementParser) -> Result<Option
     if take_column_setting(source, "COMPRESSION") {
         return expect_one_of(source, &["DEFAULT", "PGLZ", "LZ4"]).map(|()| Some("compression"));
     }
-    Ok(None)
+    if take_words(source, &["SET", "WITHOUT", "CLUSTER"]) {
+        return Ok(Some("cluster"));
+    }
+    if take_words(source, &["SET", "WITHOUT", "OIDS"]) {
+        return Ok(Some("oids"));
+    }
+    take_column_options(source)
+}
+
+/// Parses `ALTER [COLUMN] name {SET | RESET} (option [= number], ...)`, whose options are estimates for the planner.
+fn take_column_options(source: &mut StatementParser) -> Result<Option<&'static str>> {
+    let verb = if source.is_word_at(1, "COLUMN") { 3 } else { 2 };
+    let has_verb = source.is_word_at(verb, "SET") || source.is_word_at(verb, "RESET");
+    if !source.is_word("ALTER") || !has_verb || source.parser.peek_nth_token_ref(verb + 1).token != Token::LParen {
+        return Ok(None);
+    }
+    skip(source, verb + 2);
+    loop {
+        expect_one_of(source, &["N_DISTINCT", "N_DISTINCT_INHERITED"])?;
+        if source.parser.consume_token(&Token::Eq) {
+            let _ = source.parser.consume_token(&Token::Minus);
+            source.parse_with(Parser::parse_value)?;
+        }
+        if !source.parser.consume_token(&Token::Comma) {
+            return source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| Some("n_distinct")));
+        }
+    }
 }
 
 fn skip(source: &mut StatementParser, count: usize) {

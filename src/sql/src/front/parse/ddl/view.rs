@@ -1,4 +1,4 @@
-//! Parses CREATE VIEW.
+//! Parses CREATE VIEW and ALTER VIEW.
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
@@ -38,6 +38,19 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     }
     balance(&mut query);
     finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })
+}
+
+/// Parses what follows `ALTER VIEW`. SET SCHEMA and OWNER TO are parsed with those of other objects.
+pub(super) fn alter_view(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
+    let name = source.object_name()?;
+    if !source.parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
+        let error = source.unsupported("ALTER VIEW of anything but its name, schema or owner", source.position());
+        return Err(error.with_hint("use CREATE OR REPLACE VIEW"));
+    }
+    let to = source.bare_name()?;
+    let to = source.renamed(&name.text, to)?;
+    finish_statement(source, SchemaAction::RenameView { name, to, if_exists })
 }
 
 /// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may

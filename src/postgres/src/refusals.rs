@@ -19,9 +19,9 @@ pub fn unsupported_function_error(name: &str) -> Option<Error> {
         let error = Error::new(Code::Unsupported, "large objects are not supported");
         return Some(error.with_hint("use a column of the type bytea"));
     }
-    if name.starts_with("jsonb_path_") {
-        let error = Error::new(Code::Unsupported, "JSON paths are not supported");
-        return Some(error.with_hint("use #>, @> or jsonb_array_elements"));
+    if name.starts_with("jsonb_path_") && name.ends_with("_tz") {
+        let error = Error::new(Code::Unsupported, "dates and times in JSON paths are not supported");
+        return Some(error.with_hint("call the function without _tz, and CAST the strings that it selects"));
     }
     const OF_PGCRYPTO: &str = "armor crypt dearmor decrypt decrypt_iv encrypt encrypt_iv gen_salt";
     if name.starts_with("pgp_") || OF_PGCRYPTO.split(' ').any(|known| known == name) {

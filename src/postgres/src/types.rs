@@ -137,6 +137,7 @@ types! {
         REGTYPE = 2206, REGTYPE_ARRAY = 2211, "regtype", "regtype", 4, 'N', "regtype";
         UUID = 2950, UUID_ARRAY = 2951, "uuid", "uuid", 16, 'U', "uuid_";
         JSONB = 3802, JSONB_ARRAY = 3807, "jsonb", "jsonb", -1, 'U', "jsonb_";
+        JSONPATH = 4072, JSONPATH_ARRAY = 4073, "jsonpath", "jsonpath", -1, 'U', "jsonpath_";
         REGNAMESPACE = 4089, REGNAMESPACE_ARRAY = 4090, "regnamespace", "regnamespace", 4, 'N', "regnamespace";
         REGROLE = 4096, REGROLE_ARRAY = 4097, "regrole", "regrole", 4, 'N', "regrole";
         RECORD = 2249, RECORD_ARRAY = 2287, "record", "record", -1, 'P', "record_";

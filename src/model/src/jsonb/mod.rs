@@ -6,6 +6,7 @@
 //!
 //! Every recursion is bounded by `DEPTH_MAX`.
 
+mod assignment;
 mod changes;
 mod containment;
 mod order;
@@ -20,6 +21,14 @@ use std::cmp::Ordering;
 
 /// The maximum number of arrays and objects around a value.
 pub const DEPTH_MAX: usize = 128;
+
+/// The maximum size of the text of a `json` or `jsonb` value that SQL builds or computes with.
+pub const BYTES_MAX: usize = 64 << 20;
+
+/// Errors: `Limit` for a value whose text has this size.
+pub fn check_size(bytes: usize) -> Result<()> {
+    if bytes <= BYTES_MAX { Ok(()) } else { Err(Error::Limit("a JSON value takes more than 64 MiB")) }
+}
 
 /// A value. It borrows its strings and numbers from the parsed text where it can.
 #[derive(Clone, Debug)]

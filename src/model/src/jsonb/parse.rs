@@ -1,6 +1,6 @@
 //! Reads JSON text, with PostgreSQL's rules for `jsonb`: exact numbers, paired surrogates and no NUL character.
 
-use super::{DEPTH_MAX, Error, Jsonb, Result};
+use super::{DEPTH_MAX, Error, Jsonb, Result, check_size};
 use std::borrow::Cow;
 
 /// The limits of PostgreSQL's NUMERIC.
@@ -15,9 +15,10 @@ const ZEROS_PER_BYTE: usize = 64;
 const ZEROS_TOTAL_MAX: usize = 64 << 20;
 
 impl<'a> Jsonb<'a> {
-    /// Parses JSON text. Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for too many large
-    /// exponents.
+    /// Parses JSON text. Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for a very long
+    /// text, or too many large exponents.
     pub fn parse(text: &'a str) -> Result<Self> {
+        check_size(text.len())?;
         let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX).min(ZEROS_TOTAL_MAX);
         let mut parser = Parser { rest: text, zeros_left };
         let value = parser.value(0)?;

@@ -1,6 +1,6 @@
 //! Prints values: as their normal text, and indented as by `jsonb_pretty`.
 
-use super::{DEPTH_MAX, Error, Jsonb, Result};
+use super::{DEPTH_MAX, Error, Jsonb, Result, check_size};
 use crate::json::write_string;
 
 /// The maximum size of an indented text, which may be hundreds of times that of the normal text.
@@ -10,10 +10,11 @@ const INDENT: &str = "    ";
 impl Jsonb<'_> {
     /// Returns the normal text.
     ///
-    /// Errors: `TooDeep` if changes have nested the value so deeply that the text could not be read again.
+    /// Errors: `TooDeep` if changes have nested the value so deeply that the text could not be read again; `Limit`.
     pub fn to_text(&self) -> Result<String> {
         let mut printer = Printer { out: String::new(), is_indented: false };
-        printer.value(self, 0).map(|()| printer.out)
+        printer.value(self, 0)?;
+        check_size(printer.out.len()).map(|()| printer.out)
     }
 
     /// Returns the text with a line for each element and member.

@@ -98,7 +98,7 @@ pub(super) fn read_text(text: &str, ty: Type, style: &Style) -> Result<Value> {
         Type::CHAR => Value::Text(text.chars().take(1).collect()),
         Type::INET => text::read(text, ColumnType::Inet).map_err(invalid)?,
         Type::BIT | Type::VARBIT => Value::Text(model::bits::parse(text).map_err(invalid)?),
-        Type::ACLITEM => Value::Text(text.to_owned()),
+        Type::ACLITEM | Type::JSONPATH => Value::Text(text.to_owned()),
         _ if ty.is_oid_alias() => {
             read_integer(text, Type::OID).map_or_else(|_| Value::Text(text.into()), Value::Integer)
         }
@@ -122,7 +122,7 @@ fn read_binary(bytes: &[u8], ty: Type, style: &Style) -> Result<Value> {
         Type::INTERVAL => Value::Text(temporal::read_binary_interval(bytes)?.to_string()),
         Type::INET => Value::Text(inet::read_binary(bytes)?.to_string()),
         Type::BIT | Type::VARBIT => Value::Text(bits::read_binary(bytes, ty)?),
-        Type::JSONB => match bytes {
+        Type::JSONB | Type::JSONPATH => match bytes {
             [JSONB_VERSION, text @ ..] => read_text(checked_utf8(text)?, ty, style)?,
             _ => return Err(invalid_binary(ty)),
         },

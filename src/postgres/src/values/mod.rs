@@ -25,7 +25,7 @@ use model::text::quoted;
 use model::{Code, Error, sqlstate};
 use zones::TimeZone;
 
-/// The byte before the text in the binary format of `jsonb`.
+/// The byte before the text in the binary formats of `jsonb` and `jsonpath`.
 const JSONB_VERSION: u8 = 1;
 
 /// The run-time parameters that affect the text format.

@@ -279,6 +279,10 @@ impl Writer<'_> {
                 self.out.extend((!is_text).then_some(JSONB_VERSION));
                 self.put(normal.as_bytes())
             }
+            Type::JSONPATH => {
+                self.out.extend((!is_text).then_some(JSONB_VERSION));
+                self.put(bytes)
+            }
             Type::CHAR if !is_text => self.put(&[bytes.first().copied().unwrap_or(0)]),
             Type::BIT | Type::VARBIT if is_text => self.put(bytes),
             Type::BIT | Type::VARBIT => bits::write_binary(input::checked_utf8(bytes)?, self.out),

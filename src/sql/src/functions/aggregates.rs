@@ -49,6 +49,8 @@ generate_subscripts | array, dimension [, reverse] | INTEGER | the valid subscri
 json_array_elements, json_array_elements_text | json | JSON; TEXT | the elements of a JSON array, in the column `value`
 json_each, json_each_text | json | `key` and `value` | the members of a JSON object; only in FROM
 json_object_keys | json | TEXT | the keys of a JSON object
+json_to_record, json_to_recordset | json | the columns of the alias | an object, or each object of an array, as a row; only in FROM, with `AS r (a INT, ...)`
+jsonb_path_query | jsonb, path [, vars [, silent]] | JSONB | the items that a [JSON path](types.md#json-paths) selects
 regexp_split_to_table | text, pattern [, flags] | TEXT | like `regexp_split_to_array`, with one row for each part
 string_to_table | text, separator [, null] | TEXT | like `string_to_array`, with one row for each part
 unnest | array; in FROM, several arrays | element | one row for each element

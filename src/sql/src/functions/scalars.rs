@@ -187,8 +187,12 @@ json_typeof | json | TEXT | the type: object, array, string, number, boolean or 
 jsonb_exists | jsonb, name | BOOLEAN | the operator `?`: whether the value has this key or this string as an element
 jsonb_exists_any, jsonb_exists_all | jsonb, array | BOOLEAN | the same for any or all of the names
 jsonb_insert | jsonb, path, jsonb [, after] | JSONB | adds a new key or an element at the path
+jsonb_path_exists | jsonb, path [, vars [, silent]] | BOOLEAN | whether a [JSON path](types.md#json-paths) selects an item
+jsonb_path_match | jsonb, path [, vars [, silent]] | BOOLEAN | the value of a path that is a condition
+jsonb_path_query_array, jsonb_path_query_first | jsonb, path [, vars [, silent]] | JSONB | the items of a path as an array; the first item
 jsonb_pretty | jsonb | TEXT | the value with a line for each element and member
 jsonb_set | jsonb, path, jsonb [, create] | JSONB | replaces the value at the path, or creates it
+jsonb_set_lax | jsonb, path, jsonb [, create [, treatment]] | JSONB | like `jsonb_set`; for a NULL, the treatment is `use_json_null`, `delete_key`, `return_target` or `raise_exception`
 msgpack_to_json | bytes | JSON | converts MessagePack to JSON; NULL if the bytes are not valid MessagePack
 row_to_json | table | JSON | the whole row of a table or a subquery as an object
 to_json | value | JSON | converts the value to JSON; `to_jsonb` converts it to JSONB

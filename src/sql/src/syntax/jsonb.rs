@@ -10,12 +10,22 @@ use generics::walk::{self, RewritingVisitor};
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, ObjectNamePart, TypedString};
 
+/// `jsonb_assign_part(d, value, a, b)` is the value that `SET d[a][b] = value` stores.
+pub const ASSIGN_PART: &str = "jsonb_assign_part";
+
 /// The `jsonb_` functions whose result is that of their `json_` equivalent, converted to `jsonb`.
 const BUILDERS: [&str; 5] = ["jsonb_agg", "jsonb_build_array", "jsonb_build_object", "jsonb_object_agg", "to_jsonb"];
 /// The `jsonb_` functions that read their first argument as their `json_` equivalent does.
 const READERS: [&str; 4] = ["jsonb_array_length", "jsonb_extract_path", "jsonb_extract_path_text", "jsonb_typeof"];
-/// The functions that return a changed copy of their first argument.
-const CHANGERS: [&str; 3] = ["jsonb_insert", "jsonb_set", "jsonb_strip_nulls"];
+/// The functions that return a changed copy of their first argument, or parts of it.
+const CHANGERS: [&str; 6] = [
+    "jsonb_insert",
+    "jsonb_path_query_array",
+    "jsonb_path_query_first",
+    "jsonb_set",
+    "jsonb_set_lax",
+    "jsonb_strip_nulls",
+];
 
 /// Returns the `json_` function with which this one is computed, if there is one.
 pub fn json_equivalent_of(function: &str) -> Option<ObjectName> {
@@ -46,7 +56,7 @@ pub fn needs_jsonb(expr: &Expr) -> bool {
     }
 }
 
-fn function_name(expr: &Expr) -> Option<String> {
+pub(super) fn function_name(expr: &Expr) -> Option<String> {
     let Expr::Function(function) = expr else { return None };
     let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return None };
     Some(fold_case(name).text)

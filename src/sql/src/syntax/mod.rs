@@ -9,6 +9,7 @@ pub mod index_matching;
 pub mod interpreted;
 pub mod json_rows;
 pub mod jsonb;
+pub mod jsonpath;
 pub mod literal;
 pub mod locks;
 pub mod nextval;

@@ -304,6 +304,10 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 
 /// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
 fn type_by_name(name: &str) -> Result<ColumnType> {
+    if name.eq_ignore_ascii_case("jsonpath") {
+        let error = Error::new(Code::Unsupported, "the type jsonpath is supported only in a CAST");
+        return Err(error.with_hint("keep the path as TEXT"));
+    }
     ColumnType::from_name(name).ok_or_else(|| {
         let message = format!("there is no type \"{name}\"");
         let error = Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, message);

@@ -381,7 +381,8 @@ fn as_text(text: &str, ty: ColumnType, is_padded: bool) -> DfResult<String> {
         ColumnType::Jsonb => model::jsonb::normalize(text).map_err(|error| to_datafusion_error(error.into()))?,
         _ if ty.is_bit_string() => model::bits::cast(text, ty).map_err(to_datafusion_error)?,
         model::canonical_text_types!() => model::canonical_text::normalize(text, ty).map_err(to_datafusion_error)?,
-        ColumnType::Text | ColumnType::Json => text.to_owned(),
+        ColumnType::Json => super::json::check_json_size(text.len()).map(|()| text.to_owned())?,
+        ColumnType::Text => text.to_owned(),
         other => return Err(to_datafusion_error(Error::internal(format!("the type {other} is not a string type")))),
     })
 }

@@ -1,6 +1,7 @@
 //! `->`, `#>`, subscripts and functions that read JSON. They work on the JSON text, and return its parts as they were
 //! written.
 
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, arrays, call, is_text, nullable, text, wrong_types_error};
 use crate::engine::types::{column_type_from_metadata, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewArray};
@@ -84,6 +85,11 @@ pub fn plan_subscript(access: &RawFieldAccessExpr, schema: &DFSchema) -> Option<
 fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
     let field = expr.to_field(schema).ok().map(|(_, field)| field).filter(|field| field.data_type().is_string());
     field.is_some_and(|field| column_type_from_metadata(&field).is_some_and(ColumnType::is_json))
+}
+
+/// Errors: `LimitExceeded` for a JSON value whose text has this size.
+pub(super) fn check_json_size(bytes: usize) -> DfResult<()> {
+    model::jsonb::check_size(bytes).map_err(|error| to_datafusion_error(error.into()))
 }
 
 pub(super) fn path_type() -> DataType {

@@ -3,6 +3,7 @@
 //! The aggregates collect lists of `json_value` and `json_member`, which `json_joined` and `json_object_of` then join.
 
 use crate::engine::functions::convert::to_text;
+use crate::engine::functions::json::check_json_size;
 use crate::engine::functions::{Function, arrays, each_row, nullable, wrong_types_error, wrong_value};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{column_type_from_metadata, parse_type, with_type_mark};
@@ -156,6 +157,7 @@ fn rows(
     for row in 0..count {
         buffer.clear();
         write(row, &mut buffer)?;
+        check_json_size(buffer.len())?;
         texts.reserve(buffer.len())?;
         texts.builder.append_value(&buffer);
     }
@@ -228,7 +230,9 @@ fn joined(args: &[ArrayRef], around: [&str; 2]) -> DfResult<ArrayRef> {
     each_row(args, |row, texts| {
         let items = list.value(row);
         let items = items.as_string_view();
-        texts.reserve(items.iter().flatten().map(|item| item.len() + 2).sum())?;
+        let bytes = items.iter().flatten().map(|item| item.len() + 2).sum();
+        check_json_size(bytes)?;
+        texts.reserve(bytes)?;
         let items: Vec<&str> = items.iter().flatten().collect();
         texts.builder.append_value(format!("{}{}{}", around[0], items.join(", "), around[1]));
         Ok(())

@@ -6,9 +6,12 @@
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::build_list_array;
 use crate::engine::functions::json::path_type;
+use crate::engine::functions::jsonpath::{self, Form};
 use crate::engine::functions::{Function, is_text, nullable, text, wrong_types_error};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{column_type_from_metadata, with_type_mark};
+use crate::syntax::jsonb::ASSIGN_PART;
+use crate::syntax::jsonpath::{PATH_QUERY_ARRAY, PATH_TEXT};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringViewArray};
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
@@ -47,9 +50,20 @@ pub enum Operation {
     Insert,
     StripNulls,
     Pretty,
+    SetLax,
+    /// `(value, new part, subscript, ...)`: the value after an assignment to these subscripts.
+    AssignPart,
+    /// The cast to `jsonpath`.
+    PathText,
+    PathExists,
+    PathExistsOperator,
+    PathMatch,
+    PathMatchOperator,
+    PathQueryArray,
+    PathQueryFirst,
 }
 
-const OPERATIONS: [Operation; 19] = {
+const OPERATIONS: [Operation; 28] = {
     use Operation::*;
     [
         SortKey,
@@ -71,6 +85,15 @@ const OPERATIONS: [Operation; 19] = {
         Insert,
         StripNulls,
         Pretty,
+        SetLax,
+        AssignPart,
+        PathText,
+        PathExists,
+        PathExistsOperator,
+        PathMatch,
+        PathMatchOperator,
+        PathQueryArray,
+        PathQueryFirst,
     ]
 };
 
@@ -112,6 +135,23 @@ impl Operation {
             Self::Insert => new("jsonb_insert", coerce_change, jsonb, insert),
             Self::StripNulls => new("jsonb_strip_nulls", |it| coerce(it, &[Text]), jsonb, strip_nulls),
             Self::Pretty => new("jsonb_pretty", |it| coerce(it, &[Text]), text, pretty),
+            Self::SetLax => new("jsonb_set_lax", coerce_lax_change, jsonb, set_lax),
+            Self::AssignPart => new(ASSIGN_PART, coerce_assignment, jsonb, assign_part),
+            Self::PathText => new(PATH_TEXT, |it| coerce(it, &[Text]), text, jsonpath::normalize),
+            Self::PathExists => {
+                new("jsonb_path_exists", coerce_path, boolean, |args, _| jsonpath::exists(args, Form::Function))
+            }
+            Self::PathExistsOperator => {
+                new("jsonb_path_exists_opr", coerce_path, boolean, |args, _| jsonpath::exists(args, Form::Operator))
+            }
+            Self::PathMatch => {
+                new("jsonb_path_match", coerce_path, boolean, |args, _| jsonpath::matches(args, Form::Function))
+            }
+            Self::PathMatchOperator => {
+                new("jsonb_path_match_opr", coerce_path, boolean, |args, _| jsonpath::matches(args, Form::Operator))
+            }
+            Self::PathQueryArray => new(PATH_QUERY_ARRAY, coerce_path, jsonb, jsonpath::query_array),
+            Self::PathQueryFirst => new("jsonb_path_query_first", coerce_path, jsonb, jsonpath::query_first),
         }
     }
 }
@@ -138,6 +178,8 @@ pub fn plan_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType) ->
         O::Question => Operation::Exists,
         O::QuestionPipe => Operation::ExistsAny,
         O::QuestionAnd => Operation::ExistsAll,
+        O::AtQuestion => Operation::PathExistsOperator,
+        O::AtAt => Operation::PathMatchOperator,
         _ => return None,
     };
     Some(operation.call(vec![expr.left.clone(), expr.right.clone()]))
@@ -178,6 +220,20 @@ fn coerce_values(given: &[DataType]) -> DfResult<Vec<DataType>> {
 
 fn coerce_change(given: &[DataType]) -> DfResult<Vec<DataType>> {
     coerce(given, &[Kind::Text, Kind::Texts, Kind::Text, Kind::Flag][..given.len().clamp(3, 4)])
+}
+
+fn coerce_lax_change(given: &[DataType]) -> DfResult<Vec<DataType>> {
+    coerce(given, &[Kind::Text, Kind::Texts, Kind::Text, Kind::Flag, Kind::Text][..given.len().clamp(3, 5)])
+}
+
+fn coerce_assignment(given: &[DataType]) -> DfResult<Vec<DataType>> {
+    let kind = |(at, ty): (usize, &DataType)| if at > 1 && ty.is_integer() { Kind::Index } else { Kind::Text };
+    let kinds: Vec<Kind> = given.iter().enumerate().map(kind).collect();
+    if kinds.len() > 2 { coerce(given, &kinds) } else { wrong_types_error(ASSIGN_PART) }
+}
+
+fn coerce_path(given: &[DataType]) -> DfResult<Vec<DataType>> {
+    coerce(given, &[Kind::Text, Kind::Text, Kind::Text, Kind::Flag][..given.len().clamp(2, 4)])
 }
 
 fn jsonb(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
@@ -236,9 +292,13 @@ fn rows(args: &[ArrayRef]) -> impl Iterator<Item = Option<Row<'_>>> {
 }
 
 fn strings<'a>(args: &'a [ArrayRef], compute: impl Fn(Row<'a>) -> Result<Option<String>>) -> DfResult<ArrayRef> {
-    let mut results = LimitedStringBuilder::new(args[0].len());
-    for row in rows(args) {
-        let result = row.map(&compute).transpose().map_err(to_datafusion_error)?.flatten();
+    collect_strings(args[0].len(), rows(args).map(|row| row.map_or(Ok(None), &compute)))
+}
+
+fn collect_strings(row_count: usize, computed: impl Iterator<Item = Result<Option<String>>>) -> DfResult<ArrayRef> {
+    let mut results = LimitedStringBuilder::new(row_count);
+    for result in computed {
+        let result = result.map_err(to_datafusion_error)?;
         results.reserve(result.as_ref().map_or(0, String::len))?;
         results.builder.append_option(result);
     }
@@ -369,11 +429,56 @@ fn delete_path(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
 }
 
 fn set(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    changed(args, |value, row| {
-        let new = row.value(2)?;
-        let change = if row.flag(3).unwrap_or(true) { PathChange::Set(new) } else { PathChange::Replace(new) };
-        Ok(value.change_path(&row.texts(1), change)?)
-    })
+    changed(args, |value, row| Ok(value.change_path(&row.texts(1), setting(row, row.value(2)?))?))
+}
+
+fn setting<'a>(row: Row<'a>, new: Jsonb<'a>) -> PathChange<'a> {
+    if row.flag(3).unwrap_or(true) { PathChange::Set(new) } else { PathChange::Replace(new) }
+}
+
+fn set_lax(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let results = (0..args[0].len()).map(|at| set_lax_of(Row { args, at }));
+    collect_strings(args[0].len(), results)
+}
+
+/// The fifth argument says what a new value that is NULL means.
+fn set_lax_of(row: Row<'_>) -> Result<Option<String>> {
+    let is_null = |arg: usize| row.args.get(arg).is_some_and(|values| values.is_null(row.at));
+    if [0, 1, 3].into_iter().any(is_null) {
+        return Ok(None);
+    }
+    let mut value = row.value(0)?;
+    let treatment = (!is_null(4)).then(|| if row.args.len() > 4 { row.text(4) } else { "use_json_null" });
+    let change = match treatment {
+        Some(_) if !is_null(2) => setting(row, row.value(2)?),
+        Some("use_json_null") => setting(row, Jsonb::Null),
+        Some("delete_key") => PathChange::Delete,
+        Some("return_target") => return Ok(Some(value.to_text()?)),
+        Some("raise_exception") => {
+            let message = "the new value of jsonb_set_lax is NULL";
+            return Err(Error::precise(Code::WrongType, sqlstate::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        _ => {
+            let message = "null_value_treatment must be use_json_null, delete_key, return_target or raise_exception";
+            return Err(Error::precise(Code::WrongType, sqlstate::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    value.change_path(&row.texts(1), change)?;
+    Ok(Some(value.to_text()?))
+}
+
+fn assign_part(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    collect_strings(args[0].len(), (0..args[0].len()).map(|at| assign_part_of(Row { args, at }).map(Some)))
+}
+
+fn assign_part_of(row: Row<'_>) -> Result<String> {
+    let is_valid = |arg: usize| row.args[arg].is_valid(row.at);
+    let subscript = |arg: usize| row.index(arg).map_or_else(|| row.text(arg).to_owned(), |index| index.to_string());
+    let subscripts: Vec<Option<String>> =
+        (2..row.args.len()).map(|arg| is_valid(arg).then(|| subscript(arg))).collect();
+    let mut whole = if is_valid(0) { row.value(0)? } else { Jsonb::empty_for_subscript(row.index(2).is_some()) };
+    whole.assign(&subscripts, if is_valid(1) { row.value(1)? } else { Jsonb::Null })?;
+    Ok(whole.to_text()?)
 }
 
 fn insert(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

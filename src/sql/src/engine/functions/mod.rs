@@ -33,6 +33,7 @@ mod json;
 pub mod json_build;
 mod json_rows;
 pub mod jsonb;
+mod jsonpath;
 pub mod local_time;
 mod make_date;
 pub mod markers;

@@ -4,7 +4,7 @@
 //! other functions are picodata's, and find the compiled pattern for as long as the plan keeps it.
 
 use super::checked;
-use crate::engine::functions::regex::Pattern;
+use crate::engine::functions::regex::{Pattern, PatternSize};
 use crate::engine::functions::values::value_of;
 use datafusion::logical_expr::{Expr, Operator};
 use light::expr::Kernel;
@@ -13,24 +13,12 @@ use model::{Code, Error, Result, Value};
 use regex::Regex;
 use std::sync::Arc;
 
-/// The sizes in bytes by which compiled patterns are classified. The last one is also the maximum in a query.
-const SIZES: [usize; 8] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20, 10 << 20];
-/// The approximate size of one state of a compiled pattern.
-const STATE_BYTES: usize = 16;
-
 /// A call or an operator that searches a string for a pattern.
 pub(super) struct Search<'e> {
     expr: &'e Expr,
     subject: &'e Expr,
     pattern: &'e str,
     flags: Option<&'e str>,
-}
-
-/// The size of a compiled pattern, as upper estimates.
-pub(super) struct PatternSize {
-    pub bytes: usize,
-    /// The number of states that can be active at one position of a string.
-    pub states: usize,
 }
 
 fn invalid() -> Error {
@@ -78,24 +66,7 @@ impl<'e> Search<'e> {
     ///
     /// Errors: `InvalidStatement` for an invalid pattern; `Unsupported` for one that is too large.
     pub fn size(&self) -> Result<PatternSize> {
-        let bytes = self.size_class(true)?;
-        // A Unicode class such as `\w` has hundreds of states, but only one of them is active at a time.
-        Ok(PatternSize { bytes, states: self.size_class(false).unwrap_or(bytes) / STATE_BYTES })
-    }
-
-    fn size_class(&self, is_unicode: bool) -> Result<usize> {
-        let mut builder = regex::bytes::RegexBuilder::new(self.pattern);
-        // Folding the case of Unicode classes is slow, and hardly changes their size.
-        builder.unicode(is_unicode).case_insensitive(!is_unicode);
-        builder.ignore_whitespace(self.flags.is_some_and(|flags| flags.contains('x')));
-        for bytes in SIZES {
-            match builder.size_limit(bytes).build() {
-                Ok(_) => return Ok(bytes),
-                Err(regex::Error::CompiledTooBig(_)) => {}
-                Err(_) => return Err(invalid()),
-            }
-        }
-        Err(unsupported("its regular expression is too large"))
+        PatternSize::of(self.pattern, self.flags.is_some_and(|flags| flags.contains('x')))
     }
 
     /// Returns the kernel that replaces `kernel`, whose expression is `body` and contains this search.

@@ -28,6 +28,7 @@ mod exprs;
 mod from;
 mod groups;
 mod interpreted;
+mod json_records;
 mod key_columns;
 mod labels;
 mod order;

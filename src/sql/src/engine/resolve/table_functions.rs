@@ -8,6 +8,7 @@
 //! | `unnest(a, b) WITH ORDINALITY`        | the fields of `unnest(numbered_rows(a, b))`                      |
 //! | `pg_options_to_table(a)`              | the elements of `numbered_rows(a)`, each split at its `=`        |
 //! | `jsonb_each(t.a)`                     | `unnest` of the arrays of `syntax::json_rows`                    |
+//! | `json_to_record(t.a) AS r (b INT)`    | see `json_records`                                               |
 //! | `lower(t.a)`                          | `LATERAL (SELECT lower(t.a))`                                    |
 
 use crate::engine::functions::array_rows::{NUMBERED_ROWS, numbered_field};
@@ -15,12 +16,13 @@ use crate::engine::functions::series;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::calls::ArgumentNames;
 use crate::engine::resolve::from::apply_alias;
+use crate::engine::resolve::json_records::records_query;
 use crate::engine::resolve::labels::values_column_name;
 use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{Column, Relation, Scope};
 use crate::engine::rewrite::{binary, call, literal_one, text};
 use crate::syntax::call::ExprRewriteHazards;
-use crate::syntax::json_rows::JsonRows;
+use crate::syntax::json_rows::{JsonRows, returns_records};
 use crate::syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use crate::syntax::set_functions::{self, EXPAND_ARRAY, EXPANDED_FIELDS, UNNEST};
 use crate::syntax::{fold_case, literal};
@@ -67,12 +69,17 @@ impl TableCall {
         self.alias.as_ref().map_or_else(|| self.name.clone(), |alias| fold_case(&alias.name).text)
     }
 
+    fn alias_columns(&self) -> &[TableAliasColumnDef] {
+        self.alias.as_ref().map_or(&[][..], |alias| &alias.columns[..])
+    }
+
     /// Returns the default names of the columns. A single column is named after the table.
     fn column_names(&self) -> Vec<String> {
         let mut names = match self.name.as_str() {
             UNNEST => vec![self.table_name(); self.arguments.len()],
             EXPAND_ARRAY => EXPANDED_FIELDS.map(str::to_owned).to_vec(),
             OPTIONS_TO_TABLE => OPTION_COLUMNS.map(str::to_owned).to_vec(),
+            name if returns_records(name) => vec![self.table_name(); self.alias_columns().len()],
             name => {
                 JsonRows::of(name).map_or_else(|| vec![self.table_name()], |it| it.column_names(&self.table_name()))
             }
@@ -133,7 +140,14 @@ impl Resolver<'_> {
         let columns = apply_alias(called.alias.as_ref(), outputs)?;
         let mut beside = before.iter().flat_map(|scope| &scope.relations);
         let is_lateral = beside.any(|relation| read.qualifiers.contains(&relation.planned));
-        let rows = rows_query(&called, &self.unique_table_name("__numbered", before));
+        let inner = self.unique_table_name("__numbered", before);
+        let rows = match returns_records(&called.name) {
+            true if called.has_ordinality => {
+                return Err(Error::new(Code::Syntax, "WITH ORDINALITY cannot be used with definitions of columns"));
+            }
+            true => records_query(&called.name, &called.arguments, called.alias_columns(), &inner, self.schema)?,
+            false => rows_query(&called, &inner),
+        };
         *factor = lateral_table_if(is_lateral, rows, alias(&planned));
         let mut relation = Relation::new(Some(called.table_name()), planned, columns);
         // The name of the table stands for its only value, although the column is called `value`.

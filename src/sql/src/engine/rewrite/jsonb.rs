@@ -5,21 +5,27 @@
 //! | `jsonb_agg(a)`, `to_jsonb(a)`     | `CAST(json_agg(a) AS JSONB)`, `CAST(to_json(a) AS JSONB)`       |
 //! | `jsonb_extract_path(a, 'b')`      | `json_extract_path(a, 'b')`, whose result has the type of `a`   |
 //! | `jsonb_array_elements(a)`         | `unnest` of an array: see `syntax::json_rows`                   |
+//! | `a::jsonpath`                     | `jsonb_path_text(a)`                                            |
 
 use crate::engine::rewrite::calls::arguments;
 use crate::engine::rewrite::typed::cast;
-use crate::engine::rewrite::{QueryRewriter, call, is_text_literal, text};
-use crate::syntax::json_rows::JsonRows;
+use crate::engine::rewrite::{QueryRewriter, call, is_text_literal, null, text};
+use crate::syntax::json_rows::{JsonRows, returns_records};
 use crate::syntax::jsonb::{is_jsonb_builder, json_equivalent_of};
+use crate::syntax::jsonpath::{PATH_TEXT, is_jsonpath};
 use crate::syntax::set_functions::UNNEST;
 use model::{Code, Error, Result};
-use sqlparser::ast::{DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 impl QueryRewriter<'_> {
     /// Rewrites a call of a function on `jsonb`; None for a call of any other function.
     ///
     /// Errors: `Unsupported` for `jsonb_each` and the like outside FROM.
     pub(super) fn rewrite_jsonb_call(&self, name: &str, function: &mut Function) -> Result<Option<Expr>> {
+        if returns_records(name) {
+            let error = Error::new(Code::Unsupported, format!("{name} is supported only in FROM"));
+            return Err(error.with_hint(format!("write FROM {name}(...) AS r (a INT, b TEXT)")));
+        }
         if let Some(rows) = JsonRows::of(name) {
             let arrays = rows.arrays(&arguments(function));
             if arrays.len() > 1 {
@@ -39,6 +45,14 @@ impl QueryRewriter<'_> {
         }
         let planned = self.rewrite_call(function)?.unwrap_or_else(|| Expr::Function(function.clone()));
         Ok(Some(if is_jsonb_builder(name) { named(cast(planned, DataType::JSONB)) } else { planned }))
+    }
+}
+
+pub(super) fn rewrite_path_cast(expr: &mut Expr) {
+    if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: path, data_type, format: None, .. } = expr
+        && is_jsonpath(data_type)
+    {
+        *expr = call(PATH_TEXT, vec![std::mem::replace(&mut **path, null())]);
     }
 }
 

@@ -65,6 +65,9 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
     if !schema.supports_jsonb() {
         crate::syntax::jsonb::spell_as_json(query)?;
     }
+    if !schema.supports_format_14() {
+        walk::read(&*query, &mut crate::syntax::jsonpath::BeforeFormat14)?;
+    }
     array_casts::rewrite_array_casts(query)?;
     named_casts::rewrite_as_calls(query, schema)?;
     if client.is_some() {
@@ -165,6 +168,7 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         catalog_casts::rewrite_as_call(expr);
+        jsonb::rewrite_path_cast(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
         typed::slice_last_dimension(expr);
@@ -305,7 +309,7 @@ impl QueryRewriter<'_> {
 /// Whether the parser accepts the operator but DataFusion does not implement it.
 fn is_unsupported_operator(op: &BinaryOperator) -> bool {
     use BinaryOperator as O;
-    matches!(op, O::AtAt | O::AtQuestion | O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
+    matches!(op, O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
 }
 
 /// The maximum digits of a decimal. DataFusion supports longer ones, but results cannot hold them.

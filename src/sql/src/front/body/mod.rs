@@ -155,8 +155,8 @@ pub enum Action {
     },
     Assign {
         to: Target,
-        /// The subscript, if an element of an array is assigned.
-        index: Option<Expression>,
+        /// Empty unless an element of an array, or a part of `jsonb`, is assigned.
+        subscripts: Vec<Expression>,
         value: Expression,
     },
     /// IF or CASE.

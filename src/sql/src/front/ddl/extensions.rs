@@ -78,7 +78,7 @@ pub(super) fn programs_of_domain(domain: &Domain) -> Vec<&CompiledExpression> {
     domain.checks.iter().map(|check| &check.program).chain(computed(domain.generated.as_ref())).collect()
 }
 
-fn programs_of_change(change: &SchemaChange) -> Vec<&CompiledExpression> {
+pub(super) fn programs_of_change(change: &SchemaChange) -> Vec<&CompiledExpression> {
     match change {
         SchemaChange::CreateTable { table } => programs_of_table(table),
         SchemaChange::CreateIndex { index, .. } => index.expressions().collect(),

@@ -50,6 +50,7 @@ pub(in crate::front) async fn run(
     let checked = change(action, context, fill, names).and_then(|change| {
         check_session_zone(action, &change, names)?;
         function_calls::check_not_inlined(&change, names.schema)?;
+        super::json_formats::check(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
     let change = match checked {

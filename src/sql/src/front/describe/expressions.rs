@@ -221,7 +221,7 @@ impl Inference<'_> {
             }
             _ => {}
         }
-        if matches!(op, O::Question | O::QuestionAnd | O::QuestionPipe | O::HashMinus) {
+        if matches!(op, O::Question | O::QuestionAnd | O::QuestionPipe | O::HashMinus | O::AtAt | O::AtQuestion) {
             self.parameters.infer(left, Type::JSONB);
         }
         let (first, second) = (self.expr(left)?, self.expr(right)?);
@@ -242,6 +242,7 @@ impl Inference<'_> {
             O::StringConcat if known.is_array() || matches!(known, Type::BYTEA | Type::JSONB) => known,
             O::StringConcat if is_bit_string(known) => Type::VARBIT,
             O::HashArrow | O::HashLongArrow | O::HashMinus | O::QuestionAnd | O::QuestionPipe => Type::TEXT_ARRAY,
+            O::AtAt | O::AtQuestion => Type::JSONPATH,
             _ => Type::TEXT,
         };
         let [first, second] = [first, second].map(|ty| if ty == UNTYPED { untyped } else { ty });
@@ -277,6 +278,7 @@ impl Inference<'_> {
             O::Arrow | O::HashArrow if is_json(first) => first,
             O::LongArrow | O::HashLongArrow => Type::TEXT,
             O::AtArrow | O::ArrowAt | O::PGOverlap | O::Question | O::QuestionAnd | O::QuestionPipe => Type::BOOL,
+            O::AtAt | O::AtQuestion => Type::BOOL,
             O::PGRegexMatch | O::PGRegexIMatch | O::PGRegexNotMatch | O::PGRegexNotIMatch => Type::BOOL,
             _ => NOT_INFERRED,
         };

@@ -180,7 +180,7 @@ pub fn can_be_sent_as(planned: Type, wanted: Type) -> bool {
             || ty.is_oid_alias()
             || ty.is_enum()
             || matches!(ty, Type::INET | Type::BIT | Type::VARBIT)
-            || matches!(ty, Type::CHAR | Type::JSON | Type::JSONB | Type::UUID)
+            || matches!(ty, Type::CHAR | Type::JSON | Type::JSONB | Type::JSONPATH | Type::UUID)
     };
     match planned {
         _ if planned == wanted => true,

@@ -104,7 +104,7 @@ impl BasicLowering<'_> {
     fn step(&mut self, action: &Action) -> Option<basic::Step> {
         Some(match action {
             Action::Run { source: Source::Sql(sql), destination } => self.statement(sql, destination)?,
-            Action::Assign { to: Target { variable, field: None }, index: None, value } => {
+            Action::Assign { to: Target { variable, field: None }, subscripts, value } if subscripts.is_empty() => {
                 basic::Step::Assign { to: *variable, value: Box::new(self.expression(value)) }
             }
             Action::If { branches, otherwise: Some(otherwise) } => {

@@ -248,7 +248,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
         if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
             self.calls.qualify_if_shadowed(name);
         }
-        let takes_definitions = may_call_user_function(factor);
+        let takes_definitions = may_return_records(factor);
         let alias = |known_as: Option<&TableAlias>| if takes_definitions { Ok(()) } else { alias(known_as) };
         match factor {
             TableFactor::Table {
@@ -300,12 +300,14 @@ impl walk::RewritingVisitor for Clauses<'_> {
     }
 }
 
-/// Whether an item of FROM may call a user-defined function, whose alias can define the columns of its records.
-fn may_call_user_function(factor: &TableFactor) -> bool {
+/// Whether an item of FROM may call a function that returns records, whose columns its alias can define.
+fn may_return_records(factor: &TableFactor) -> bool {
     let (TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. }) = factor else {
         return false;
     };
-    !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if functions::is_callable_by_users(&fold_case(name).text))
+    let [ObjectNamePart::Identifier(name)] = &name.0[..] else { return true };
+    let name = fold_case(name).text;
+    !functions::is_callable_by_users(&name) || crate::syntax::json_rows::returns_records(&name)
 }
 
 fn alias(alias: Option<&TableAlias>) -> Result<()> {

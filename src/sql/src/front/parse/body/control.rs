@@ -124,19 +124,19 @@ impl BodyParser<'_> {
     }
 
     fn assignment(&mut self) -> Result<Action> {
-        let (to, mut index) = (self.target()?, None);
-        if self.take_token(&Token::LBracket) {
+        let (to, mut subscripts) = (self.target()?, Vec::new());
+        while self.take_token(&Token::LBracket) {
             let tokens = self.until_token(&|token| matches!(token.token, Token::RBracket | Token::Colon));
-            if !self.take_token(&Token::RBracket) || matches!(self.token(), Token::LBracket | Token::Period) {
-                let what = "an assignment to a slice, or with several subscripts,";
+            if !self.take_token(&Token::RBracket) || matches!(self.token(), Token::Period) {
+                let what = "an assignment to a slice, or to a field of an element,";
                 return Err(self.unsupported(what, "assign the whole value"));
             }
-            index = Some(self.expression_of(tokens)?);
+            subscripts.push(self.expression_of(tokens)?);
         }
         if !self.take_assignment() {
             return Err(self.expected(":="));
         }
-        Ok(Action::Assign { to, index, value: self.expression(&[])? })
+        Ok(Action::Assign { to, subscripts, value: self.expression(&[])? })
     }
 
     fn if_statement(&mut self) -> Result<Action> {
@@ -161,7 +161,7 @@ impl BodyParser<'_> {
         if !self.is("when") {
             let value = self.wrapped_expression(vec![Token::make_keyword("ROW")], "when")?;
             let to = Target::whole(self.declare(Variable::new(CASE_OPERAND, VariableType::Record)));
-            steps.push(Step { line, action: Action::Assign { to, index: None, value } });
+            steps.push(Step { line, action: Action::Assign { to, subscripts: Vec::new(), value } });
         }
         while branches.is_empty() || self.is("when") {
             self.require("when")?;

@@ -1,24 +1,84 @@
-//! Rewrites the named arguments in `make_interval(days => 10)` as positional ones, because only user-defined
-//! functions take named arguments.
+//! Rewrites the named arguments of built-in functions, as in `make_interval(days => 10)`, as positional ones, because
+//! later stages know the names only of user-defined functions.
 
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The arguments in their order.
-const PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
+/// The value of a parameter that a call skips.
+#[derive(Clone, Copy)]
+enum Omitted {
+    Refused,
+    Zero,
+    Text(&'static str),
+}
 
-/// Moves named arguments to their positions, and fills the skipped positions with 0.
+type Parameters = &'static [(&'static str, Omitted)];
+
+/// The functions whose parameters have names, and those in their order.
+const FUNCTIONS: [(&str, Parameters); 5] = {
+    use Omitted::{Refused, Text, Zero};
+    [
+        (
+            "make_interval",
+            &[
+                ("years", Zero),
+                ("months", Zero),
+                ("weeks", Zero),
+                ("days", Zero),
+                ("hours", Zero),
+                ("mins", Zero),
+                ("secs", Zero),
+            ],
+        ),
+        (
+            "jsonb_path_exists jsonb_path_match jsonb_path_query jsonb_path_query_array jsonb_path_query_first",
+            &[("target", Refused), ("path", Refused), ("vars", Text("{}")), ("silent", Text("false"))],
+        ),
+        (
+            "jsonb_set",
+            &[("jsonb_in", Refused), ("path", Refused), ("replacement", Refused), ("create_if_missing", Text("true"))],
+        ),
+        (
+            "jsonb_set_lax",
+            &[
+                ("jsonb_in", Refused),
+                ("path", Refused),
+                ("replacement", Refused),
+                ("create_if_missing", Text("true")),
+                ("null_value_treatment", Text("use_json_null")),
+            ],
+        ),
+        (
+            "jsonb_insert",
+            &[("jsonb_in", Refused), ("path", Refused), ("replacement", Refused), ("insert_after", Text("false"))],
+        ),
+    ]
+};
+
+fn is_arrow(token: &TokenWithSpan) -> bool {
+    matches!(token.token, Token::RArrow | Token::Assignment)
+}
+
+/// Moves named arguments to their positions, and fills the skipped positions with their defaults.
 pub fn make_arguments_positional(tokens: &mut Vec<TokenWithSpan>) {
-    let begins = |at: &usize| word_is(tokens.get(*at), "make_interval") && tokens[at + 1].token == Token::LParen;
-    let calls: Vec<usize> = (0..tokens.len().saturating_sub(1)).filter(begins).collect();
+    if !tokens.iter().any(is_arrow) {
+        return;
+    }
+    let call_at = |at: usize| {
+        // A name with a schema is that of a user's function.
+        let is_call = tokens[at + 1].token == Token::LParen && (at == 0 || tokens[at - 1].token != Token::Period);
+        let is_called = |names: &str| is_call && names.split(' ').any(|name| word_is(tokens.get(at), name));
+        FUNCTIONS.into_iter().find(|(names, _)| is_called(names)).map(|(_, parameters)| (at + 2, parameters))
+    };
+    let calls: Vec<(usize, Parameters)> = (0..tokens.len() - 1).filter_map(call_at).collect();
     let (mut changed, mut copied) = (Vec::new(), 0);
     // Calls nested in the arguments of another call are left to the parser.
-    for first in calls.into_iter().map(|at| at + 2) {
+    for (first, parameters) in calls {
         if first < copied {
             continue;
         }
         let end = first + length(&tokens[first..]);
-        if let Some(placed) = to_positional(&tokens[first..end]) {
+        if let Some(placed) = to_positional(&tokens[first..end], parameters) {
             changed.extend_from_slice(&tokens[copied..first]);
             changed.extend(placed);
             copied = end;
@@ -44,14 +104,19 @@ fn length(tokens: &[TokenWithSpan]) -> usize {
     tokens.iter().position(is_end).unwrap_or(tokens.len())
 }
 
-/// Returns the arguments in positional order; None when they are not named, or a name is unknown.
-fn to_positional(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
-    let is_named = |token: &TokenWithSpan| matches!(token.token, Token::RArrow | Token::Assignment);
-    let span = tokens.get(1).filter(|token| is_named(token))?.span;
-    let zero = vec![TokenWithSpan::new(Token::Number("0".into(), false), span)];
-    let (mut values, mut rest) = (Vec::new(), tokens);
-    while let [name, arrow, value @ ..] = rest {
-        let place = PARTS.iter().position(|part| word_is(Some(name), part)).filter(|_| is_named(arrow))?;
+/// Returns the arguments in positional order; None when none is named, or they do not fit the parameters.
+fn to_positional(tokens: &[TokenWithSpan], parameters: Parameters) -> Option<Vec<TokenWithSpan>> {
+    let span = tokens.first()?.span;
+    let (mut given, mut rest, mut has_names) = (Vec::<Option<&[TokenWithSpan]>>::new(), tokens, false);
+    while !rest.is_empty() {
+        let (place, value) = match rest {
+            [name, arrow, value @ ..] if is_arrow(arrow) => {
+                has_names = true;
+                (parameters.iter().position(|(known, _)| word_is(Some(name), known))?, value)
+            }
+            _ if has_names || given.len() == parameters.len() => return None,
+            _ => (given.len(), rest),
+        };
         let mut depth = 0;
         let ends = |token: &TokenWithSpan| {
             match token.token {
@@ -62,9 +127,23 @@ fn to_positional(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
             depth == 0 && token.token == Token::Comma
         };
         let end = value.iter().position(ends).unwrap_or(value.len());
-        values.resize(values.len().max(place + 1), zero.clone());
-        values[place] = value[..end].to_vec();
+        given.resize(given.len().max(place + 1), None);
+        if given[place].replace(&value[..end]).is_some() {
+            return None;
+        }
         rest = value.get(end + 1..).unwrap_or_default();
+    }
+    if !has_names {
+        return None;
+    }
+    let mut values = Vec::new();
+    for (value, (_, omitted)) in given.into_iter().zip(parameters) {
+        values.push(match (value, *omitted) {
+            (Some(value), _) => value.to_vec(),
+            (None, Omitted::Refused) => return None,
+            (None, Omitted::Zero) => vec![TokenWithSpan::new(Token::Number("0".into(), false), span)],
+            (None, Omitted::Text(text)) => vec![TokenWithSpan::new(Token::SingleQuotedString(text.into()), span)],
+        });
     }
     let comma = [TokenWithSpan::new(Token::Comma, span)];
     Some(values.join(&comma[..]))

@@ -113,13 +113,18 @@ fn prepare_arguments(operation: Operation, args: &mut [Expr], schema: &DFSchema)
         O::Contains => Some("@> or <@"),
         O::Delete => Some("-"),
         O::DeletePath => Some("#-"),
+        O::PathExistsOperator => Some("@?"),
         O::Exists | O::ExistsAny | O::ExistsAll => Some("?"),
         _ => None,
     };
+    if operation == O::PathMatchOperator && !is_typed {
+        let error = Error::new(Code::Unsupported, "full-text search is not supported: @@ applies only to jsonb");
+        return Err(to_datafusion_error(error.with_hint("CAST the operand to jsonb, or use LIKE")));
+    }
     if let Some(sign) = sign.filter(|_| !is_typed) {
         return Err(no_such_operator(format!("the operator {sign} applies to jsonb, but not to json or text")));
     }
-    if matches!(operation, O::DeletePath | O::ExistsAny | O::ExistsAll | O::Set | O::Insert)
+    if matches!(operation, O::DeletePath | O::ExistsAny | O::ExistsAll | O::Set | O::SetLax | O::Insert)
         && let Ok(ty) = second.get_type(schema)
         && ty.is_string()
         && let Some(array) = arrays::rewrite_cast(second, &ty, &DataType::new_list(DataType::Utf8View, true))

@@ -1,4 +1,4 @@
-//! Assigns variables, fields and elements of arrays.
+//! Assigns variables, fields, elements of arrays and parts of `jsonb`.
 //!
 //! A value is first converted to a `Change`, which may fail, and then stored. So the rows of a RETURNING can be checked
 //! before their statement writes.
@@ -12,6 +12,7 @@ use crate::front::routine::values::{convert, convert_record, settle_record};
 use crate::front::statement::DeclaredType;
 use light::value::heap_bytes;
 use model::array::{ELEMENTS_MAX, too_many_elements};
+use model::jsonb::Jsonb;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 
 /// A converted value, and the place where it is to be stored.
@@ -178,12 +179,41 @@ impl Interpreter<'_> {
         self.memory.shrink(heap_bytes(&old));
         Ok(())
     }
+
+    pub(super) fn is_jsonb(&self, target: &Target) -> bool {
+        self.scalar_type(target).is_ok_and(|declared| declared.ty == ColumnType::Jsonb)
+    }
+
+    pub(super) async fn assign_json_part(
+        &mut self,
+        to: &Target,
+        subscripts: &[Expression],
+        value: &Expression,
+    ) -> Result<()> {
+        let (mut steps, mut begins_with_integer) = (Vec::new(), false);
+        for subscript in subscripts {
+            let subscript = self.scalar(subscript).await?.value;
+            begins_with_integer |= steps.is_empty() && matches!(subscript, Value::Integer(_));
+            steps.push(match subscript {
+                Value::Null => None,
+                Value::Integer(index) => Some(index.to_string()),
+                Value::Text(key) => Some(key),
+                _ => return Err(Error::new(Code::WrongType, "a subscript of jsonb must be an integer or a string")),
+            });
+        }
+        let new = self.scalar(value).await?;
+        let new = convert(new, &plain_type(ColumnType::Jsonb), self.zone())?;
+        let field = self.field_position(to)?;
+        let old = self.place(to.variable, field)?.clone();
+        let mut whole = match &old {
+            Value::Text(text) => Jsonb::parse(text)?,
+            _ => Jsonb::empty_for_subscript(begins_with_integer),
+        };
+        whole.assign(&steps, if let Value::Text(text) = &new { Jsonb::parse(text)? } else { Jsonb::Null })?;
+        self.assign(to, Datum::Scalar(Scalar::new(Value::Text(whole.to_text()?), ColumnType::Jsonb)))
+    }
 }
 
 fn no_elements_error(ty: ColumnType) -> Error {
-    if ty == ColumnType::Jsonb {
-        let error = Error::new(Code::Unsupported, "an assignment to a subscript of jsonb is not supported");
-        return error.with_hint("use jsonb_set");
-    }
     Error::precise(Code::WrongType, sqlstate::DATATYPE_MISMATCH, format!("a value of type {ty} has no elements"))
 }

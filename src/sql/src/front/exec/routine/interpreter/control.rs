@@ -55,8 +55,12 @@ impl Interpreter<'_> {
     async fn step(&mut self, action: &Action) -> Result<Flow> {
         match action {
             Action::Run { source, destination } => Box::pin(self.run_statement(source, destination)).await?,
-            Action::Assign { to, index: None, value } => self.assign_value_of(to, value).await?,
-            Action::Assign { to, index: Some(index), value } => self.assign_element(to, index, value).await?,
+            Action::Assign { to, subscripts, value } => match &subscripts[..] {
+                [] => self.assign_value_of(to, value).await?,
+                _ if self.is_jsonb(to) => Box::pin(self.assign_json_part(to, subscripts, value)).await?,
+                [index] => self.assign_element(to, index, value).await?,
+                _ => return Err(model::array::multidimensional_array_error()),
+            },
             Action::If { branches, otherwise } => {
                 let chosen = self.choose(branches, otherwise.as_deref()).await?;
                 return self.steps(chosen).await;

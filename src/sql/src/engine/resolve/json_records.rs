@@ -1,0 +1,64 @@
+//! Builds the query behind `json_to_record` and `json_to_recordset`, whose alias defines the columns.
+//!
+//! `json_to_recordset(j) AS r (a INT)` becomes `SELECT CAST(json_field(o, 'a', 'integer') AS INT)` from the elements
+//! `o` of `j`.
+
+use crate::cluster::Schema;
+use crate::engine::resolve::labels::values_column_name;
+use crate::engine::rewrite::{call, text};
+use crate::engine::types::type_text;
+use crate::syntax::fold_case;
+use crate::syntax::json_rows::{ELEMENTS, JSON_FIELD, JSON_ROWS};
+use crate::syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
+use crate::syntax::set_functions::UNNEST;
+use crate::syntax::types::{column_type, dimensions_and_element, user_type_name};
+use model::user_type::UserType;
+use model::{Code, ColumnType, Error, Result};
+use sqlparser::ast::{CastKind, DataType, Expr, Query, SelectItem, TableAliasColumnDef};
+
+/// Returns the query with the rows of a call. `inner` is an unused table name.
+///
+/// Errors: `Syntax` unless all columns have types; `WrongType` unless there is one argument.
+pub(super) fn records_query(
+    function: &str,
+    arguments: &[Expr],
+    columns: &[TableAliasColumnDef],
+    inner: &str,
+    schema: &dyn Schema,
+) -> Result<Query> {
+    let [json] = arguments else { return Err(Error::new(Code::WrongType, format!("{function} takes one argument"))) };
+    let untyped = || {
+        Error::new(Code::Syntax, format!("{function} needs the names and types of its columns"))
+            .with_hint(format!("write {function}(...) AS r (a INT, b TEXT)"))
+    };
+    if columns.is_empty() {
+        return Err(untyped());
+    }
+    let json = cast(json.clone(), if function.starts_with("jsonb") { DataType::JSONB } else { DataType::JSON });
+    let is_set = function.ends_with("set");
+    let objects = if is_set { call(UNNEST, vec![call(JSON_ROWS, vec![json, text(ELEMENTS)])]) } else { json };
+    let item = |at: usize, expr| SelectItem::ExprWithAlias { expr, alias: quoted(&values_column_name(at)) };
+    let mut items = Vec::new();
+    for (at, defined) in columns.iter().enumerate() {
+        let ty = defined.data_type.as_ref().ok_or_else(untyped)?;
+        let (key, read_as) = (fold_case(&defined.name).text, type_text(type_to_read(ty, schema)));
+        let field = call(JSON_FIELD, vec![column(inner, &values_column_name(0)), text(&key), text(&read_as)]);
+        items.push(item(at, cast(field, ty.clone())));
+    }
+    let objects = derived_table(select(vec![item(0, objects)], Vec::new(), None), alias(inner));
+    Ok(select(items, vec![without_joins(objects)], None))
+}
+
+/// Text stands for the types that are read from any string. The CAST reports those that do not exist.
+fn type_to_read(written: &DataType, schema: &dyn Schema) -> ColumnType {
+    let (dimensions, element) = dimensions_and_element(written);
+    let ty = match user_type_name(element).and_then(|name| schema.user_type(&name)) {
+        Some(UserType::Domain(domain)) => domain.ty,
+        _ => column_type(element).unwrap_or(ColumnType::Text),
+    };
+    if dimensions > 0 { ty.scalar().array() } else { ty }
+}
+
+fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+}

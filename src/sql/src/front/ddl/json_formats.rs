@@ -1,0 +1,42 @@
+//! Keeps the JSON operations of format 14 out of the stored expressions of a cluster with an older format.
+//!
+//! Those expressions are compiled without the catalog, and every instance must be able to evaluate them.
+
+use crate::cluster::Schema;
+use crate::front::ddl::extensions::{programs_of_change, programs_of_domain};
+use crate::front::program::parse_text;
+use crate::syntax::jsonpath::BeforeFormat14;
+use generics::walk;
+use model::program::Step;
+use model::user_type::{TypeAlteration, TypeChange, UserType};
+use model::{CompiledExpression, Result, SchemaChange};
+
+/// Errors: `Unsupported`.
+pub(super) fn check(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
+    if schema.supports_format_14() {
+        return Ok(());
+    }
+    change.parts().iter().flat_map(programs_of).try_for_each(check_program)
+}
+
+fn programs_of(change: &SchemaChange) -> Vec<&CompiledExpression> {
+    match change {
+        SchemaChange::Type(
+            TypeChange::Create(UserType::Domain(domain))
+            | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
+        ) => programs_of_domain(domain),
+        other => programs_of_change(other),
+    }
+}
+
+/// Reads the steps, not the definition's text, because they have the bodies of the functions that it calls.
+fn check_program(program: &CompiledExpression) -> Result<()> {
+    program.steps.iter().try_for_each(|step| match step {
+        Step::Seeded(seeded) => check_program(&seeded.program),
+        Step::Sql(sql) => {
+            let inlined = CompiledExpression { text: sql.text().to_owned(), steps: Vec::new() };
+            walk::read(&parse_text(&inlined), &mut BeforeFormat14)
+        }
+        _ => Ok(()),
+    })
+}

@@ -1,0 +1,78 @@
+"""JSON paths in drivers, dumps and `crud`, and during an upgrade. Their SQL is in test/sql/jsonpath.slt."""
+
+import asyncio
+
+import asyncpg
+import psycopg
+import pytest
+
+from harness import pg
+from harness.errors import expect_error
+
+SCHEMA = """
+CREATE TABLE doc (id INT PRIMARY KEY, d JSONB CHECK (d @@ '$.price > 0'));
+CREATE VIEW tags AS SELECT id, tag FROM doc, jsonb_path_query(d, '$.tags[*]') AS tag WHERE d @? '$.tags'::jsonpath
+"""
+
+
+@pytest.fixture(scope="module")
+def db(shared_factory):
+    cluster = pg.start(shared_factory.cluster(2), tls=False).wait_balanced()
+    cluster[0].sql(SCHEMA)
+    cluster[0].call("crud.insert", "doc", [1, {"price": 5, "tags": ["a", "b"]}])
+    return cluster[0]
+
+
+def test_a_path_is_a_parameter_over_iproto(db):
+    assert db.sql("SELECT jsonb_path_query_first(d, ?) FROM doc WHERE d @? ?", "$.tags[last]", "$.price") == [['"b"']]
+    expect_error("CHECK_VIOLATION", db.sql, "INSERT INTO doc VALUES (2, ?)", '{"price": 0}')
+
+
+def test_parameters_and_results_have_the_type_jsonpath(db):
+    async def run():
+        connection = await asyncpg.connect(pg.uri(db))
+        statement = await connection.prepare("SELECT jsonb_path_query(d, $1, $2), $3::jsonpath FROM doc WHERE d @@ $4")
+        assert [ty.name for ty in statement.get_parameters()] == ["jsonpath", "jsonb", "jsonpath", "jsonpath"]
+        assert [column.type.name for column in statement.get_attributes()] == ["jsonb", "jsonpath"]
+        rows = await statement.fetch("$.tags[$at]", '{"at": 1}', "lax $.a", "$.price == 5")
+        await connection.close()
+        assert [tuple(row) for row in rows] == [('"b"', '$."a"')]
+
+    asyncio.run(run())
+
+
+def test_the_binary_format_begins_with_a_version(db):
+    with pg.connect(db) as connection:
+        result = connection.pgconn.exec_params(b"SELECT $1::jsonpath", [b"\x01$.a"], [4072], [1], 1)
+        assert result.get_value(0, 0) == b'\x01$."a"'
+
+
+@pytest.mark.parametrize(
+    ("path", "sqlstate"),
+    [("$.", "42601"), ("strict $.a", "2203A"), ("strict $[1]", "22033"), ("$ + 1", "22038"), ("$x", "42704")],
+)
+def test_errors_have_the_sqlstates_of_postgresql(db, path, sqlstate):
+    with pg.connect(db) as connection, pytest.raises(psycopg.Error) as caught:
+        connection.execute("SELECT jsonb_path_query('[]', %s)", [path])
+    assert caught.value.sqlstate == sqlstate
+
+
+def test_the_definition_of_a_view_can_be_run_again(db):
+    with pg.connect(db) as connection:
+        (definition,) = connection.execute("SELECT pg_get_viewdef('tags')").fetchone()
+        assert sorted(connection.execute(definition).fetchall()) == [(1, "a"), (1, "b")]
+
+
+def test_paths_wait_for_format_14(factory):
+    instance = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start()[0]
+    instance.sql("CREATE TABLE doc (id INT PRIMARY KEY, d JSONB CHECK (d <> '\"@@\"'))")
+    for text in (
+        "SELECT d @? '$' FROM doc",
+        "SELECT * FROM doc, jsonb_path_query(d, '$')",
+        "SELECT * FROM doc, jsonb_to_record(d) AS r (a INT)",
+        "CREATE TABLE t (d JSONB CHECK (d @@ '$ > 0'))",
+        "CREATE DOMAIN positive AS JSONB CHECK (VALUE @@ '$ > 0')",
+        "CREATE INDEX some_ids ON doc (id) WHERE jsonb_path_exists(d, '$.a')",
+        "ALTER TABLE doc ADD COLUMN e JSONB GENERATED ALWAYS AS (jsonb_set_lax(d, '{a}', NULL)) STORED",
+    ):
+        assert "format 14" in expect_error("UNSUPPORTED", instance.sql, text)

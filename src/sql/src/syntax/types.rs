@@ -310,6 +310,10 @@ fn type_by_name(name: &str) -> Result<ColumnType> {
             format!("there is no type {name}: full-text search is not supported"),
         ));
     }
+    if name.eq_ignore_ascii_case("jsonpath") {
+        let error = Error::new(Code::Unsupported, "the type jsonpath is supported only in a CAST");
+        return Err(error.with_hint("keep the path as TEXT"));
+    }
     ColumnType::from_name(name).ok_or_else(|| {
         let message = format!("there is no type \"{name}\"");
         let error = Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, message);

@@ -12,9 +12,11 @@ pub(crate) mod copy;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
+mod excluded_features;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
+mod notifications;
 mod query_names;
 pub mod redact;
 pub mod scan;
@@ -371,6 +373,7 @@ fn transaction(
             }
             // A block with a CALL is a procedure, whose result is one count.
             call @ Statement::Call(_) if schema.is_none() && !in_block => statements.push(call),
+            action @ Statement::Channel(_) if schema.is_none() && !in_block => statements.push(action),
             _ => {
                 let what = "a transaction takes SELECT, INSERT, UPDATE, DELETE and CALL, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
@@ -625,6 +628,7 @@ impl<'a> StatementParser<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                excluded_features::check_definition(self)?;
                 if let Some(change) = ddl::namespace::parse_namespace_statement(self)? {
                     return Ok(Statement::Schema(change));
                 }
@@ -642,10 +646,11 @@ impl<'a> StatementParser<'a> {
             Keyword::CALL => parse_call(self),
             Keyword::COPY => copy::parse_copy(self),
             _ if self.is_word("LOCK") => table_locks::parse_lock_table(self),
-            Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
-            _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
-                maintenance::parse_maintenance(self)
+            _ if notifications::FIRST_WORDS.iter().any(|word| self.is_word(word)) => {
+                notifications::parse_channel_action(self)
             }
+            Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
+            _ if maintenance::FIRST_WORDS.iter().any(|word| self.is_word(word)) => maintenance::parse_maintenance(self),
             _ => match access_statement(self)? {
                 Some(access) => Ok(Statement::Access(access)),
                 None => Err(self.unknown_statement()),
@@ -702,6 +707,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Schema(_)
             | Statement::Access(_)
             | Statement::Call(_)
+            | Statement::Channel(_)
             | Statement::Copy(_)
             | Statement::LockTables(_)
             | Statement::SetConstraints(_)
@@ -734,7 +740,7 @@ impl<'a> StatementParser<'a> {
             "SELECT", "INSERT", "UPDATE", "DELETE", "EXPLAIN", "CREATE", "ALTER", "DROP", "TRUNCATE", "VALUES",
             "GRANT", "REVOKE", "CALL",
         ];
-        const OTHERS: [&str; 22] = [
+        const OTHERS: &[&str] = &[
             "SHOW",
             "SET",
             "BEGIN",
@@ -750,9 +756,6 @@ impl<'a> StatementParser<'a> {
             "USE",
             "DESCRIBE",
             "COMMENT",
-            "CHECKPOINT",
-            "CLUSTER",
-            "REINDEX",
             "LOAD",
             "IMPORT FOREIGN SCHEMA",
             "REFRESH MATERIALIZED VIEW",
@@ -760,7 +763,7 @@ impl<'a> StatementParser<'a> {
         ];
         let word = self.parser.peek_token_ref().to_string();
         let is_next = |name: &&str| name.split(' ').enumerate().all(|(at, part)| self.is_word_at(at, part));
-        if let Some(name) = OTHERS.into_iter().find(is_next) {
+        if let Some(name) = OTHERS.iter().copied().find(is_next) {
             return self.unsupported(&format!("the statement {name}"), None);
         }
         let error = syntax_error(format!("no statement begins with \"{word}\""), self.text, self.position());

@@ -245,6 +245,7 @@ pub(crate) fn routine(name: String) -> Routine {
         default: Some(Value::Integer(1)),
         default_expression: None,
         mode: Default::default(),
+        row_type: None,
     };
     Routine {
         id: 0,

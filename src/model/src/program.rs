@@ -5,6 +5,7 @@
 //! query would. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and must
 //! keep their results, because stored rows were checked with them.
 
+use crate::access::RequiredRights;
 use crate::conversion::convert;
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
@@ -88,6 +89,8 @@ pub enum Step {
     RoundTime(u8),
     /// The second operand if the first is TRUE; otherwise NULL, even if the second has failed. Since format 11.
     OnlyIf,
+    /// The only step of a default whose text must run as a query, with the privileges that this needs. Since format 14.
+    Query(Vec<RequiredRights>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +155,13 @@ impl CompiledExpression {
 
     /// Whether the value is the same for every row and at every time.
     pub fn is_constant(&self) -> bool {
-        !self.steps.iter().any(|step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid | Step::Random))
+        let varies = |step: &Step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid | Step::Random);
+        self.query_needs().is_none() && !self.steps.iter().any(varies)
+    }
+
+    /// The privileges of a default that runs as a query; None for a program that `evaluate` can compute.
+    pub fn query_needs(&self) -> Option<&[RequiredRights]> {
+        if let [Step::Query(needs)] = &self.steps[..] { Some(needs.as_slice()) } else { None }
     }
 
     /// Evaluates the expression.
@@ -175,6 +184,7 @@ impl CompiledExpression {
                     stack.drain(first..).collect::<Result<_>>().and_then(|operands| expression.evaluate(operands))
                 }
                 Step::Seeded(program) => program.evaluate(context),
+                Step::Query(_) => Err(needs_statement_error(&self.text)),
                 step if step.is_binary() => {
                     let (right, left) = (pop(&mut stack)?, pop(&mut stack)?);
                     binary(step, left, right)
@@ -221,6 +231,12 @@ fn random_fraction(uuid: [u8; 16]) -> Value {
 
 fn pop(stack: &mut Vec<Result<Value>>) -> Result<Result<Value>> {
     stack.pop().ok_or_else(malformed_program)
+}
+
+fn needs_statement_error(default: &str) -> Error {
+    let message = format!("DEFAULT {default} calls a function that only INSERT, UPDATE, MERGE and COPY can run");
+    Error::new(Code::Unsupported, message)
+        .with_hint("give the rows a value; or add the column without the default, SET DEFAULT, and UPDATE the rows")
 }
 
 fn malformed_program() -> Error {

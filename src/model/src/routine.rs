@@ -128,6 +128,9 @@ pub struct Parameter {
     pub default_expression: Option<String>,
     #[serde(default, skip_serializing_if = "ParameterMode::is_in")]
     pub mode: ParameterMode,
+    /// The table whose row type it has. `ty` is then TEXT: a row is passed in the form `(1,"a b",)`. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_type: Option<String>,
 }
 
 /// The direction of a parameter. All but `In` need format 13.
@@ -258,9 +261,18 @@ impl Routine {
         if let Returns::RowOf { relation, .. } = &self.returns { Some(relation.as_str()) } else { None }
     }
 
+    pub fn has_row_parameters(&self) -> bool {
+        self.parameters.iter().any(|parameter| parameter.row_type.is_some())
+    }
+
+    /// The tables whose row types the parameters and the result have.
+    pub fn row_types(&self) -> impl Iterator<Item = &str> {
+        self.parameters.iter().filter_map(|parameter| parameter.row_type.as_deref()).chain(self.row_type_table())
+    }
+
     /// The types of the inputs, which differ between the routines of one name.
     pub fn input_types(&self) -> Vec<String> {
-        self.inputs().map(|input| signature_type(input.ty)).collect()
+        self.inputs().map(|input| input.row_type.clone().unwrap_or_else(|| signature_type(input.ty))).collect()
     }
 
     /// The name and the input types, such as `fee(integer, text)`.
@@ -340,6 +352,10 @@ impl Routine {
         if self.language == Language::Lua && !(self.settings.is_empty() && self.parameters.iter().all(is_plain)) {
             let message = "OUT, INOUT, VARIADIC, SET and computed defaults are not supported for a procedure in Lua";
             return Err(Error::new(Code::Unsupported, message).with_hint("use constants, arrays and RETURNS TABLE"));
+        }
+        if self.language == Language::Lua && self.has_row_parameters() {
+            let message = "a parameter of a row type is not supported for a procedure in Lua";
+            return Err(Error::new(Code::Unsupported, message).with_hint("pass the columns, or JSON"));
         }
         for (at, parameter) in self.parameters.iter().enumerate() {
             let is_passed = |later: &Parameter| later.mode.is_input() || self.kind == RoutineKind::Procedure;

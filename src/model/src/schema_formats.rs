@@ -5,6 +5,7 @@ use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
 use crate::table::{Column, Generated};
+use crate::trigger::TriggerChange;
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::{HasTypes, TypeAlteration, TypeChange, UserType};
 
@@ -31,8 +32,23 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 14.
     pub fn needs_format_14(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            _ if extends_routines(part) => true,
             _ => false,
         })
+    }
+}
+
+/// Whether a change has a default that runs as a query, a parameter of a row type, or a built-in trigger function.
+fn extends_routines(change: &SchemaChange) -> bool {
+    match change {
+        SchemaChange::CreateRoutine { routine, .. } => routine.has_row_parameters(),
+        SchemaChange::AlterTable { alteration: Alteration::Trigger(TriggerChange::Create { trigger, .. }), .. } => {
+            trigger.is_built_in()
+        }
+        SchemaChange::AlterTable { alteration: Alteration::AddFilledColumn { column, .. }, .. } => {
+            column.queried_default().is_some()
+        }
+        _ => change.has_expression(|program| program.query_needs().is_some()),
     }
 }
 

@@ -143,6 +143,14 @@ impl Column {
         Self { hidden: true, added: self.added.clone(), ..bare }
     }
 
+    /// The default, if it runs as a query.
+    pub fn queried_default(&self) -> Option<&CompiledExpression> {
+        match &self.generated {
+            Some(Generated::Computed(program)) if program.query_needs().is_some() => Some(program),
+            _ => None,
+        }
+    }
+
     /// Whether the column is GENERATED ALWAYS, as an identity or from an expression.
     pub fn is_always_generated(&self) -> bool {
         matches!(self.generated, Some(Generated::Identity { always: true, .. })) || self.expression.is_some()

@@ -13,6 +13,9 @@ pub const TRIGGERS_MAX: usize = 100;
 /// The maximum size of a trigger's condition and arguments together.
 pub const TEXT_BYTES_MAX: usize = 16 << 10;
 
+/// The `Trigger::function` of the only built-in trigger function. No routine can have this name. Since format 14.
+pub const SUPPRESS_REDUNDANT_UPDATES: &str = "pg_catalog.suppress_redundant_updates_trigger";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trigger {
     pub name: String,
@@ -128,9 +131,13 @@ impl Trigger {
         self.columns().any(|column| column == name)
     }
 
-    /// The catalog's names of the trigger's own function, and of those in its condition.
+    pub fn is_built_in(&self) -> bool {
+        self.function == SUPPRESS_REDUNDANT_UPDATES
+    }
+
+    /// The catalog's names of the trigger's own function unless it is built in, and of those in its condition.
     pub fn functions(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.function).chain(&self.condition_functions)
+        (!self.is_built_in()).then_some(&self.function).into_iter().chain(&self.condition_functions)
     }
 
     pub fn calls(&self, function: &str) -> bool {

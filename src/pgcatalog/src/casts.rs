@@ -156,7 +156,7 @@ impl Catalog {
         let Some(routine) = self.objects().routines.get(&oid) else {
             return builtins::find_procedure(oid).map(|procedure| (&*procedure.name, procedure.parameters.to_vec()));
         };
-        Some((routine.sql_name(), definitions::input_types(routine)))
+        Some((routine.sql_name(), definitions::input_types(self, routine)))
     }
 
     fn find_type(&self, text: &str) -> Option<u32> {

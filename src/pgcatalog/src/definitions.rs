@@ -161,7 +161,10 @@ pub fn type_without_modifier(ty: ColumnType) -> Type {
 }
 
 pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<String> {
-    let constant = |value: &Value| catalog.stored_default_text(value, type_without_modifier(parameter.ty));
+    let constant = |value: &Value| match parameter.row_type {
+        Some(_) => value.to_string(),
+        None => catalog.stored_default_text(value, type_without_modifier(parameter.ty)),
+    };
     parameter.default.as_ref().map(constant).or_else(|| parameter.default_expression.clone())
 }
 
@@ -173,26 +176,34 @@ pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults)
         let default = parameter_default(catalog, parameter)
             .filter(|_| defaults == Defaults::Shown)
             .map(|value| format!(" DEFAULT {value}"));
-        format!("{mode}{name}{}{}", catalog.sql_name(type_without_modifier(parameter.ty)), default.unwrap_or_default())
+        let ty = match &parameter.row_type {
+            Some(table) => catalog.public_name(table),
+            None => catalog.sql_name(type_without_modifier(parameter.ty)),
+        };
+        format!("{mode}{name}{ty}{}", default.unwrap_or_default())
     };
     routine.parameters.iter().map(text).collect::<Vec<_>>().join(", ")
 }
 
 /// The types by which PostgreSQL identifies a routine among those of its name.
-pub fn input_types(routine: &Routine) -> Vec<Type> {
-    routine.inputs().map(|input| type_without_modifier(input.ty)).collect()
+pub fn input_types(catalog: &Catalog, routine: &Routine) -> Vec<Type> {
+    routine.inputs().map(|input| parameter_type(catalog, input)).collect()
+}
+
+pub fn parameter_type(catalog: &Catalog, parameter: &Parameter) -> Type {
+    parameter.row_type.as_ref().map_or_else(|| type_without_modifier(parameter.ty), |table| row_type(catalog, table))
+}
+
+pub fn row_type(catalog: &Catalog, table: &str) -> Type {
+    let table = catalog.state.schema.tables.get(table);
+    table.map_or(Type::RECORD, |table| Type(oids::of_row_types(oids::of_table(table)).0))
 }
 
 pub fn result_type(catalog: &Catalog, routine: &Routine) -> Type {
     match (&routine.returns, routine.table_columns()) {
         (Returns::Nothing, _) if routine.outputs().next().is_none() => Type::VOID,
         (Returns::Value(ty) | Returns::Values(ty), _) | (_, [(_, ty)]) => type_without_modifier(*ty),
-        (Returns::RowOf { relation, .. }, _) => catalog
-            .state
-            .schema
-            .tables
-            .get(relation)
-            .map_or(Type::RECORD, |table| Type(oids::of_row_types(oids::of_table(table)).0)),
+        (Returns::RowOf { relation, .. }, _) => row_type(catalog, relation),
         (Returns::Trigger, _) => Type::TRIGGER,
         _ => Type::RECORD,
     }

@@ -55,6 +55,13 @@ impl Catalog {
         Some(self.sql.print_trigger_condition(text, table, form == TextForm::Pretty, self.qualifies_names))
     }
 
+    pub(crate) fn trigger_function_text(&self, trigger: &Trigger) -> String {
+        match trigger.function.split_once('.').filter(|_| trigger.is_built_in()) {
+            Some((_, name)) => name.to_owned(),
+            None => self.routine_name(function_name(&self.state, trigger)),
+        }
+    }
+
     pub(crate) fn trigger_text(&self, table: &Table, trigger: &Trigger, form: TextForm) -> String {
         let spellings = Spellings {
             table: match form {
@@ -62,7 +69,7 @@ impl Catalog {
                 TextForm::Pretty => self.public_name(&table.name),
             },
             condition: self.trigger_condition_text(table, trigger, form),
-            function: self.routine_name(function_name(&self.state, trigger)),
+            function: self.trigger_function_text(trigger),
         };
         create_trigger_text(trigger, &spellings)
     }

@@ -84,6 +84,8 @@ pub enum Work {
     Probe(Probe),
     /// Replaces the receiver's copy of the transaction's uncommitted rows of global tables.
     SetGlobalRows(Vec<ChangedRow>),
+    /// Adds to that copy. The answer is empty unless the receiver needs `SetGlobalRows` instead. Since format 14.
+    AddGlobalRows(Vec<ChangedRow>),
 }
 
 /// Rows to lock, in order. The answer has, for each, its newest tuple, nil if it is absent, or false if it is skipped.

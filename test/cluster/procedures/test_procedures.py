@@ -134,7 +134,7 @@ def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
     [
         ("BEGIN UPDATE accounts SET balance = 0; DELETE FROM nothing; END", 20101, "nothing"),
         ("BEGIN UPDATE nothing SET a = 1 WHERE id = 1; END", 20101, "nothing"),
-        ("DECLARE c refcursor; BEGIN DELETE FROM notes WHERE CURRENT OF c; END", 20004, "CURRENT OF"),
+        ("BEGIN DELETE FROM notes WHERE CURRENT OF c; END", 20004, "CURRENT OF"),
         ("BEGIN RAISE EXCEPTION 'x % %', 1; END", 20100, "2 % placeholders"),
         ("BEGIN IF true THEN RETURN; END", 20100, "expected"),
         ("BEGIN CALL bad(); END", 20104, "bad"),

@@ -7,7 +7,7 @@ import pytest
 
 from harness import cli, pg, wait_until
 from harness.backups import back_up, fail, succeed
-from harness.errors import expect_error
+from harness.errors import error_of, expect_error
 from harness.programs import deploy, submit, user, wait_finished
 
 FUNCTION = "CREATE FUNCTION {}() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.v := NEW.v + 1; RETURN NEW; END $$"
@@ -92,6 +92,20 @@ def test_lua_transactions_and_tasks_cannot_bypass_a_trigger(pair, db):
     deploy(db, "w", f"function role.tasks.set(tx) local picodata = require('picodata') {crud} end")
     assert "only SQL can fire" in str(wait_finished(db, submit(db, "w.set", 1, attempts=1))["error"])
     assert db.sql(ROWS) == [[1, 0]]
+
+
+@pytest.mark.parametrize("clause", ["DISTRIBUTED GLOBALLY", "USING vinyl"])
+def test_box_space_cannot_bypass_a_trigger_of_a_global_or_vinyl_table(pair, db, clause):
+    db.sql(f"DROP TABLE t; CREATE TABLE t (id INT PRIMARY KEY, v INT) {clause}")
+    db.sql("INSERT INTO t SELECT n, 0 FROM generate_series(1, 20) n")
+    db.sql(trigger("UPDATE"))
+    db.sql(trigger("TRUNCATE", name="emptied"))
+    for instance in pair:
+        wait_until(lambda it=instance: len(it.sql(DEFINITIONS)) == 2, "the triggers")
+        for write in ["replace(box.space.t:select({}, {limit = 1})[1])", "truncate()"]:
+            assert "only SQL can fire" in error_of(instance.eval, f"box.space.t:{write}").message
+    assert db.sql("UPDATE t SET v = 0") == 20
+    assert db.sql("SELECT count(*), sum(v) FROM t") == [[20, 20]]
 
 
 def test_a_trigger_needs_the_tables_owner_and_execute_on_its_function(db):

@@ -225,6 +225,51 @@ def test_cached_plans_notice_a_trigger_and_explain_lists_it(db, keys, watch):
     plan = [line for [line] in db.sql(f"EXPLAIN {text}", keys[0])]
     assert plan[0] == "executor: DataFusion, because it fires triggers"
     assert '  trigger "audited" on "t": AFTER UPDATE FOR EACH ROW' in plan
+    assert "  reads its row by key, without a query" in plan
+
+
+@pytest.mark.parametrize(("held", "count"), [("UPDATE t SET v = 100", 1), ("DELETE FROM t", 0)])
+def test_a_statement_by_key_fires_with_the_row_that_was_waited_for(db, keys, watch, connect, held, count):
+    watch("t")
+    holder, waiter = connect().begin(), connect()
+    holder.sql(held)
+    updated = waiter.start(waiter.sql, "UPDATE t SET v = 7 WHERE id = ?", keys[1])
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert updated() == count
+    assert db.sql("SELECT was FROM audit WHERE became = 7") == [[100]] * count
+
+
+def test_a_statement_by_key_reads_the_snapshot_of_its_transaction(db, keys, watch, connect):
+    watch("t")
+    session = connect().begin(REPEATABLE_READ)
+    session.sql(ROWS)
+    db.sql("INSERT INTO t VALUES (?, 0)", keys[2])
+    db.sql("DELETE FROM t WHERE id = ?", keys[1])
+    assert session.sql("UPDATE t SET v = 7 WHERE id = ?", keys[2]) == 0
+    assert outcome(session.sql, "UPDATE t SET v = 7 WHERE id = ?", keys[1]) == "CONFLICT"
+
+
+def test_global_rows_that_are_written_one_by_one_travel_once(cluster, db, keys, watch, connect):
+    db.sql("CREATE TABLE wide (id INT PRIMARY KEY, v INT, filler TEXT) DISTRIBUTED GLOBALLY")
+    watch("wide", "BEFORE")
+    session, count, row_bytes = connect(db).begin(), 60, 10_000
+
+    def received():
+        return cluster[1].eval("return box.stat.net().RECEIVED.total")[0]
+
+    before = received()
+    session.sql("INSERT INTO wide SELECT n, n, repeat('x', ?) FROM generate_series(1, ?) n", row_bytes, count)
+    assert received() - before < 3 * count * row_bytes
+    # Each master joins its rows of t with its own copy of the global rows.
+    joined = "SELECT wide.id FROM t JOIN wide ON wide.v = t.v ORDER BY 1"
+    session.sql("SAVEPOINT s")
+    session.sql("UPDATE wide SET v = v + 1 WHERE id < 30")
+    assert session.sql(joined) == [[9], [19]]
+    session.sql("ROLLBACK TO s")
+    session.sql("DELETE FROM wide WHERE id > 20")
+    assert session.sql(joined) == [[10], [20]]
+    session.sql("ROLLBACK")
 
 
 def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(factory):
@@ -237,6 +282,10 @@ def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(fact
     db.sql(AUDIT)
     for timing in ("BEFORE", "AFTER"):
         db.sql(f"CREATE TRIGGER at_{timing} {timing} UPDATE ON t FOR EACH ROW EXECUTE FUNCTION audit_row()")
+    # The move must not be taken for a write through box.space.
+    db.sql("CREATE TABLE on_disk (id INT PRIMARY KEY, v INT) USING vinyl")
+    db.sql("INSERT INTO on_disk SELECT n, 0 FROM generate_series(1, 200) n")
+    db.sql("CREATE TRIGGER audited AFTER INSERT OR DELETE ON on_disk FOR EACH ROW EXECUTE FUNCTION audit_row()")
     outcomes = []
 
     def wait_for_an_update():
@@ -253,6 +302,7 @@ def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(fact
         cluster.wait_ready().wait_in_sync()
         move_all_buckets(db, REPLICASETS[0], 0)
         wait_for_an_update()
+    assert db.sql("SELECT count(*) FROM on_disk") == [[200]]
     assert set(outcomes) <= {6, "CONFLICT", "TIMEOUT"}
     [[updates]] = db.sql("SELECT DISTINCT v FROM t")
     assert outcomes.count(6) <= updates <= outcomes.count(6) + outcomes.count("TIMEOUT")

@@ -375,6 +375,7 @@ impl State {
         let table = |name: &String| PrivilegeTarget::Table(name.clone());
         if let SchemaChange::AlterTable { alteration: Alteration::Trigger(trigger_change), .. } = change
             && let TriggerChange::Create { trigger, .. } = trigger_change
+            && !trigger.is_built_in()
         {
             let on = PrivilegeTarget::Routine(trigger.function.clone());
             self.check_privileges(&by, &[RequiredRights { on, rights: Rights::EXECUTE }])?;

@@ -11,7 +11,7 @@ use crate::{SequenceState, Tier};
 use model::constraints::Constraints;
 use model::error::unknown_name_error;
 use model::types::TypeSpelling;
-use model::{Code, Error, Generated, ObjectPart, Result, SchemaChange, Table, TableId, TierName};
+use model::{Code, Error, Generated, ObjectPart, PrivilegeTarget, Result, SchemaChange, Table, TableId, TierName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -54,6 +54,7 @@ impl State {
         let global_unique = std::mem::take(&mut definition.constraints.global_unique);
         definition.constraints = Constraints { global_unique, ..Constraints::default() };
         definition.triggers.retain(|trigger| trigger.functions().all(|name| self.has_function_of(backup, name)));
+        self.check_functions_of_defaults(backup, &definition)?;
         let mut part_comments = backup.schema.object_comments.get(&Object::Table(saved.id)).cloned();
         if let Some(comments) = &mut part_comments {
             comments.retain(|part, _| match part {
@@ -82,6 +83,21 @@ impl State {
             index_id_last: backup.schema.index_id_last.get(&saved.id).copied().unwrap_or(0),
             definition,
         })
+    }
+
+    /// Errors: `InvalidStatement` if a default calls a function that this cluster lacks.
+    fn check_functions_of_defaults(&self, backup: &State, table: &Table) -> Result<()> {
+        let needs = table.columns.iter().filter_map(|column| column.queried_default()?.query_needs());
+        for need in needs.flatten() {
+            if let PrivilegeTarget::Routine(name) = &need.on
+                && !self.has_function_of(backup, name)
+            {
+                let message = format!("table \"{}\" needs function \"{name}\" for a default", table.name);
+                return Err(Error::new(Code::InvalidStatement, message)
+                    .with_hint("create it first, with the signature and the owner that it has in the backup"));
+            }
+        }
+        Ok(())
     }
 
     /// Whether this cluster has a function of the backup, with its signature and its owner. The code of another user

@@ -79,34 +79,35 @@ impl Schema {
         others.find(|other| other.input_types() == routine.input_types()).map_or(Ok(()), |known| Err(exists(known)))
     }
 
-    /// Checks that a change leaves no function without the table whose row type it returns. With CASCADE, the statement
+    /// Checks that a change leaves no function without the table whose row type it uses. With CASCADE, the statement
     /// drops such functions itself.
     ///
     /// Errors: `InUse`; `NoSuchTable` for a new function whose table was dropped.
     pub(crate) fn check_row_types(&self, change: &SchemaChange) -> Result<()> {
         match change {
             SchemaChange::CreateRoutine { routine, .. } => {
-                routine.row_type_table().map_or(Ok(()), |table| self.table(table).map(drop))
+                routine.row_types().try_for_each(|table| self.table(table).map(drop))
             }
             SchemaChange::DropTable { table, cascade: false } => {
-                let user = self.routines.values().find(|routine| routine.row_type_table() == Some(table.as_str()));
+                let user = self.routines.values().find(|routine| routine.row_types().any(|used| used == table));
                 let Some(user) = user else { return Ok(()) };
+                let verb = if user.row_type_table() == Some(table.as_str()) { "returns" } else { "takes" };
                 let message =
-                    format!("table \"{table}\" can not be dropped: function {} returns its rows", user.signature());
+                    format!("table \"{table}\" can not be dropped: {} {} {verb} its rows", user.kind, user.signature());
                 Err(Error::new(Code::InUse, message).with_hint("drop the function first, or both with CASCADE"))
             }
             _ => Ok(()),
         }
     }
 
-    /// Lets the functions that return the row type of a table follow its new name.
+    /// Lets the routines that use the row type of a table follow its new name.
     pub(crate) fn rename_row_type(&mut self, from: &str, to: &str, version: u64) {
-        let users = self.routines.values_mut().filter(|routine| routine.row_type_table() == Some(from));
+        let users = self.routines.values_mut().filter(|routine| routine.row_types().any(|used| used == from));
         for routine in users.map(Shared::make_mut) {
             routine.version = version;
-            if let Returns::RowOf { relation, .. } = &mut routine.returns {
-                to.clone_into(relation);
-            }
+            let result = if let Returns::RowOf { relation, .. } = &mut routine.returns { Some(relation) } else { None };
+            let tables = routine.parameters.iter_mut().filter_map(|it| it.row_type.as_mut()).chain(result);
+            tables.filter(|table| table.as_str() == from).for_each(|table| to.clone_into(table));
         }
     }
 
@@ -172,7 +173,8 @@ impl Schema {
 /// Whether `new` accepts every argument list that `old` does, and has the same return type.
 fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
     let keeps = |(old, new): (&Parameter, &Parameter)| {
-        (old.ty, old.mode) == (new.ty, new.mode) && (!old.has_default() || new.has_default())
+        (old.ty, old.mode, &old.row_type) == (new.ty, new.mode, &new.row_type)
+            && (!old.has_default() || new.has_default())
     };
     let added = new.parameters.get(old.parameters.len()..);
     new.returns == old.returns

@@ -51,8 +51,10 @@ impl Schema {
 
     /// Errors: `NoSuchFunction`; `InvalidStatement` if the trigger's own function cannot be that of a trigger.
     pub(crate) fn check_functions_of_trigger(&self, trigger: &Trigger) -> Result<()> {
-        let function = self.routine(&trigger.function)?;
-        if !is_trigger_function(function) {
+        if !trigger.is_built_in()
+            && let function = self.routine(&trigger.function)?
+            && !is_trigger_function(function)
+        {
             let message = format!("function \"{}\" must return type trigger", function.sql_name());
             return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_OBJECT_DEFINITION, message));
         }

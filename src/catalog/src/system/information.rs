@@ -146,12 +146,18 @@ pub const TABLES: &[SystemTable] = &[
             for routine in state.schema.routines.values() {
                 let given = routine.parameters.iter().map(|parameter| {
                     let mode = if parameter.mode == ParameterMode::Variadic { "IN" } else { parameter.mode.keyword() };
-                    (mode, &parameter.name, parameter.ty, parameter_default(parameter))
+                    let ty = if parameter.row_type.is_some() {
+                        text("USER-DEFINED")
+                    } else {
+                        text(standard_type(parameter.ty))
+                    };
+                    (mode, &parameter.name, ty, parameter_default(parameter))
                 });
-                let all = given.chain(routine.table_columns().iter().map(|(name, ty)| ("OUT", name, *ty, None)));
+                let all = given.chain(
+                    routine.table_columns().iter().map(|(name, ty)| ("OUT", name, text(standard_type(*ty)), None)),
+                );
                 rows.extend(all.enumerate().map(|(at, (mode, name, ty, default))| {
-                    let values =
-                        [number(at + 1), text(mode), text(name), text(standard_type(ty)), optional(default, text)];
+                    let values = [number(at + 1), text(mode), text(name), ty, optional(default, text)];
                     row_of_object(state, &routine.name, values)
                 }));
             }

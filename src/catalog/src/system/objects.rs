@@ -233,7 +233,8 @@ fn parameter(parameter: &Parameter) -> String {
     let mode =
         if parameter.mode == ParameterMode::In { String::new() } else { format!("{} ", parameter.mode.keyword()) };
     let default = parameter_default(parameter).map(|value| format!(" DEFAULT {value}")).unwrap_or_default();
-    format!("{mode}{} {}{default}", parameter.name, parameter.ty)
+    let ty = parameter.row_type.clone().unwrap_or_else(|| parameter.ty.to_string());
+    format!("{mode}{} {ty}{default}", parameter.name)
 }
 
 /// The return type of a routine, as written in its definition.

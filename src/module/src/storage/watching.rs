@@ -11,11 +11,12 @@ use crate::host::lua as host_lua;
 use crate::host::lua::internal;
 use crate::host::{Space, Transaction, Tuple, error, fiber, guard, inbox, logical_clock, row_trigger, txn};
 use crate::local::notes;
+use crud::Layout;
 use crud::read_view::Change;
 use crud::row::bucket_of_stored;
 use foldhash::{HashMap, HashSet};
 use model::msgpack::{Reader, write_array_len, write_uint};
-use model::{Code, Error, Result, Rights, TableId};
+use model::{Code, Error, Result, Rights, Table, TableId};
 use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::rc::Rc;
@@ -192,10 +193,13 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
         frozen.extend(tables.iter().filter(|it| it.table.location.is_frozen).map(|it| it.table.id));
         frozen.clone()
     });
-    let is_constrained = |table: TableId| {
-        tables.get(table).is_some_and(|it| !it.table.constraints.is_empty() || locks::guards_triggers(&it.table))
+    let is_wanted = |id: TableId| {
+        let table = tables.get(id).map(|layout| &layout.table);
+        let is_constrained = table.is_some_and(|it| !it.constraints.is_empty()) || frozen.contains(&id);
+        // The space of a global table is local, so a replica can write it too.
+        let guards_triggers = |it: &Table| (is_master || it.is_global()) && it.triggers.iter().any(|it| it.is_enabled);
+        is_master && is_constrained || table.is_some_and(|it| guards_triggers(it))
     };
-    let is_wanted = |table: TableId| is_master && (is_constrained(table) || frozen.contains(&table));
     CONSTRAINED.with_borrow_mut(|watched| {
         watched.extract_if(|table| !is_wanted(*table)).for_each(release_trigger);
         let known = tables.iter().map(|it| it.table.id).chain(frozen.iter().copied());
@@ -216,8 +220,8 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     let (storage, (old, new)) = (super::get()?, tuples());
     let (tables, old, new) = (storage.tables(), old.as_ref().map(shared_bytes), new.as_ref().map(shared_bytes));
     let Some(tuple) = new.as_ref().or(old.as_ref()) else { return Ok(Ok(())) };
-    // A read-only instance writes only the rows of its master, which it must not refuse.
-    let (layout, is_checked) = (tables.get(table), is_external && !crate::host::space::is_read_only());
+    let layout = tables.get(table);
+    let is_checked = is_external && !is_from_master(layout.map(|it| &**it));
     let action = match (&old, &new) {
         (None, _) => Rights::INSERT,
         (_, None) => Rights::DELETE,
@@ -247,6 +251,11 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
         history::on_row_change(&change);
     }
     Ok(Ok(()))
+}
+
+/// Whether a change was replicated, and so must not be refused. A read-only instance has no others in sharded tables.
+fn is_from_master(layout: Option<&Layout>) -> bool {
+    crate::host::space::is_read_only() && layout.is_none_or(Layout::is_sharded)
 }
 
 fn shared_bytes(tuple: &Tuple) -> Rc<[u8]> {
@@ -307,8 +316,8 @@ fn report_truncation(record: &[u8]) -> Result<Result<()>> {
     reader.array_len()?;
     let table = TableId::try_from(reader.uint()?).ok();
     if txn::is_started_externally()
-        && !crate::host::space::is_read_only()
         && let Some(layout) = table.and_then(|table| super::get().ok()?.tables().get(table).cloned())
+        && !is_from_master(Some(&*layout))
         && let Err(refusal) = locks::check_external_truncation(&layout)
     {
         return Ok(Err(refusal));

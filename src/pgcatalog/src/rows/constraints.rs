@@ -157,7 +157,9 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         }
     }
     objects.routines.iter().for_each(|(oid, routine)| add((pg_proc, *oid, 0), schema_of(&routine.name), NORMAL));
-    for (oid, routine) in objects.routines.iter().filter(|(_, routine)| routine.row_type_table().is_some()) {
-        add((pg_proc, *oid, 0), (pg_type, crate::definitions::result_type(catalog, routine).0, 0), NORMAL);
+    for (oid, routine) in &objects.routines {
+        for table in routine.row_types() {
+            add((pg_proc, *oid, 0), (pg_type, crate::definitions::row_type(catalog, table).0, 0), NORMAL);
+        }
     }
 }

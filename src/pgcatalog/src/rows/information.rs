@@ -330,6 +330,9 @@ fn parameters(catalog: &Catalog, rows: &mut Rows) {
                 udt_catalog: catalog.database(), udt_name: udt_name(type_without_modifier(ty)), dtd_identifier: number.to_string(),
                 parameter_default: default,
             );
+            if let Some(table) = routine.parameters.get(number as usize - 1).and_then(|it| it.row_type.as_deref()) {
+                set!(rows, data_type: "USER-DEFINED", udt_name: catalog.bare_name(table));
+            }
         }
     }
 }

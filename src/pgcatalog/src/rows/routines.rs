@@ -20,7 +20,7 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
     }
     for (oid, routine) in &catalog.objects().routines {
         let (object, parameters, columns) = (Object::Routine(routine.id), &routine.parameters, routine.table_columns());
-        let types = definitions::input_types(routine);
+        let types = definitions::input_types(catalog, routine);
         let name = |parameter: &Parameter| {
             if parameter.is_named() { parameter.name.clone() } else { String::new() }
         };
@@ -44,10 +44,9 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
             set!(rows, proretset: true, prorows: 1000.0);
         }
         if !columns.is_empty() || parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
-            let all = parameters.iter().map(|parameter| (parameter.ty, mode_code(parameter.mode)));
-            let all = all.chain(columns.iter().map(|(_, ty)| (*ty, 't')));
-            let (types, modes): (Vec<Type>, Vec<char>) =
-                all.map(|(ty, mode)| (type_without_modifier(ty), mode)).unzip();
+            let all = parameters.iter().map(|it| (definitions::parameter_type(catalog, it), mode_code(it.mode)));
+            let all = all.chain(columns.iter().map(|(_, ty)| (type_without_modifier(*ty), 't')));
+            let (types, modes): (Vec<Type>, Vec<char>) = all.unzip();
             set!(rows, proallargtypes: types, proargmodes: modes);
         }
         if let Some(variadic) = parameters.iter().find(|parameter| parameter.mode == ParameterMode::Variadic) {

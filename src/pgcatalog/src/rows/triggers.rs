@@ -5,7 +5,7 @@ use crate::definitions::TextForm;
 use crate::objects::TableTrigger;
 use crate::relations;
 use crate::snapshot::Catalog;
-use crate::triggers::{action_text, function_name};
+use crate::triggers::action_text;
 use catalog::access::Object;
 use model::trigger::{Trigger, TriggerEvent, TriggerLevel, TriggerTiming};
 use model::{PrivilegeTarget, Rights, Table, Value};
@@ -90,7 +90,7 @@ pub(super) fn fill_information_schema(catalog: &Catalog, rows: &mut Rows) {
         }
         for (at, trigger) in table.triggers.iter().enumerate() {
             let condition = catalog.trigger_condition_text(table, trigger, TextForm::Plain).filter(|_| is_owner);
-            let action = action_text(trigger, &catalog.routine_name(function_name(state, trigger)));
+            let action = action_text(trigger, &catalog.trigger_function_text(trigger));
             for event in trigger.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
                 let fires_with = |other: &&Trigger| {
                     (other.timing, other.level) == (trigger.timing, trigger.level) && other.events.contains(event)

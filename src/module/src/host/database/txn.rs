@@ -5,13 +5,14 @@
 use crate::host::error;
 use crate::host::ffi::{self as own, TxnSavepoint};
 use model::{Code, Error, Result};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::marker::PhantomData;
 use tarantool::ffi::tarantool as ffi;
 
 /// A running transaction of the running fiber.
 #[must_use = "a transaction that is dropped is rolled back"]
 pub struct Transaction {
+    id: i64,
     _not_send: PhantomData<*mut ()>,
 }
 
@@ -24,6 +25,13 @@ tx_local! {
     static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
     /// The id of the last transaction started by `Transaction::begin`.
     static LAST_OWN_ID: Cell<i64> = const { Cell::new(-1) };
+    /// Those of its transactions that have not begun to end. There are several while some wait for vinyl.
+    static OPEN_OWN_IDS: RefCell<Vec<i64>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Returns whether the transaction was among the open ones.
+fn forget_open(id: i64) -> bool {
+    OPEN_OWN_IDS.with_borrow_mut(|ids| ids.iter().rposition(|open| *open == id).map(|at| ids.remove(at)).is_some())
 }
 
 /// Sets a callback for failed commits. The transaction's changes are already rolled back when it runs.
@@ -36,18 +44,21 @@ pub fn has_yielded(error: &Error) -> bool {
     error.message.contains("aborted by a fiber yield")
 }
 
-/// Whether the running fiber's transaction was not started by `Transaction::begin`. May wrongly return true for vinyl
-/// transactions, which can yield before they commit.
+/// Whether the running fiber's transaction was not started by `Transaction::begin`.
 pub fn is_started_externally() -> bool {
     // SAFETY: reads a field of the running fiber.
-    unsafe { own::box_txn_id() != LAST_OWN_ID.get() }
+    let id = unsafe { own::box_txn_id() };
+    id != LAST_OWN_ID.get() && !OPEN_OWN_IDS.with_borrow(|ids| ids.contains(&id))
 }
 
 /// Runs a user's code within the running fiber's own transaction, which counts as started externally meanwhile.
 pub fn run_as_external<T>(code: impl FnOnce() -> T) -> T {
-    let own_id = LAST_OWN_ID.replace(NO_TRANSACTION);
+    // SAFETY: reads a field of the running fiber.
+    let id = unsafe { own::box_txn_id() };
+    let (last_id, was_open) = (LAST_OWN_ID.replace(NO_TRANSACTION), forget_open(id));
     let result = code();
-    LAST_OWN_ID.set(own_id);
+    LAST_OWN_ID.set(last_id);
+    OPEN_OWN_IDS.with_borrow_mut(|ids| ids.extend(was_open.then_some(id)));
     result
 }
 
@@ -83,8 +94,10 @@ impl Transaction {
         match unsafe { ffi::box_txn_begin() } {
             0 => {
                 // SAFETY: reads a field of the running fiber.
-                LAST_OWN_ID.set(unsafe { own::box_txn_id() });
-                Ok(Transaction { _not_send: PhantomData })
+                let id = unsafe { own::box_txn_id() };
+                LAST_OWN_ID.set(id);
+                OPEN_OWN_IDS.with_borrow_mut(|ids| ids.push(id));
+                Ok(Transaction { id, _not_send: PhantomData })
             }
             _ => Err(error::last()),
         }
@@ -92,6 +105,7 @@ impl Transaction {
 
     /// Writes the WAL; yields. After an error nothing of the transaction remains.
     pub fn commit(self) -> Result<()> {
+        forget_open(self.id);
         std::mem::forget(self);
         // SAFETY: as above; Tarantool ends the transaction in either case.
         match unsafe { ffi::box_txn_commit() } {
@@ -146,5 +160,6 @@ impl Drop for Transaction {
     fn drop(&mut self) {
         // SAFETY: without a transaction this does nothing. It fails only inside a trigger, where we never begin one.
         unsafe { ffi::box_txn_rollback() };
+        forget_open(self.id);
     }
 }

@@ -10,6 +10,7 @@ use crate::router::{self, global};
 use crate::storage::transactions::definitions::{check_held_table, to_held_table};
 use crate::storage::{self, transactions::messages, transactions::recovery};
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
+use catalog::op::FORMAT_14;
 use catalog::{Op, State};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
@@ -19,6 +20,7 @@ use model::msgpack::write_array_len;
 use model::{Code, Error, InstanceName, LockMode, ReplicasetName, Result, TableId, Timestamp, TransactionId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use transactions::held_tables::HeldTable;
 use transactions::intents::serialization_error;
@@ -28,8 +30,8 @@ use transactions::protocol::{ChangedRow, Request, Work};
 const FINISH_MS: u64 = 60_000;
 const FINISH_PAUSE_MS: u64 = 200;
 const ABANDONED_AFTER_ENTRIES: u64 = 1_000;
-/// The version of a copy that lacks the latest changes on purpose. No log has it.
-const PARTIAL_COPY: u64 = u64::MAX;
+/// The state of a copy while it is being changed. No log has this prefix.
+const UNKNOWN_COPY: LogPrefix = LogPrefix { len: usize::MAX, last_serial: 0 };
 
 tx_local! {
     static IS_FINISHING_ABANDONED: Cell<bool> = const { Cell::new(false) };
@@ -38,16 +40,30 @@ tx_local! {
 /// The rows of global tables that a transaction has changed or locked.
 #[derive(Default)]
 pub(super) struct GlobalRows {
-    /// The changes in order, each with its command and its table's layout. A row that was only locked has equal
-    /// versions.
-    log: RefCell<Vec<(u32, Arc<Layout>, ChangedRow)>>,
+    /// The changes, in the order of their commands.
+    log: RefCell<Vec<LogEntry>>,
     /// The tables in the log, each with the command of its first entry.
     tables: RefCell<Vec<(u32, HeldTable)>>,
-    /// Grows with each change of the log.
-    version: Cell<u64>,
+    last_serial: Cell<u64>,
     has_read: Cell<bool>,
     /// Whether a serializable snapshot lacks the master that orders it with the writers of global tables.
     pub is_unordered: Cell<bool>,
+}
+
+struct LogEntry {
+    command: u32,
+    /// Tells the entry from those that had its position before a rollback.
+    serial: u64,
+    layout: Arc<Layout>,
+    /// A row that was only locked has equal versions.
+    row: ChangedRow,
+}
+
+/// The first entries of the log, as they were at some time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct LogPrefix {
+    len: usize,
+    last_serial: u64,
 }
 
 /// The net changes of one table: for each key in stored form, the row's first and last version.
@@ -62,7 +78,7 @@ impl GlobalRows {
     }
 
     pub fn has_changes(&self) -> bool {
-        self.log.borrow().iter().any(|(.., row)| row.old != row.new)
+        self.log.borrow().iter().any(|entry| entry.row.old != entry.row.new)
     }
 
     pub fn push(&self, command: u32, layout: Arc<Layout>, row: ChangedRow) -> Result<()> {
@@ -70,21 +86,37 @@ impl GlobalRows {
         if tables.iter().all(|(_, held)| held.table.id != row.table) {
             tables.push((command, to_held_table(&layout)?));
         }
-        self.version.update(|version| version + 1);
-        self.log.borrow_mut().push((command, layout, row));
+        self.last_serial.update(|serial| serial + 1);
+        self.log.borrow_mut().push(LogEntry { command, serial: self.last_serial.get(), layout, row });
         Ok(())
     }
 
+    fn len_before(&self, command: u32) -> usize {
+        self.log.borrow().partition_point(|entry| entry.command < command)
+    }
+
+    /// The first entries as they are now.
+    fn prefix(&self, len: usize) -> LogPrefix {
+        let log = self.log.borrow();
+        let entries = &log[..len.min(log.len())];
+        LogPrefix { len: entries.len(), last_serial: entries.last().map_or(0, |entry| entry.serial) }
+    }
+
+    fn changes_at(&self, positions: Range<usize>) -> Vec<ChangedRow> {
+        let log = self.log.borrow();
+        let rows = log.get(positions).unwrap_or_default().iter().map(|entry| &entry.row);
+        rows.filter(|row| row.old != row.new).cloned().collect()
+    }
+
     pub fn rollback_to(&self, command: u32) {
-        self.version.update(|version| version + u64::from(!self.is_empty()));
-        self.log.borrow_mut().retain(|(of, ..)| *of < command);
+        let len = self.len_before(command);
+        self.log.borrow_mut().truncate(len);
         self.tables.borrow_mut().retain(|(of, _)| *of < command);
     }
 
     /// Returns to the state of a new transaction.
     pub fn clear(&self) {
         self.rollback_to(0);
-        self.version.set(0);
         self.has_read.set(false);
         self.is_unordered.set(false);
     }
@@ -98,7 +130,7 @@ impl GlobalRows {
 
     fn net_changes(&self) -> Result<BTreeMap<TableId, TableChanges>> {
         let mut tables = BTreeMap::new();
-        for (_, layout, row) in self.log.borrow().iter() {
+        for LogEntry { layout, row, .. } in self.log.borrow().iter() {
             let Some(tuple) = row.new.as_ref().or(row.old.as_ref()) else { continue };
             let table = tables
                 .entry(row.table)
@@ -174,17 +206,25 @@ impl StatementScope {
         command: u32,
         deadline: Deadline,
     ) -> Result<Member, AttemptFailure> {
-        let rows = &self.transaction.global_rows;
-        let is_partial = rows.log.borrow().last().is_some_and(|(of, ..)| *of >= command);
-        let version = if is_partial { PARTIAL_COPY } else { rows.version.get() };
-        let is_current = member.global_rows_version == version && !is_partial;
-        if is_current || *name == node::get().map_err(AttemptFailure::NotSent)?.me.name {
+        let (rows, copied) = (&self.transaction.global_rows, member.global_rows);
+        let wanted = rows.prefix(rows.len_before(command));
+        if copied == wanted {
             return Ok(member);
         }
-        let is_copied = |(of, _, row): &&(u32, Arc<Layout>, ChangedRow)| *of < command && row.old != row.new;
-        let changes = rows.log.borrow().iter().filter(is_copied).map(|(.., row)| row.clone()).collect();
-        self.send_work(name, &member, Work::SetGlobalRows(changes), WorkOptions::default(), deadline)?;
-        self.change_member(name, |member| member.global_rows_version = version);
+        let node = node::get().map_err(AttemptFailure::NotSent)?;
+        if *name == node.me.name {
+            return Ok(member);
+        }
+        let send = |work| self.send_work(name, &member, work, WorkOptions::default(), deadline);
+        // Sending all rows each time would take quadratic time in a transaction that writes them one by one.
+        let can_add = (1..wanted.len).contains(&copied.len)
+            && rows.prefix(copied.len) == copied
+            && node.state().format >= FORMAT_14;
+        self.change_member(name, |member| member.global_rows = UNKNOWN_COPY);
+        if !can_add || !send(Work::AddGlobalRows(rows.changes_at(copied.len..wanted.len)))?.is_empty() {
+            send(Work::SetGlobalRows(rows.changes_at(0..wanted.len)))?;
+        }
+        self.change_member(name, |member| member.global_rows = wanted);
         Ok(self.transaction.members.borrow().get(name).cloned().unwrap_or(member))
     }
 

@@ -109,8 +109,8 @@ struct Member {
     needs_release: bool,
     /// Whether the transaction's snapshot was taken without it.
     is_left_out: bool,
-    /// The version of the transaction's global rows that it has a copy of.
-    global_rows_version: u64,
+    /// The transaction's global rows that it has a copy of.
+    global_rows: global_rows::LogPrefix,
 }
 
 /// A transaction during one call: an SQL statement or a crud function. All reads and writes go through it, and fail

@@ -11,7 +11,7 @@ use crud::batch::RowRef;
 use crud::ordered_key::KeyFormat;
 use crud::row::bucket_of_stored;
 use foldhash::HashMap;
-use model::{BucketId, Code, Engine, Error, LockMode, LockWait, Result, Rights, Table, Timestamp, TransactionId};
+use model::{BucketId, Code, Engine, Error, LockMode, LockWait, Result, Rights, Timestamp, TransactionId};
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -306,23 +306,18 @@ impl Drop for VinylWrite {
     }
 }
 
-/// Whether Tarantool's own functions are kept from bypassing a table's SQL triggers. On vinyl they are not: a write of
-/// picodata yields there, after which it cannot be told from theirs.
-pub fn guards_triggers(table: &Table) -> bool {
-    table.triggers.iter().any(|trigger| trigger.is_enabled) && table.engine == Engine::Memtx && !table.is_global()
-}
-
 /// Checks a change that Tarantool's own functions have made, which cannot wait. `action` is INSERT, UPDATE or DELETE.
 ///
 /// Errors: `Conflict` when the row is locked; `NeedsTransaction`; `Unsupported` when it would miss an SQL trigger.
 pub fn check_external_write(layout: &Layout, tuple: &[u8], action: Rights) -> Result<()> {
-    if !layout.is_sharded() || logical_clock::fixed_stamp().is_some() {
+    if logical_clock::fixed_stamp().is_some() {
+        return Ok(());
+    }
+    layout.table.check_no_trigger_missed(action)?;
+    if !layout.is_sharded() {
         return Ok(());
     }
     layout.table.check_not_frozen()?;
-    if guards_triggers(&layout.table) {
-        layout.table.check_no_trigger_missed(action)?;
-    }
     if !layout.table.constraints.is_empty() {
         return Err(storage::needs_transaction_error(&layout.table.name));
     }
@@ -337,9 +332,7 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8], action: Rights) -> Re
 pub fn check_external_truncation(layout: &Layout) -> Result<()> {
     let (table, hint) = (&layout.table, "use TRUNCATE or picodata.crud.truncate");
     table.check_not_frozen()?;
-    if guards_triggers(table) {
-        table.check_no_trigger_missed(Rights::TRUNCATE)?;
-    }
+    table.check_no_trigger_missed(Rights::TRUNCATE)?;
     if !table.constraints.is_empty() {
         return Err(storage::needs_transaction_error(&table.name).with_hint(hint));
     }

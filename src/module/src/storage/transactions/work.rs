@@ -288,12 +288,26 @@ fn execute(attempt: &StorageAttempt<'_>, work: &Work, wait: LockWait) -> Result<
             Ok(Vec::new())
         }
         Work::Probe(request) => probe::run(attempt, request),
-        Work::SetGlobalRows(changes) => set_global_rows(attempt, changes).map(|()| Vec::new()),
+        Work::SetGlobalRows(changes) => set_global_rows(attempt, BTreeMap::new(), changes).map(|()| Vec::new()),
+        Work::AddGlobalRows(changes) => add_global_rows(attempt, changes),
     }
 }
 
-fn set_global_rows(attempt: &StorageAttempt<'_>, changes: &[ChangedRow]) -> Result<()> {
-    let mut tables: BTreeMap<TableId, SharedOverlay> = BTreeMap::new();
+fn add_global_rows(attempt: &StorageAttempt<'_>, changes: &[ChangedRow]) -> Result<Vec<u8>> {
+    let (tables, mut answer) = (attempt.participants.borrow_mut().active(attempt.id)?.global_rows.clone(), Vec::new());
+    // A third owner is a running scan, whose rows must stay as they are.
+    if tables.is_empty() || tables.values().any(|rows| Rc::strong_count(rows) > 2) {
+        msgpack::write_bool(&mut answer, false);
+        return Ok(answer);
+    }
+    set_global_rows(attempt, tables, changes).map(|()| answer)
+}
+
+fn set_global_rows(
+    attempt: &StorageAttempt<'_>,
+    mut tables: BTreeMap<TableId, SharedOverlay>,
+    changes: &[ChangedRow],
+) -> Result<()> {
     for ChangedRow { table, old, new } in changes {
         let (layout, Some(tuple)) = (attempt.committed.table(*table)?.0, new.as_ref().or(old.as_ref())) else {
             continue;

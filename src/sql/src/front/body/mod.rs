@@ -20,7 +20,7 @@ use names::{Names, Scope};
 use raise::{Condition, Raise};
 use sqlparser::ast::{DataType, Expr};
 use sqlparser::tokenizer::TokenWithSpan;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A parsed body. Within its SQL, `$1` is the first variable.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ pub struct Body {
     pub new_row: Option<usize>,
     /// The variable that holds SESSION_USER, if the body reads that.
     pub session_user: Option<usize>,
+    /// The cursor variable of each statement with WHERE CURRENT OF, by the id of its fragment.
+    pub positioned: BTreeMap<usize, usize>,
     pub conflict: VariableConflict,
     /// Whether a variable hides a column whose name no definition or alias spells out, such as `key` of `jsonb_each`.
     /// It does in the kinds of routines that existed before format 13, which must keep their meaning.

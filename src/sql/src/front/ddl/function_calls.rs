@@ -6,6 +6,7 @@
 
 use crate::cluster::Schema;
 use crate::front::ddl::extensions::programs_of_table;
+use crate::front::ddl::queried_defaults;
 use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::expand::function::{self, ExpansionBudget};
 use crate::front::expand::inlining::reaches_routine;
@@ -17,8 +18,8 @@ use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::DefaultDraft;
 use crate::syntax::{literal, parts};
 use model::{
-    Code, Column, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights, Routine,
-    SchemaChange, Table, Value,
+    Code, Column, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights,
+    Routine, SchemaChange, Table, Value,
 };
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use std::sync::Arc;
@@ -57,12 +58,12 @@ pub(super) fn inline(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) ->
 }
 
 /// An expression that calls users' functions.
-struct ChosenCalls {
+pub(super) struct ChosenCalls {
     /// The expression with qualified calls.
-    written: Expr,
+    pub written: Expr,
     /// A copy in which each call names its overload.
-    chosen: Expr,
-    routines: Vec<Arc<Routine>>,
+    pub chosen: Expr,
+    pub routines: Vec<Arc<Routine>>,
 }
 
 impl ChosenCalls {
@@ -117,12 +118,28 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
     let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
     let Some(value) = parse_if_calling(program) else { return Ok(()) };
-    let compiled = inline(&value, None, schema).and_then(|value| compile_default(&value, column.ty, AllowedSteps::Sql));
+    let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql, schema);
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
         DefaultDraft::Constant(_) => return Err(Error::internal("a default that calls a function has lost its text")),
     }
     Ok(())
+}
+
+/// Compiles a default that may call users' functions. One that has no program is left to run as a query.
+pub(super) fn compile_calling_default(
+    value: &Expr,
+    ty: ColumnType,
+    form: AllowedSteps,
+    schema: &dyn Schema,
+) -> Result<DefaultDraft> {
+    match inline(value, None, schema).and_then(|value| compile_default(&value, ty, form)) {
+        Err(error) if error.code == Code::Unsupported && schema.supports_format_13() => {
+            let calls = ChosenCalls::of(value, None, schema)?.ok_or(error)?;
+            queried_defaults::compile(calls, ty, schema).map(|it| DefaultDraft::Generated(Generated::Computed(it)))
+        }
+        compiled => compiled,
+    }
 }
 
 /// Checks that a change leaves the functions that tables have inlined as they are.
@@ -148,7 +165,12 @@ pub(super) fn check_not_inlined(change: &SchemaChange, schema: &dyn Schema) -> R
             .into_iter()
             .filter(|table| !is_dropped(table))
             .filter_map(|table| schema.table(&table));
-        let calls_it = |program: &CompiledExpression| may_call(program, name, schema);
+        let is_replaced = matches!(part, SchemaChange::CreateRoutine { .. });
+        let calls_it = |program: &CompiledExpression| match program.query_needs() {
+            // A query calls the function as it is then.
+            Some(needs) => !is_replaced && reaches_routine(needs, schema, &|called| called == name),
+            None => may_call(program, name, schema),
+        };
         if let Some(table) = tables.find(|table| programs_of_table(table).into_iter().any(calls_it)) {
             let message = format!("function \"{name}\" cannot be {what}: table \"{}\" calls it", table.name);
             return Err(Error::new(Code::InUse, message)

@@ -37,9 +37,7 @@ pub(in crate::front) fn complete_definition(
         *ty = column_types.get(&at).copied().unwrap_or(*ty);
         at += 1;
     });
-    if let Some(table) = routine.row_type_table() {
-        check_row_type(table, schema)?;
-    }
+    routine.row_types().try_for_each(|table| check_row_type(table, schema))?;
     change_settings(&mut routine, &deferred.settings, schema)?;
     routine.validate()?;
     let named = schema.routines_named(&parsed.name);
@@ -56,7 +54,7 @@ pub(in crate::front) fn complete_definition(
 fn check_row_type(name: &str, schema: &dyn Schema) -> Result<()> {
     if schema.view(name).is_some() {
         let error = Error::new(Code::Unsupported, format!("the row type of view \"{name}\" is not supported"));
-        return Err(error.with_hint("write RETURNS TABLE with its columns"));
+        return Err(error.with_hint("list its columns, as parameters or in RETURNS TABLE"));
     }
     let missing =
         || Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_OBJECT, format!("there is no type \"{name}\""));
@@ -72,6 +70,12 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Resul
         schema
             .require_ownership(&PrivilegeTarget::Routine(known.name.clone()))
             .map_err(|error| error.with_hint("only its owner can overload a routine: choose another name"))?;
+        // The type of a row is not inferred, so it could not decide.
+        if (routine.has_row_parameters() || known.has_row_parameters()) && known.input_types() != routine.input_types()
+        {
+            let message = format!("overloads of \"{sql_name}\" are not supported, because one takes a row");
+            return Err(Error::new(Code::Unsupported, message).with_hint("choose another name, or drop the other one"));
+        }
     }
     (routine.name, routine.overloads) = (sql_name.to_owned(), None);
     if schema.routine(sql_name).is_none() || !schema.supports_overloads() {
@@ -171,10 +175,10 @@ pub(super) fn drop_with_callers(name: String, schema: &dyn Schema) -> SchemaChan
     version_checked_batch(changes, schema)
 }
 
-/// Builds the change of DROP TABLE ... CASCADE, which also drops the functions that return the table's row type.
+/// Builds the change of DROP TABLE ... CASCADE, which also drops the routines that use the table's row type.
 pub(super) fn drop_table_with_functions(table: String, schema: &dyn Schema) -> SchemaChange {
     let mut functions = schema.routine_names();
-    functions.retain(|name| schema.routine(name).is_some_and(|it| it.row_type_table() == Some(table.as_str())));
+    functions.retain(|name| schema.routine(name).is_some_and(|it| it.row_types().any(|used| used == table)));
     let dropped = SchemaChange::DropTable { table, cascade: true };
     if functions.is_empty() {
         return dropped;

@@ -10,7 +10,6 @@ use crate::front::ddl::{
     namespaces, new_column, older_formats, routines, sequences, user_types,
 };
 use crate::front::names::NameResolver;
-use crate::front::parse::ddl::column::compile_default;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
@@ -199,9 +198,9 @@ fn alter(
         }
         TableAlterationDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
         TableAlterationDraft::SetDefault { column: name, value } => {
-            set_default(column(name)?, Some(&function_calls::inline(value, None, names.schema)?), form)?
+            set_default(column(name)?, Some(value), names.schema)?
         }
-        TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
+        TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, names.schema)?,
         TableAlterationDraft::Identity { column, change } => {
             let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
             return Ok(SchemaChange::Sequence(SequenceChange::Identity { table, column, change }));
@@ -271,7 +270,7 @@ fn for_this_version(table: &Table, alterations: Vec<Alteration>) -> SchemaChange
     SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] }
 }
 
-fn set_default(column: &Column, value: Option<&Expr>, form: AllowedSteps) -> Result<Alteration> {
+fn set_default(column: &Column, value: Option<&Expr>, schema: &dyn Schema) -> Result<Alteration> {
     if column.expression.is_some() {
         return Err(Error::new(
             Code::InvalidStatement,
@@ -282,7 +281,8 @@ fn set_default(column: &Column, value: Option<&Expr>, form: AllowedSteps) -> Res
         let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
         return Err(Error::new(Code::InvalidStatement, message).with_hint("DROP IDENTITY first"));
     }
-    let draft = value.map(|value| compile_default(value, column.ty, form)?.rounded(column.spelling));
+    let compile = |value| function_calls::compile_calling_default(value, column.ty, AllowedSteps::of(schema), schema);
+    let draft = value.map(|value| compile(value)?.rounded(column.spelling));
     let draft = draft.transpose().map_err(|mut error| {
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error

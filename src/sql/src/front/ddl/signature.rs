@@ -8,7 +8,7 @@ use crate::front::names::NameResolver;
 use crate::front::statement::RoutineName;
 use crate::front::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
 use crate::syntax::position::error_at;
-use crate::syntax::types::{column_type, column_type_among};
+use crate::syntax::types::{column_type, column_type_among, user_type_name};
 use model::routine::{Parameter, ParameterMode, RoutineKind, signature_type};
 use model::{Code, ColumnType, Error, Result, Routine, sqlstate};
 use std::sync::Arc;
@@ -98,6 +98,7 @@ fn is_input(parameter: &WrittenParameter) -> bool {
 fn has_parameters(routine: &Routine, written: &[WrittenParameter], stored: fn(ColumnType) -> ColumnType) -> bool {
     let is_same = |(written, known): (&&WrittenParameter, &Parameter)| {
         let ty = match &written.ty {
+            WrittenType::Named(ty) if known.row_type.is_some() => return user_type_name(ty) == known.row_type,
             WrittenType::Named(ty) => column_type_among(ty, [known.ty]).ok(),
             WrittenType::Known(ty) => Some(*ty),
             WrittenType::OfColumn(_) => None,

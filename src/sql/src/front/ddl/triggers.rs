@@ -14,21 +14,17 @@ use crate::syntax::position::from_parser_error;
 use crate::syntax::{Name, fold_case};
 use generics::walk;
 use model::routine::RoutineKind;
-use model::trigger::{Trigger, TriggerChange, TriggerLevel, TriggerSelection, missing_error};
+use model::trigger::{
+    SUPPRESS_REDUNDANT_UPDATES, Trigger, TriggerChange, TriggerLevel, TriggerSelection, missing_error,
+};
 use model::{Alteration, Code, Error, Result, SchemaChange, Table, sqlstate};
 use sqlparser::ast::{AccessExpr, Expr, Ident, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
 use std::sync::Arc;
 
-/// PostgreSQL's trigger functions in C, including those of its common extensions.
-const BUILT_IN_FUNCTIONS: [&str; 6] = [
-    "autoinc",
-    "insert_username",
-    "moddatetime",
-    "suppress_redundant_updates_trigger",
-    "tsvector_update_trigger",
-    "tsvector_update_trigger_column",
-];
+/// PostgreSQL's unsupported trigger functions in C, including those of its common extensions.
+const BUILT_IN_FUNCTIONS: [&str; 5] =
+    ["autoinc", "insert_username", "moddatetime", "tsvector_update_trigger", "tsvector_update_trigger_column"];
 
 /// Looks up the table of a change of triggers.
 ///
@@ -69,6 +65,9 @@ pub(super) fn trigger_alteration(table: &Table, change: &TriggerChange) -> Resul
 pub(in crate::front) fn resolve_function(name: &str, schema: &dyn Schema) -> Result<String> {
     match schema.routines_named(name).into_iter().find(|routine| routine.inputs().next().is_none()) {
         Some(routine) if routine.kind == RoutineKind::Function => Ok(routine.name.clone()),
+        None if SUPPRESS_REDUNDANT_UPDATES.strip_prefix("pg_catalog.") == Some(name) => {
+            Ok(SUPPRESS_REDUNDANT_UPDATES.to_owned())
+        }
         None if BUILT_IN_FUNCTIONS.contains(&name) => {
             Err(Error::new(Code::Unsupported, format!("the trigger function {name} is not supported"))
                 .with_hint("write a function in PL/pgSQL that RETURNS trigger"))

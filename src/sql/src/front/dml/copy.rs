@@ -186,6 +186,14 @@ impl DmlExecution<'_> {
     async fn load(&self, target: &Target, source: &mut dyn CopySource) -> Result<u64> {
         let (mut unread, mut count) = (UnreadRows::default(), 0);
         let mut batch = self.next_batch(target, source, &mut unread).await?;
+        let columns = target.layout.table.columns.iter().enumerate();
+        let calls_functions =
+            columns.filter(|(at, _)| !target.columns.contains(at)).any(|(_, it)| it.queried_default().is_some());
+        // The statements of a default's functions must not run beside a write of their transaction.
+        while calls_functions && !batch.is_last {
+            count += self.stage_batch(target, &batch).await?;
+            batch = self.next_batch(target, source, &mut unread).await?;
+        }
         while !batch.is_last {
             // An error of this batch comes before one of the next, as its line does.
             let next = self.next_batch(target, source, &mut unread).map(Ok);

@@ -1,11 +1,17 @@
-//! Fills in column defaults: constants, expressions evaluated for each row, and sequence values.
+//! Fills in column defaults: constants, expressions evaluated for each row, queries, and sequence values.
 
 use crate::expression::plan_in_zone;
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
+use crate::front::expand::calls::keep_functions;
+use crate::front::parse::template::parse_query_template;
+use crate::front::program::user_calls::parse_if_calling;
 use model::expression::Evaluator;
 use model::program::{EvalContext, Step};
-use model::{Code, ColumnType, CompiledExpression, Error, Generated, Result, Sequence, Table, Value, sqlstate};
+use model::{
+    Code, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, Result, Sequence, Table, Value, sqlstate,
+};
 use postgres::local_time::convert_for_assignment;
+use sqlparser::ast::{SelectItem, SetExpr};
 use zones::TimeZone;
 
 /// The inputs of a column's generated values.
@@ -83,12 +89,39 @@ impl DmlExecution<'_> {
     ///
     /// Errors: those of the expression; those of `DataWriter::next_sequence_values`.
     pub(super) async fn defaults(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
+        if let Some(default) = table.columns[position].queried_default() {
+            let values = Box::pin(self.query_default(default, table.columns[position].ty, count)).await?;
+            return values.into_iter().map(|value| coerce_to_column(table, position, value)).collect();
+        }
         let numbers = match sequence_of(table, position) {
             Some(sequence) => self.cluster.next_sequence_values(sequence, count, self.deadline).await?,
             None => Vec::new(),
         };
         let inputs = DefaultInputs { now_us: self.now_us, zone: self.zone, random: &|| self.cluster.random(), numbers };
         inputs.values(table, position, count)
+    }
+
+    /// Computes a default with a query of `count` rows, as the statement's user.
+    async fn query_default(&self, default: &CompiledExpression, ty: ColumnType, count: usize) -> Result<Vec<Value>> {
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let (schema, needs) = (self.cluster.schema(), default.query_needs().unwrap_or_default());
+        self.cluster.authorize(needs)?;
+        let mut value = parse_if_calling(default).ok_or_else(|| Error::internal("a default calls no function"))?;
+        let is_kept =
+            |name: &str| needs.iter().any(|it| matches!(&it.on, PrivilegeTarget::Routine(own) if own == name));
+        keep_functions(&mut value, &is_kept, &*schema)?;
+        let rows = if count == 1 { String::new() } else { format!("FROM generate_series(1, {count})") };
+        let mut query = parse_query_template(&format!("SELECT 1 {rows}"))?;
+        if let SetExpr::Select(select) = &mut *query.body {
+            select.projection = vec![SelectItem::UnnamedExpr(value)];
+        }
+        let values = self.rows(query, &vec![Some(ty)]).await?.concat();
+        if values.len() != count {
+            return Err(Error::new(Code::InvalidStatement, format!("DEFAULT {} has an aggregate", default.text)));
+        }
+        values.into_iter().map(|value| convert_for_assignment(value, ty, self.zone)).collect()
     }
 
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.

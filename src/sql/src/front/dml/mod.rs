@@ -19,6 +19,7 @@
 mod arbiter;
 mod attempts;
 pub mod bulk;
+mod by_key;
 mod casts;
 pub(super) mod condition_zone;
 mod conflict;
@@ -38,6 +39,7 @@ mod whole_rows;
 
 pub(super) use arbiter::{Arbiter, changed_twice_error};
 pub use attempts::Attempts;
+pub(super) use by_key::KeyedChange;
 pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{

@@ -327,13 +327,13 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
 /// Whether an expression may be a whole row of this table. The parser limits the depth of parentheses.
 fn may_be_row(expr: &Expr, table: &Table) -> bool {
     match expr {
-        Expr::Nested(inner) => may_be_row(inner, table),
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => may_be_row(inner, table),
         Expr::Identifier(name) => table.column_position(&fold_case(name).text).is_none(),
         other => matches!(other, Expr::QualifiedWildcard(..)),
     }
 }
 
-/// Whether an expression tests a whole row for NULL or converts it to JSON. It may be a row of this table.
+/// Whether an expression tests a whole row for NULL, or passes it to a function. It may be a row of this table.
 fn may_take_row(expr: &Expr, table: &Table) -> bool {
     if let Expr::IsNull(operand) | Expr::IsNotNull(operand) = expr {
         return may_be_row(operand, table);
@@ -342,11 +342,13 @@ fn may_take_row(expr: &Expr, table: &Table) -> bool {
     let FunctionArguments::List(list) = &function.args else { return false };
     let is_row = |arg: &FunctionArg| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)) => true,
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => may_be_row(value, table),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
+        | FunctionArg::Named { arg: FunctionArgExpr::Expr(value), .. } => may_be_row(value, table),
         _ => false,
     };
     let name = function.name.0.last().and_then(ObjectNamePart::as_ident);
-    name.is_some_and(|name| takes_row_as_json(&fold_case(name).text)) && list.args.iter().any(is_row)
+    let is_of_user = function.name.0.len() > 1;
+    (is_of_user || name.is_some_and(|name| takes_row_as_json(&fold_case(name).text))) && list.args.iter().any(is_row)
 }
 
 /// Builds the FROM item for the target table.

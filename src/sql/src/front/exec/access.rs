@@ -137,8 +137,8 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
             PrivilegeTarget::Routine(text) => {
                 let Some(routine) = schema.routine(&text) else { continue };
                 let dropped = SchemaAction::DropRoutine { name: RoutineName::of(&routine), if_exists: true, cascade };
-                // A function depends on the table whose row type it returns.
-                if routine.row_type_table().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
+                // A routine depends on the tables whose row types it uses.
+                if routine.row_types().next().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
             }
             PrivilegeTarget::NamedSchema(name) => {
                 let change = NamespaceChange::Drop { name };

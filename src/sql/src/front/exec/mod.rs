@@ -29,7 +29,7 @@ mod validation;
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::front::dml::condition_zone::check_condition_zone;
-use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
+use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, KeyedChange, RowCheck};
 use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::params::{substitute, wrong_count_error};
@@ -43,6 +43,7 @@ use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
 use crate::front::submission::is_task_insert;
+use crate::front::triggered::fires_triggers;
 use crate::result::{RowSet, RowSink, StatementResult};
 use crate::stop::StopFlag;
 use model::{Code, ColumnType, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
@@ -532,7 +533,10 @@ impl Execution<'_> {
                 if selected.moves {
                     lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());
                 }
-                Some(selected.query)
+                let is_by_key =
+                    fires_triggers(other, &*schema) && KeyedChange::of(&selected, schema.time_zone()).is_some();
+                lines.extend(is_by_key.then(|| "  reads its row by key, without a query".to_owned()));
+                (!is_by_key).then_some(selected.query)
             }
         };
         lines.extend(triggers::describe_triggers(statement, &*schema));

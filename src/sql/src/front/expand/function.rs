@@ -10,7 +10,7 @@ use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
-use crate::front::expand::views;
+use crate::front::expand::{row_arguments, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
 use crate::functions;
@@ -310,7 +310,7 @@ impl<'a> Expansion<'a> {
         let (written, mut arguments) = (Arguments::of_function(call.arguments)?, Vec::new());
         for (source, input) in written.sources(function)?.iter().zip(function.inputs()) {
             let value = match written.value(source, input)? {
-                Some(value) => value,
+                Some(value) => row_arguments::lower(value, input, self.schema)?,
                 None => self.default_of(function, input)?,
             };
             arguments.push(convert_to_type(value, input.ty)?);

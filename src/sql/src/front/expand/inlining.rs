@@ -16,7 +16,8 @@ use std::collections::BTreeSet;
 ///
 /// Errors: those of parsing the body.
 pub(in crate::front) fn inlinable_query(function: &Routine, schema: &dyn Schema) -> Result<Option<Box<Query>>> {
-    if function.is_interpreted || function.language != Language::Sql || function.returns == Returns::Nothing {
+    let needs_interpreter = function.is_interpreted || function.has_row_parameters();
+    if needs_interpreter || function.language != Language::Sql || function.returns == Returns::Nothing {
         return Ok(None);
     }
     let Some(mut query) = single_query(function, schema)? else { return Ok(None) };

@@ -10,6 +10,7 @@ pub(super) mod inlining;
 pub(super) mod nextval;
 pub(super) mod overloads;
 pub(super) mod probe;
+pub(super) mod row_arguments;
 mod strict;
 pub(super) mod variables;
 pub(super) mod views;

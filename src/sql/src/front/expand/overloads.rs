@@ -12,7 +12,7 @@ use crate::front::expand::arguments::{Arguments, Source, passed_parameters, stor
 use crate::front::expand::best_match::{best_matches, overloading_type};
 use crate::front::expand::calls::{TableCall, WrittenCall, chosen_name};
 use crate::front::expand::function::ExpansionBudget;
-use crate::front::expand::probe;
+use crate::front::expand::{probe, row_arguments};
 use crate::front::params::substitute;
 use crate::front::statement::traversal::walk_whole_statement;
 use crate::front::statement::{Call, Statement};
@@ -351,7 +351,7 @@ fn resolve_call(
     for (source, parameter) in sources.iter().zip(&routine.parameters) {
         values.push(match arguments.value(source, parameter)? {
             None if parameter.default_expression.is_some() => Some(stored_default(routine, parameter, schema)?),
-            value => value,
+            value => value.map(|value| row_arguments::lower(value, parameter, schema)).transpose()?,
         });
     }
     Ok((Arc::clone(routine), values))

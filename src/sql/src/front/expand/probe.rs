@@ -61,7 +61,11 @@ pub(super) fn argument_types(
 }
 
 /// Returns the types of expressions that read no columns.
-pub(super) fn value_types(values: Vec<Expr>, placeholders: &[Type], schema: &dyn Schema) -> Result<Vec<Type>> {
+pub(in crate::front) fn value_types(
+    values: Vec<Expr>,
+    placeholders: &[Type],
+    schema: &dyn Schema,
+) -> Result<Vec<Type>> {
     let count = values.len();
     let mut query = select(vec![SelectItem::UnnamedExpr(stand_in("", EXTRA_NUMBER, values))], Vec::new(), None);
     overloads::choose_in_statement(&mut query, placeholders, schema)?;

@@ -52,10 +52,12 @@ pub(in crate::front) fn single_query(routine: &Routine, schema: &dyn Schema) -> 
 pub(in crate::front) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<basic::Body>> {
     let has_plain_signature = routine.kind == RoutineKind::Procedure
         && routine.settings.is_empty()
+        && !routine.has_row_parameters()
         && routine.parameters.iter().all(|parameter| parameter.mode == ParameterMode::In);
     // An older instance could not compile the script of such a body.
     let is_too_new = body.needs_format_13 && !schema.supports_format_13();
-    if !has_plain_signature || is_too_new || body.block.handlers.is_some() || body.session_user.is_some() {
+    let needs_interpreter = body.block.handlers.is_some() || body.session_user.is_some() || !body.positioned.is_empty();
+    if !has_plain_signature || is_too_new || needs_interpreter {
         return Ok(None);
     }
     let mut lowering = BasicLowering { body, schema, language: routine.language, error: None };

@@ -109,6 +109,17 @@ fn check_target(table: &Table) -> Result<()> {
     }
 }
 
+/// Whether an INSERT into these columns may need a default that runs as a query.
+fn takes_queried_default(insert: &Insert, table: &Table, columns: &[usize]) -> bool {
+    let is_given = |place: usize| match &insert.source {
+        InsertSource::Values(rows) => rows.iter().all(|row| row.get(place).is_some_and(Option::is_some)),
+        InsertSource::Query(_) => insert.columns.is_some() && !insert.default_positions.contains(&place),
+        InsertSource::Defaults => false,
+    };
+    let mut queried = (0..table.columns.len()).filter(|at| table.columns[*at].queried_default().is_some());
+    queried.any(|at| !columns.iter().position(|column| *column == at).is_some_and(is_given))
+}
+
 impl Compiler<'_> {
     fn action(&self, statement: &Statement) -> Result<Action> {
         match statement {
@@ -189,6 +200,9 @@ impl Compiler<'_> {
         let resolved = self.dml.resolve_insert(insert, &**self.schema)?;
         let (table, columns) = (resolved.table, resolved.columns);
         check_target(&table)?;
+        if takes_queried_default(insert, &table, &columns) {
+            return Err(unsupported("a default calls a function that is not inlined"));
+        }
         let targets = target_types(&table, 0, &columns);
         let source = match (&insert.source, resolved.rows) {
             (InsertSource::Values(rows), _) => self.values(rows, &targets)?,

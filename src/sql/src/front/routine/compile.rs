@@ -477,6 +477,9 @@ impl<'a> Compiler<'a> {
         let definition = &table.columns[position];
         Ok(match &definition.generated {
             None => constant(definition.default.clone().unwrap_or(Value::Null)),
+            Some(_) if definition.queried_default().is_some() => {
+                return Err(not_on_keys("a default calls a function that is not inlined"));
+            }
             Some(Generated::Computed(program)) => self.relocate(program.clone(), frame),
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
                 let number = self.number(sequence.clone());

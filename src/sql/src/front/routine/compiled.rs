@@ -16,7 +16,7 @@ use model::namespace::SearchPath;
 use model::user_type::UserType;
 use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::DataType;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The number of compiled forms that are kept of one expression or statement.
 const VARIANTS_MAX: usize = 16;
@@ -70,6 +70,8 @@ impl StoredType {
 pub(in crate::front) struct Bound<T> {
     pub tree: T,
     pub reads: Reads,
+    /// For a write, the values that it assigns to columns: see `assigned_to_columns`.
+    pub assigned: OnceLock<Vec<Formula>>,
     definitions_version: u64,
     path: Option<SearchPath>,
 }
@@ -169,7 +171,7 @@ fn bound<T>(
         return Ok(known);
     }
     let (tree, reads) = bind()?;
-    let bound = Bound { tree, reads, definitions_version, path };
+    let bound = Bound { tree, reads, assigned: OnceLock::new(), definitions_version, path };
     Ok(if is_shared || !bound.reads.has_tables { cache.add(bound) } else { Arc::new(bound) })
 }
 

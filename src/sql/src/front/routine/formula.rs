@@ -17,7 +17,7 @@ use crate::syntax::{fold_case, literal};
 use generics::walk::{self, ReadingVisitor};
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Error, Result, Value};
-use sqlparser::ast::{Expr, SelectItem};
+use sqlparser::ast::{self, Expr, SelectItem};
 use std::sync::Arc;
 use zones::TimeZone;
 
@@ -41,6 +41,13 @@ impl Inputs {
             read.types.push(ty);
         }
         Ok(read)
+    }
+
+    /// Adds an input, and returns its placeholder.
+    pub fn add(&mut self, Scalar { value, ty }: Scalar) -> Expr {
+        self.values.push(value);
+        self.types.push(ty);
+        Expr::Value(ast::Value::Placeholder(format!("${}", self.values.len())).into())
     }
 
     /// Rounds long fractions, so that a product of them fits a decimal. Returns None if there are none.
@@ -122,6 +129,10 @@ pub(in crate::front) enum BodyKind {
 impl Formula {
     pub fn new(expr: Expr) -> Self {
         Self { expr, programs: Variants::default() }
+    }
+
+    pub fn is(&self, expr: &Expr) -> bool {
+        self.expr == *expr
     }
 
     /// `SELECT expression`

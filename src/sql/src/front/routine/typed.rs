@@ -84,7 +84,10 @@ pub(in crate::front) fn convert_reals(
 }
 
 /// The expressions of VALUES and SET, each with the type of its column. Those of unknown columns are left out.
-fn assigned_to_columns<'s>(statement: &'s mut Statement, schema: &dyn Schema) -> Vec<(&'s mut Expr, ColumnType)> {
+pub(in crate::front) fn assigned_to_columns<'s>(
+    statement: &'s mut Statement,
+    schema: &dyn Schema,
+) -> Vec<(&'s mut Expr, ColumnType)> {
     match statement {
         Statement::Insert(insert) => {
             let Some(table) = schema.table(&insert.table.text) else { return Vec::new() };

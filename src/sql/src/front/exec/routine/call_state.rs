@@ -1,10 +1,11 @@
 //! The state that all routines of one client's call share. They run in turn, so the atomics only make it shareable.
 
+use crate::cluster::Cluster;
 use crate::front::dml::Effects;
 use crate::front::statement::Statement;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 /// The progress of a call's transaction, as far as its routines must know it.
 #[derive(Debug, Default)]
@@ -21,6 +22,7 @@ pub struct CallState {
     pub(super) subtransactions: AtomicUsize,
     /// The number of running statements that a commit would split.
     pub(super) indivisible_statements: AtomicUsize,
+    session_user: OnceLock<String>,
 }
 
 /// Keeps a counter of `CallState` raised until it is dropped.
@@ -46,6 +48,13 @@ impl CallState {
     /// Whether a transaction has ended within the call, so that it cannot be restarted.
     pub(in crate::front) fn has_ended_transaction(&self) -> bool {
         self.transactions_ended.load(Relaxed) > 0
+    }
+
+    /// The value of SESSION_USER. The first call must come before the statement acts as another role.
+    pub(in crate::front) fn session_user(&self, cluster: &dyn Cluster) -> &str {
+        self.session_user.get_or_init(|| {
+            cluster.client_session().map_or_else(|| cluster.user(), |client| client.identity.user.clone())
+        })
     }
 
     pub(super) fn has_procedure_transaction(&self) -> bool {

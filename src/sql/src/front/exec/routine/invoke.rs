@@ -89,6 +89,9 @@ impl Execution<'_> {
         call: &'s TriggerCall<'s>,
     ) -> BoxFuture<'s, Result<Option<Vec<Value>>>> {
         Box::pin(async move {
+            if call.trigger.is_built_in() {
+                return call.suppress_redundant_update();
+            }
             let name = &call.trigger.function;
             let missing = || Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
             let function = self.cluster.schema().routine(name).ok_or_else(missing)?;

@@ -6,6 +6,8 @@
 use super::scope::is_catchable;
 use crate::front::dml::RowCheck;
 use crate::front::exec::{Execution, is_transient, transaction};
+use crate::front::parse::scan::scan;
+use crate::front::parse::word_is;
 use crate::front::rights;
 use crate::front::statement::{SetConstraints, Statement};
 use crate::result::StatementResult;
@@ -162,7 +164,19 @@ impl Execution<'_> {
         })
     }
 
+    /// Whether a text has SESSION_USER, and that is not CURRENT_USER, for which the executor would take it.
+    pub(super) fn names_other_session_user(&self, text: &str) -> bool {
+        self.context.call.session_user(&**self.cluster) != self.cluster.user()
+            && scan(text, &self.executor.limits.text)
+                .is_ok_and(|scanned| scanned.tokens.iter().any(|token| word_is(Some(token), "session_user")))
+    }
+
     async fn run_dynamic_statement(&self, text: &str, params: &[Value]) -> Result<StatementResult> {
+        if self.names_other_session_user(text) {
+            let message =
+                "in a SECURITY DEFINER routine, SESSION_USER is supported only in a query or a change of rows";
+            return Err(Error::new(Code::Unsupported, message).with_hint("put the name into the text with format"));
+        }
         if let Some(command) = variables::parse(text) {
             return self.run_variables_command(&command?);
         }

@@ -107,6 +107,7 @@ impl Execution<'_> {
             is_atomic: outer.is_atomic || !may_commit,
             is_read_only: !is_procedure && !routine.is_volatile(),
         };
+        self.context.call.session_user(&**self.cluster);
         let owner = routine.as_owner.then(|| self.cluster.schema().owner_of_routine(&routine.name));
         let cluster = self.cluster.for_body(BodyOptions {
             owner: owner.as_deref(),

@@ -44,7 +44,7 @@ impl EventTriggers {
                 (TriggerTiming::Before, TriggerLevel::Row) => found.before_row.push(BeforeRowTrigger {
                     position,
                     condition_reads: trigger.condition.as_ref().is_some_and(|text| may_read_tables(text, schema)),
-                    function_reads: runs_sql(&trigger.function, schema),
+                    function_reads: !trigger.is_built_in() && runs_sql(&trigger.function, schema),
                 }),
                 (TriggerTiming::After, TriggerLevel::Row) => found.after_row.push(position),
                 (TriggerTiming::After, TriggerLevel::Statement) => found.after_statement.push(position),

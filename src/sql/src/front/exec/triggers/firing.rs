@@ -41,6 +41,7 @@ pub(super) struct ReturnedRows {
 
 impl<'f> Firing<'f> {
     pub async fn begin(execution: &'f Execution<'f>) -> Result<Self> {
+        execution.context.call.session_user(&**execution.cluster);
         execution.require_transaction().await?;
         let group = execution.cluster.begin_group(execution.deadline).await?;
         Ok(Self::new(execution, group))

@@ -4,7 +4,7 @@
 //! snapshot of the first pass if it also reads other rows. Where that is not possible, the whole query runs again.
 
 use super::statements::ComputedChange;
-use crate::front::dml::{Attempts, DmlExecution, LockedRows, Retries, TargetRow, TargetRowsQuery};
+use crate::front::dml::{Attempts, DmlExecution, KeyedChange, LockedRows, Retries, TargetRow, TargetRowsQuery};
 use crate::front::exec::Execution;
 use crate::front::exec::recheck::recheck_rows;
 use crate::front::row_identity;
@@ -45,7 +45,10 @@ async fn find_and_lock(
     target: &TargetRowsQuery,
     attempts: &mut Attempts,
 ) -> Result<LockedRows> {
-    let mut rows = dml.target_rows(target, target.query.clone(), None).await?;
+    let mut rows = match KeyedChange::of(target, dml.zone) {
+        Some(change) => dml.target_row_by_key(target, change).await?,
+        None => dml.target_rows(target, target.query.clone(), None).await?,
+    };
     attempts.keep_first_pass_rows(&target.table, &mut rows);
     dml.lock_target_rows(target, rows).await
 }

@@ -5,6 +5,7 @@
 use super::binder::Binder;
 use crate::front::body::VariableConflict;
 use crate::front::body::names::catalog_name;
+use crate::front::expand::row_arguments::takes_rows;
 use crate::front::result_shape::ResultShape;
 use crate::front::statement::{Assignment, Compound, Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::syntax::parts::{alias, derived_table, quoted};
@@ -137,7 +138,12 @@ impl Binder<'_> {
                 outputs = self.returning(&mut delete.returning)?;
             }
             Statement::Compound(compound) => self.compound(compound)?,
-            Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.expression(value))?,
+            Statement::Call(call) => {
+                if takes_rows(&call.name.text, self.environment.schema) {
+                    call.arguments.iter_mut().try_for_each(|(_, value)| self.lower_to_text(value))?;
+                }
+                call.arguments.iter_mut().try_for_each(|(_, value)| self.expression(value))?;
+            }
             Statement::Schema(change) => {
                 for action in &mut change.actions {
                     if let SchemaAction::CreateTableAs { query, .. } = action {
@@ -430,6 +436,7 @@ impl Binder<'_> {
         arguments: &mut [FunctionArg],
         known_as: Option<&TableAlias>,
     ) -> Result<Relation> {
+        self.lower_row_arguments(function, arguments)?;
         for argument in arguments {
             let (FunctionArg::Named { arg, .. } | FunctionArg::ExprNamed { arg, .. } | FunctionArg::Unnamed(arg)) =
                 argument;

@@ -10,6 +10,7 @@
 use super::binder::{Binder, Input, RecordView, shifted};
 use super::queries::name_parts;
 use crate::front::body::datum::{RowType, row_type_of};
+use crate::front::expand::row_arguments::takes_rows;
 use crate::front::parse::name_scope::NameScope;
 use crate::front::statement::Statement;
 use crate::syntax::literal;
@@ -20,7 +21,7 @@ use model::{Code, Error, Result, Value, sqlstate, text};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     self, BinaryOperator, CaseWhen, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, SelectItem, TableFactor, UnaryOperator,
+    FunctionArguments, ObjectName, SelectItem, TableFactor, UnaryOperator,
 };
 
 /// The functions that take a record as its text.
@@ -298,7 +299,25 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn lower_to_text(&mut self, operand: &mut Expr) -> Result<()> {
+    /// Passes the records among the arguments of a user's function as their text, if it takes rows.
+    pub(super) fn lower_row_arguments(&mut self, function: &ObjectName, arguments: &mut [FunctionArg]) -> Result<()> {
+        if !name_parts(function).pop().is_some_and(|name| takes_rows(&name, self.environment.schema)) {
+            return Ok(());
+        }
+        for FunctionArg::Named { arg, .. } | FunctionArg::ExprNamed { arg, .. } | FunctionArg::Unnamed(arg) in arguments
+        {
+            if let FunctionArgExpr::QualifiedWildcard(name) = arg
+                && let Some(record) = self.record_of_wildcard(name)
+            {
+                *arg = FunctionArgExpr::Expr(self.placeholder(Input::Record(record, RecordView::Text)));
+            } else if let FunctionArgExpr::Expr(value) = arg {
+                self.lower_to_text(value)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn lower_to_text(&mut self, operand: &mut Expr) -> Result<()> {
         if self.is_record(operand) {
             *operand = self.part_of(operand, Part::View(RecordView::Text))?;
         }
@@ -308,6 +327,9 @@ impl Binder<'_> {
     /// Rewrites the arguments of a call in place. Returns its replacement, if the whole call has one.
     fn lower_call(&mut self, function: &mut Function) -> Result<Option<Expr>> {
         let name = built_in_name(function);
+        if let (true, FunctionArguments::List(list)) = (name.is_empty(), &mut function.args) {
+            return self.lower_row_arguments(&function.name, &mut list.args).map(|()| None);
+        }
         let is_bound = ["array_lower", "array_upper"].contains(&name.as_str());
         let view = match () {
             () if takes_row_as_json(&name) => Some(RecordView::Json),

@@ -35,7 +35,7 @@ use crate::front::statement::{DeclaredType, Statement};
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum nesting depth of blocks, loops and conditional statements. It limits the recursion of every traversal.
 const DEPTH_MAX: usize = 32;
@@ -60,7 +60,10 @@ fn parse_routine(
     // In LANGUAGE sql, only the inputs have names and numbers.
     let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
     let parameters: Vec<&Parameter> = parameters.collect();
-    let variable = |it: &&Parameter| Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind)));
+    let variable = |it: &&Parameter| match &it.row_type {
+        Some(table) => Variable::new(&it.name, VariableType::Row(table.clone())),
+        None => Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind))),
+    };
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
     parser.types = types;
     parser.hides_implicit_columns = !routine.needs_format_13();
@@ -174,6 +177,7 @@ struct BodyParser<'a> {
     outputs: Vec<usize>,
     new_row: Option<usize>,
     session_user: Option<usize>,
+    positioned: BTreeMap<usize, usize>,
     conflict: VariableConflict,
     hides_implicit_columns: bool,
     needs_format_13: bool,
@@ -220,6 +224,7 @@ impl<'a> BodyParser<'a> {
             outputs: Vec::new(),
             new_row: None,
             session_user: None,
+            positioned: BTreeMap::new(),
             conflict: VariableConflict::Error,
             hides_implicit_columns: false,
             needs_format_13: false,
@@ -245,6 +250,7 @@ impl<'a> BodyParser<'a> {
             outputs: self.outputs,
             new_row: self.new_row,
             session_user: self.session_user,
+            positioned: self.positioned,
             conflict: self.conflict,
             hides_implicit_columns: self.hides_implicit_columns,
             needs_format_13: self.needs_format_13,

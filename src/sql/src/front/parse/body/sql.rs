@@ -47,6 +47,13 @@ pub(super) fn returns_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Explain { .. }) || has_returning(statement)
 }
 
+fn where_current_of(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let spells = |words: &[TokenWithSpan]| {
+        words.iter().zip(["where", "current", "of"]).all(|(token, word)| word_is(Some(token), word))
+    };
+    tokens.windows(3).position(spells)
+}
+
 fn is_table_as(statement: &Statement) -> bool {
     matches!(statement, Statement::Schema(it) if matches!(it.actions[..], [SchemaAction::CreateTableAs { .. }]))
 }
@@ -110,11 +117,8 @@ impl BodyParser<'_> {
 
     /// Rewrites the tokens of a statement for the SQL parser, which knows neither records nor the users' names.
     fn rewritten(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
-        let is_positioned = |words: &[TokenWithSpan]| {
-            words.iter().zip(["where", "current", "of"]).all(|(token, word)| word_is(Some(token), word))
-        };
-        if tokens.windows(3).any(is_positioned) {
-            return Err(self.unsupported("WHERE CURRENT OF", "name the row by its primary key"));
+        if where_current_of(&tokens).is_some() {
+            return Err(self.unsupported("WHERE CURRENT OF in this place", "name the row by its primary key"));
         }
         let mut tokens = self.with_plain_record_names(tokens);
         self.quote_keyword_names(&mut tokens);
@@ -256,7 +260,9 @@ impl BodyParser<'_> {
                 tokens.insert(1, self.generated(Token::make_keyword("NULL")));
             }
         }
+        let cursor = self.take_current_of(&mut tokens)?;
         let statement = self.sql_fragment(tokens)?;
+        self.positioned.extend(cursor.map(|cursor| (statement.id, cursor)));
         let tree = &*statement.tree;
         if !(returns_rows(tree) || is_change(tree) || matches!(tree, Statement::Call(_) | Statement::SetConstraints(_)))
         {
@@ -281,6 +287,23 @@ impl BodyParser<'_> {
             None => Destination::Nowhere,
         };
         Ok(Action::Run { source: Source::Sql(statement), destination })
+    }
+
+    /// Replaces `CURRENT OF cursor` in an UPDATE or DELETE with FALSE, and returns the cursor's variable. The interpreter
+    /// puts the condition there.
+    fn take_current_of(&self, tokens: &mut Vec<TokenWithSpan>) -> Result<Option<usize>> {
+        let is_change = tokens.first().is_some_and(|verb| is_any_word(verb, &["update", "delete"]));
+        let ends_clause = |at: &usize| tokens.get(at + 4).is_none_or(|next| word_is(Some(next), "returning"));
+        let is_plpgsql = self.routine.language == Language::Plpgsql;
+        let Some(at) = where_current_of(tokens).filter(|at| is_change && is_plpgsql && ends_clause(at)) else {
+            return Ok(None);
+        };
+        let cursor = name_of(tokens.get(at + 3)).and_then(|name| self.find_variable(&name));
+        let cursor =
+            cursor.ok_or_else(|| self.unsupported("WHERE CURRENT OF without a variable", "declare the cursor"))?;
+        tokens.drain(at + 2..at + 4);
+        tokens[at + 1].token = Token::make_keyword("FALSE");
+        Ok(Some(cursor))
     }
 
     fn utility_statement(&mut self) -> Result<Action> {

@@ -9,10 +9,12 @@ use crate::front::parse::ddl::signature::{ParameterClause, parse_parameter, pars
 use crate::front::parse::ddl::standard_body::parse_standard_body;
 use crate::front::parse::name_scope::NameKind;
 use crate::front::program::{AllowedSteps, to_sql};
-use crate::front::statement::routines::{ColumnReference, DeferredDefinition, RoutineAttributes, WrittenType};
+use crate::front::statement::routines::{
+    ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
+};
 use crate::front::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
 use generics::walk::{self, ReadingVisitor};
-use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind, Volatility};
+use model::routine::{Language, OnTableClause, Parameter, ParameterMode, Returns, Routine, RoutineKind, Volatility};
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sqlparser::ast::{Expr, Query, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
@@ -151,14 +153,20 @@ impl Signature {
 
     fn parse_parameter(&mut self, source: &mut StatementParser) -> Result<()> {
         let ParameterClause { name, written, default } = parse_parameter(source)?;
+        let row_type = row_type_of_input(source, &written)?;
+        let ty = if row_type.is_some() { &WrittenType::Known(ColumnType::Text) } else { &written.ty };
         let mut parameter = Parameter {
             name: name.map_or_else(|| format!("${}", self.parameters.len() + 1), |name| name.text),
-            ty: self.add_type(source, &written.ty)?,
+            ty: self.add_type(source, ty)?,
             default: None,
             default_expression: None,
             mode: written.mode.unwrap_or_default(),
+            row_type,
         };
-        if let Some(mut default) = default {
+        if parameter.row_type.is_some() && default.is_some() {
+            source.reject_if(!default.as_ref().is_some_and(is_null), "a default other than NULL for a row")?;
+            parameter.default = Some(model::Value::Null);
+        } else if let Some(mut default) = default {
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
             match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql)) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
@@ -217,6 +225,25 @@ impl Signature {
         }
         let ty = self.add_type(source, &written)?;
         Ok(if is_set { Returns::Values(ty) } else { Returns::Value(ty) })
+    }
+}
+
+/// Returns the table or view whose row type an IN parameter has.
+fn row_type_of_input(source: &StatementParser, written: &WrittenParameter) -> Result<Option<String>> {
+    if let WrittenType::Named(ty) = &written.ty
+        && written.mode.unwrap_or_default() == ParameterMode::In
+        && let Err(error) = source.type_of_parameter(ty)
+        && let Some(name) = row_type_name(source, ty, &error)
+    {
+        return Ok(Some(source.resolve_name(NameKind::Relation, name)?.text).filter(|name| source.is_relation(name)));
+    }
+    Ok(None)
+}
+
+fn is_null(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast { expr, .. } => is_null(expr),
+        other => matches!(other, Expr::Value(ValueWithSpan { value: Value::Null, .. })),
     }
 }
 

@@ -55,7 +55,7 @@ impl RoutineName {
             }
             let mut parameter = parse_parameter(source)?.written;
             if let WrittenType::Named(ty) = &mut parameter.ty {
-                *ty = source.resolve_type(ty);
+                *ty = source.calls.names.map_or_else(|| ty.clone(), |names| names.resolve_type_or_row(ty));
             }
             types.push(parameter);
         }
@@ -134,7 +134,7 @@ pub(super) fn value_type(source: &StatementParser, written: &DataType) -> Result
         } else if PSEUDO_TYPES.contains(&name.as_str()) {
             refuse(format!("the type {name} at this place of a routine's signature"), "use the types of columns")
         } else if user_type_name(written).is_some_and(|name| source.is_relation(&name)) && needs_user_types(&error) {
-            refuse(format!("the composite type {written} for a parameter or a column"), "pass the columns, or JSON")
+            refuse(format!("the composite type {written} for an output or in an array"), "use its columns, or JSON")
         } else {
             error
         }

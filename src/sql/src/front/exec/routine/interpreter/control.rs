@@ -77,6 +77,7 @@ impl Interpreter<'_> {
                 return Ok(Flow::Return);
             }
             Action::ReturnNext(Some(value)) => {
+                self.check_is_assigned(value)?;
                 let row = self.evaluate(value, self.expected_result()).await?;
                 self.add_returned(row)?;
             }

@@ -9,7 +9,8 @@ use crate::front::expand::variables::Expected;
 use crate::front::routine::values::{null_row, read_row, row_type_of_result};
 use crate::result::RowSet;
 use model::msgpack::Reader;
-use model::{Code, Error, Result, Value, sqlstate};
+use model::{Code, Error, Result, Table, Value, sqlstate};
+use std::sync::Arc;
 
 /// The maximum number of open cursors of one call.
 const CURSORS_MAX: usize = 1_000;
@@ -21,10 +22,18 @@ pub(super) struct Cursors {
     pub next_id: u64,
 }
 
+struct RowKeys {
+    table: Arc<Table>,
+    /// The type of a row with its key.
+    ty: RowType,
+}
+
 struct Cursor {
     id: u64,
     name: String,
     ty: RowType,
+    /// Set if each row ends with the primary key of a table, for WHERE CURRENT OF.
+    keys: Option<RowKeys>,
     rows: Vec<u8>,
     /// The offset of each row in `rows`.
     offsets: Vec<usize>,
@@ -40,13 +49,16 @@ fn cursor_error(state: &str, message: String) -> Error {
 }
 
 impl Cursor {
-    fn new(id: u64, name: String, set: RowSet) -> Result<Self> {
-        let (ty, mut reader, mut offsets) = (row_type_of_result(&set), Reader::new(&set.rows), Vec::new());
+    fn new(id: u64, name: String, set: RowSet, keyed: Option<Arc<Table>>) -> Result<Self> {
+        let (whole, mut reader, mut offsets) = (row_type_of_result(&set), Reader::new(&set.rows), Vec::new());
+        let key_len = keyed.as_ref().map_or(0, |table| table.primary_key.len());
+        let ty: RowType = whole[..whole.len().saturating_sub(key_len)].into();
+        let keys = keyed.map(|table| RowKeys { table, ty: whole });
         for _ in 0..set.count {
             offsets.push(set.rows.len() - reader.rest().len());
             reader.skip()?;
         }
-        Ok(Self { id, name, ty, rows: set.rows, offsets, position: 0, can_scroll: true, is_pinned: false })
+        Ok(Self { id, name, ty, keys, rows: set.rows, offsets, position: 0, can_scroll: true, is_pinned: false })
     }
 
     fn bytes(&self) -> usize {
@@ -79,8 +91,17 @@ impl Cursor {
     }
 
     fn current_row(&self) -> Result<Option<Record>> {
+        let without_key = |mut row: Record| {
+            row.values.iter_mut().for_each(|values| values.truncate(self.ty.len()));
+            Record { ty: Some(self.ty.clone()), ..row }
+        };
+        Ok(self.current_row_with_key()?.map(without_key))
+    }
+
+    fn current_row_with_key(&self) -> Result<Option<Record>> {
+        let ty = self.keys.as_ref().map_or(&self.ty, |keys| &keys.ty);
         let offset = usize::try_from(self.position - 1).ok().and_then(|at| self.offsets.get(at));
-        offset.map(|offset| read_row(&mut Reader::new(&self.rows[*offset..]), &self.ty)).transpose()
+        offset.map(|offset| read_row(&mut Reader::new(&self.rows[*offset..]), ty)).transpose()
     }
 }
 
@@ -114,11 +135,30 @@ impl Interpreter<'_> {
 
     /// The open cursor that a variable names.
     fn cursor_of(&mut self, variable: usize) -> Result<&mut Cursor> {
-        let name = self.cursor_name(variable)?.map(str::to_owned).ok_or_else(|| {
+        let at = self.position_of_cursor(variable)?;
+        Ok(&mut self.cursors.open[at])
+    }
+
+    /// Returns the primary key of a cursor's current row, which must be one of this table.
+    pub(super) fn current_key(&self, variable: usize, table: &Table) -> Result<Vec<Scalar>> {
+        let cursor = &self.cursors.open[self.position_of_cursor(variable)?];
+        let invalid =
+            |fault: &str| cursor_error(sqlstate::INVALID_CURSOR_STATE, format!("cursor \"{}\" {fault}", cursor.name));
+        let is_same = |keys: &RowKeys| keys.table.id == table.id && keys.table.primary_key == table.primary_key;
+        if !cursor.keys.as_ref().is_some_and(is_same) {
+            return Err(invalid(&format!("is not a simply updatable scan of table \"{}\"", table.name))
+                .with_hint("select from that table alone, without EXECUTE, WITH, DISTINCT or grouping"));
+        }
+        let row = cursor.current_row_with_key()?.ok_or_else(|| invalid("is not positioned on a row"))?;
+        Ok((cursor.ty.len()..row.fields().len()).map(|at| row.field(at)).collect())
+    }
+
+    fn position_of_cursor(&self, variable: usize) -> Result<usize> {
+        let name = self.cursor_name(variable)?.ok_or_else(|| {
             let message = format!("cursor variable \"{}\" is NULL", self.name_of(variable));
             cursor_error(sqlstate::NULL_VALUE_NOT_ALLOWED, message)
         })?;
-        self.cursors.open.iter_mut().find(|cursor| cursor.name == name).ok_or_else(|| {
+        self.cursors.open.iter().position(|cursor| cursor.name == name).ok_or_else(|| {
             cursor_error(sqlstate::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
                 .with_hint("a cursor can be used only within the call that has opened it")
         })
@@ -141,8 +181,11 @@ impl Interpreter<'_> {
         }
         let bound = compiled.body.variables[open.cursor].cursor.as_ref().map(|bound| &bound.query);
         let query = open.query.as_ref().or(bound).ok_or_else(|| Error::internal("a cursor has no query"))?;
-        let set = self.rows_of(query).await?;
-        let cursor = Cursor { can_scroll: open.can_scroll, ..Cursor::new(id, name.clone(), set)? };
+        let (set, keyed) = match self.rows_with_keys(query).await? {
+            Some((set, table)) => (set, Some(table)),
+            None => (self.rows_of(query).await?, None),
+        };
+        let cursor = Cursor { can_scroll: open.can_scroll, ..Cursor::new(id, name.clone(), set, keyed)? };
         self.assign(&Target::whole(open.cursor), Datum::Scalar(Scalar::text(name)))?;
         self.memory.grow(cursor.bytes())?;
         self.cursors.open.push(cursor);

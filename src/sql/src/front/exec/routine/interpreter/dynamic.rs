@@ -1,7 +1,8 @@
 //! Runs EXECUTE.
 //!
 //! A single query or change of rows that has arguments is bound like a statement of a body. Its arguments then keep
-//! their types, and may be records. Transition tables are visible in the same way. Any other text goes to the executor.
+//! their types, and may be records. Transition tables and SESSION_USER are bound in the same way. Any other text goes
+//! to the executor.
 
 use super::memory::{check_value_size, datum_bytes};
 use super::{Interpreter, set_implicit_variables};
@@ -34,7 +35,8 @@ impl Interpreter<'_> {
             arguments.push(argument);
         }
         let execution = self.execution();
-        let needs_binding = !arguments.is_empty() || self.has_transition_tables();
+        let needs_binding =
+            !arguments.is_empty() || self.has_transition_tables() || execution.names_other_session_user(&text);
         let parse = || parse_dynamic(&text, arguments.iter().map(type_of).collect(), &*execution.cluster.schema());
         let Some(body) = needs_binding.then(parse).flatten() else {
             let values = arguments.into_iter().map(|argument| self.scalar_of(argument).map(|it| it.value));
@@ -53,7 +55,7 @@ impl Interpreter<'_> {
             return Err(Error::internal("the text of EXECUTE is not one statement"));
         };
         variables.resize(body.variables.len(), Datum::Scalar(Scalar::literal(Value::Null)));
-        set_implicit_variables(body, &mut variables, &self.execution(), &self.execution());
+        set_implicit_variables(body, &mut variables, &self.execution());
         let (statement, reads) = self.with_environment(|own| {
             let (schema, transition_tables) = (own.schema, own.transition_tables);
             bind_statement(sql, Environment { body, schema, variables: &variables, transition_tables })

@@ -114,7 +114,7 @@ impl Interpreter<'_> {
         Ok(Box::pin(self.only_row(&query, inputs.clone())).await?.field(0))
     }
 
-    fn compute_locally(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Option<Result<Scalar>> {
+    pub(super) fn compute_locally(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Option<Result<Scalar>> {
         let (program, execution) = (formula.program(&inputs.types, zone, self.compiled.kind), self.execution());
         // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
         let steps =

@@ -8,6 +8,7 @@
 //! | `control`, `loops` | blocks, conditions and jumps; all loops |
 //! | `expressions`, `assignments` | read and write variables |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
+//! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
 //! | `errors` | RAISE, handlers and diagnostics |
 //! | `results` | the rows that the routine returns |
 //! | `triggers` | the variables and the transition tables of a trigger |
@@ -21,9 +22,11 @@ mod errors;
 mod expressions;
 mod loops;
 mod memory;
+mod positioned;
 mod results;
 mod statements;
 mod triggers;
+mod writes;
 
 pub(super) use expressions::holds;
 
@@ -31,9 +34,11 @@ use super::scope::RoutineScope;
 use crate::front::body::datum::{Datum, Scalar};
 use crate::front::body::{Body, Jump, Target};
 use crate::front::exec::Execution;
+use crate::front::expand::row_arguments::split_row;
 use crate::front::routine::Procedure;
 use crate::front::routine::compiled::{CompiledBody, StoredType};
 use crate::front::routine::formula::BodyKind;
+use crate::front::routine::values::record_of;
 use crate::front::trigger_call::TriggerCall;
 use cursors::Cursors;
 use memory::Memory;
@@ -77,7 +82,7 @@ impl<'a> Interpreter<'a> {
     pub fn new(caller: &Execution<'_>, scope: &'a RoutineScope<'a>, procedure: &'a Procedure) -> Self {
         let compiled = &procedure.compiled;
         let mut variables: Vec<Datum> = compiled.types.iter().map(StoredType::null).collect();
-        set_implicit_variables(&compiled.body, &mut variables, caller, &scope.execution("", &[]));
+        set_implicit_variables(&compiled.body, &mut variables, &scope.execution("", &[]));
         Self {
             scope,
             routine: &procedure.routine,
@@ -103,10 +108,19 @@ impl<'a> Interpreter<'a> {
         let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
         let inputs = parameters.enumerate().filter(|(_, parameter)| parameter.mode.is_input());
         for ((variable, parameter), value) in inputs.zip(arguments) {
-            self.assign(&Target::whole(variable), Datum::Scalar(Scalar::new(value, parameter.ty)))
+            self.argument(variable, Scalar::new(value, parameter.ty))
+                .and_then(|argument| self.assign(&Target::whole(variable), argument))
                 .map_err(|error| error.with_subject(format_args!("parameter \"{}\"", parameter.name)))?;
         }
         Ok(())
+    }
+
+    /// A parameter of a row type gets its argument as text.
+    fn argument(&self, variable: usize, given: Scalar) -> Result<Datum> {
+        let (StoredType::Row(ty), Value::Text(row)) = (&self.compiled.types[variable], &given.value) else {
+            return Ok(Datum::Scalar(given));
+        };
+        record_of(split_row(row, ty.len())?.into_iter().map(Scalar::literal).collect(), self.zone()).map(Datum::Record)
     }
 
     /// Runs the body to its end or to a RETURN.
@@ -142,14 +156,11 @@ impl<'a> Interpreter<'a> {
     }
 }
 
-/// Sets FOUND, CURRENT_USER and SESSION_USER. The last is known exactly only for a PostgreSQL client; for others it is
-/// the user of the calling statement.
-fn set_implicit_variables(body: &Body, variables: &mut [Datum], caller: &Execution<'_>, own: &Execution<'_>) {
+/// Sets FOUND, CURRENT_USER and SESSION_USER.
+fn set_implicit_variables(body: &Body, variables: &mut [Datum], own: &Execution<'_>) {
     variables[body.found] = Datum::Scalar(Scalar::literal(Value::Boolean(false)));
     variables[body.found + 1] = Datum::Scalar(Scalar::text(own.cluster.user()));
     if let Some(variable) = body.session_user {
-        let client = caller.cluster.client_session();
-        let user = client.map_or_else(|| caller.cluster.user(), |client| client.identity.user.clone());
-        variables[variable] = Datum::Scalar(Scalar::text(user));
+        variables[variable] = Datum::Scalar(Scalar::text(own.context.call.session_user(&**own.cluster)));
     }
 }

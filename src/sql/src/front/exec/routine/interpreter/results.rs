@@ -3,14 +3,18 @@
 use super::Interpreter;
 use super::assignments::record_of_datum;
 use super::memory::row_bytes;
+use crate::front::body::Expression;
 use crate::front::body::datum::{Datum, Record, Scalar, plain_type};
 use crate::front::expand::variables::Expected;
 use crate::front::routine::column_count_error;
+use crate::front::routine::compiled::StoredType;
 use crate::front::routine::values::{as_column, convert, read_row, row_type_of_result};
 use crate::result::{ResultColumns, RowSet, StatementResult};
+use crate::syntax::fold_case;
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Language, Returns, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use sqlparser::ast::Expr;
 
 /// The result so far. A function's rows are values, and a procedure's are encoded for its client.
 #[derive(Default)]
@@ -77,6 +81,18 @@ impl Interpreter<'_> {
             Returns::Rows(columns) if columns.len() > 1 => Expected::Record,
             Returns::Record { .. } | Returns::RowOf { .. } | Returns::Trigger => Expected::Record,
             Returns::Nothing | Returns::Value(_) | Returns::Values(_) | Returns::Rows(_) => Expected::Any,
+        }
+    }
+
+    /// Errors: `InvalidStatement` if RETURN NEXT names a RECORD variable that holds no row.
+    pub(super) fn check_is_assigned(&self, value: &Expression) -> Result<()> {
+        let Expr::Identifier(name) = &*value.tree else { return Ok(()) };
+        let name = fold_case(name).text;
+        match self.compiled.body.names.find(value.scope, &name) {
+            Some(at) if matches!(self.compiled.types[at], StoredType::Record) && self.variables[at].is_null() => {
+                Record::default().known_fields(&name).map(drop)
+            }
+            _ => Ok(()),
         }
     }
 

@@ -57,8 +57,12 @@ impl Interpreter<'_> {
         match source {
             Source::Sql(sql) => {
                 let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
-                let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
-                self.execute_bound(&bound.tree, inputs, &self.routine.body, check).await
+                let mut inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
+                let mut own = self.with_computed_values(&bound, &mut inputs);
+                if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
+                    self.restrict_to_current_row(own.get_or_insert_with(|| bound.tree.clone()), *cursor, &mut inputs)?;
+                }
+                self.execute_bound(own.as_ref().unwrap_or(&bound.tree), inputs, &self.routine.body, check).await
             }
             Source::Utility(text) => self.execution().execute_dynamic(text, &[]).await,
             Source::Dynamic { command, arguments } => Box::pin(self.execute_command(command, arguments)).await,

@@ -1,16 +1,23 @@
-//! Finds the row of an UPDATE or DELETE that fires triggers without planning a query, if the statement fixes the
-//! primary key and assigns only constants. Point plans and the light executor decline such a statement, and this is
-//! the form in which ORMs write.
+//! Looks a row up by its primary key in place of a query, where neither point plans nor the light executor apply:
+//!
+//! - for an UPDATE or DELETE that fires triggers and assigns only constants, which is the form in which ORMs write;
+//! - for a SELECT of plain columns in a function or a trigger.
 //!
 //! Whatever is in doubt, including each invalid value, is left to the query.
 
+use crate::cluster::{Cluster, Schema};
 use crate::front::dml::{DmlExecution, TargetRowsQuery, coerce_to_column};
+use crate::front::names::Relation;
+use crate::front::params::substitute;
 use crate::front::point::{ExactMatch, encode_if_lossless};
+use crate::result::{ResultColumn, RowSet};
 use crate::syntax::types::{column_type, is_plain_numeric, time_rounding};
-use crate::syntax::{fold_case, literal};
-use model::{ColumnType, Result, Value, text};
-use sqlparser::ast::{BinaryOperator, CastKind, Expr, SelectItem};
+use crate::syntax::{fold_case, literal, plain_select};
+use model::{ColumnType, Result, Table, Value, text};
+use sqlparser::ast::{BinaryOperator, CastKind, Expr, Query, SelectItem, TableFactor, TableWithJoins};
 use std::mem::discriminant;
+use std::sync::Arc;
+use std::time::Instant;
 use zones::TimeZone;
 
 /// The constants of a statement on one key, in the types of their columns.
@@ -35,7 +42,7 @@ impl KeyedChange {
             _ => None,
         };
         Some(Self {
-            key: fixed_key(target, zone)?,
+            key: fixed_key(table, &target.qualifier, target.selection.as_ref()?, zone)?,
             assigned: items.iter().zip(set).map(assigned).collect::<Option<_>>()?,
         })
     }
@@ -57,24 +64,77 @@ impl DmlExecution<'_> {
     }
 }
 
+/// A SELECT of columns of the row that has a key.
+pub(in crate::front) struct KeyedSelect {
+    table: Arc<Table>,
+    key: Vec<Value>,
+    /// The name and the position of each column of the result.
+    columns: Vec<(String, usize)>,
+}
+
+impl KeyedSelect {
+    /// Returns None for any other query.
+    pub fn of(query: &Query, params: &[Value], schema: &dyn Schema) -> Option<Self> {
+        let select = plain_select(query).filter(|_| query.limit_clause.is_none())?;
+        let [TableWithJoins { relation, joins }] = &select.from[..] else { return None };
+        let TableFactor::Table { name, alias, args: None, sample: None, with_ordinality: false, .. } = relation else {
+            return None;
+        };
+        let (Relation::Unqualified(name) | Relation::Public(name)) = Relation::named(name).ok()? else { return None };
+        let is_plain = joins.is_empty() && alias.as_ref().is_none_or(|alias| alias.columns.is_empty());
+        let table = schema.table(&name.text).filter(|table| is_plain && !table.is_global() && !table.is_internal())?;
+        let qualifier = alias.as_ref().map_or(name.text, |alias| fold_case(&alias.name).text);
+        let (mut columns, named) = (Vec::new(), |at: usize| (table.columns[at].name.clone(), at));
+        for item in &select.projection {
+            match item {
+                SelectItem::Wildcard(_) if item.to_string() == "*" => {
+                    columns.extend(table.visible_positions().map(named))
+                }
+                SelectItem::UnnamedExpr(expr) => columns.push(named(column_of(expr, &table, &qualifier)?)),
+                SelectItem::ExprWithAlias { expr, alias } => {
+                    columns.push((fold_case(alias).text, column_of(expr, &table, &qualifier)?));
+                }
+                _ => return None,
+            }
+        }
+        let mut condition = select.selection.clone()?;
+        substitute(&mut condition, params);
+        let key = fixed_key(&table, &qualifier, &condition, schema.time_zone())?;
+        Some(Self { table, key, columns })
+    }
+
+    pub async fn run(self, cluster: &dyn Cluster, deadline: Instant) -> Result<RowSet> {
+        let Self { table, key, columns } = self;
+        let (found, mut rows) = (cluster.rows(&table, vec![key], deadline).await?.pop().flatten(), Vec::new());
+        if let Some(row) = &found {
+            Value::Array(columns.iter().map(|(_, at)| row[*at].clone()).collect()).write_result(&mut rows);
+        }
+        let columns = columns.into_iter().map(|(name, at)| ResultColumn { name, ty: table.columns[at].ty.into() });
+        Ok(RowSet { columns: columns.collect(), rows, count: found.is_some().into() })
+    }
+}
+
+fn column_of(expr: &Expr, table: &Table, qualifier: &str) -> Option<usize> {
+    let name = match expr {
+        Expr::Identifier(name) => name,
+        Expr::CompoundIdentifier(parts) => match &parts[..] {
+            [written, name] if fold_case(written).text == qualifier => name,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    table.column_position(&fold_case(name).text)
+}
+
 /// The key, if the condition is nothing but an equality for each of its columns.
-fn fixed_key(target: &TargetRowsQuery, zone: TimeZone) -> Option<Vec<Value>> {
-    let table = &target.table;
-    let (mut key, mut conditions) = (vec![None; table.primary_key.len()], vec![target.selection.as_ref()?]);
+fn fixed_key(table: &Table, qualifier: &str, condition: &Expr, zone: TimeZone) -> Option<Vec<Value>> {
+    let (mut key, mut conditions) = (vec![None; table.primary_key.len()], vec![condition]);
     while let Some(condition) = conditions.pop() {
         match condition {
             Expr::Nested(inner) => conditions.push(inner),
             Expr::BinaryOp { left, op: BinaryOperator::And, right } => conditions.extend([&**left, &**right]),
             Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => {
-                let name = match &**left {
-                    Expr::Identifier(name) => name,
-                    Expr::CompoundIdentifier(parts) => match &parts[..] {
-                        [qualifier, name] if fold_case(qualifier).text == target.qualifier => name,
-                        _ => return None,
-                    },
-                    _ => return None,
-                };
-                let column = table.column_position(&fold_case(name).text)?;
+                let column = column_of(left, table, qualifier)?;
                 let (part, ty) = (table.primary_key.iter().position(|at| *at == column)?, table.columns[column].ty);
                 let (value, mut raw) = (constant(right, ty, zone)?, Vec::new());
                 value.write_external(&mut raw);

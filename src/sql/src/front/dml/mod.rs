@@ -39,7 +39,7 @@ mod whole_rows;
 
 pub(super) use arbiter::{Arbiter, changed_twice_error};
 pub use attempts::Attempts;
-pub(super) use by_key::KeyedChange;
+pub(super) use by_key::{KeyedChange, KeyedSelect};
 pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{

@@ -4,7 +4,7 @@
 //! ended within it, so from then on each statement is retried by itself.
 
 use super::scope::is_catchable;
-use crate::front::dml::RowCheck;
+use crate::front::dml::{KeyedSelect, RowCheck};
 use crate::front::exec::{Execution, is_transient, transaction};
 use crate::front::parse::scan::scan;
 use crate::front::parse::word_is;
@@ -117,7 +117,7 @@ impl Execution<'_> {
     }
 
     async fn attempt_nested(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
-        let result = match self.write_on_keys(statement).await.transpose() {
+        let result = match self.run_without_plan(statement).await.transpose() {
             Some(result) => result,
             None => Box::pin(self.execute_with_returning_check(statement, check)).await,
         };
@@ -132,7 +132,23 @@ impl Execution<'_> {
         }
     }
 
-    /// Runs a write that only addresses keys without planning it. Returns None for other statements.
+    /// Runs a statement that only addresses keys without planning it. Returns None for others.
+    async fn run_without_plan(&self, statement: &Statement) -> Result<Option<StatementResult>> {
+        let Statement::Query(query) = statement else { return self.write_on_keys(statement).await };
+        // A procedure may have to lock the row.
+        if !self.nesting.is_within_statement || self.context.executor == ExecutorChoice::DataFusion {
+            return Ok(None);
+        }
+        let keyed = || KeyedSelect::of(query, self.params, &*self.cluster.schema());
+        if keyed().is_none() {
+            return Ok(None);
+        }
+        // Admission chooses the schema in which the statement runs.
+        self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
+        let Some(select) = keyed() else { return Ok(None) };
+        select.run(&**self.cluster, self.deadline).await.map(|set| Some(StatementResult::Rows(set)))
+    }
+
     async fn write_on_keys(&self, statement: &Statement) -> Result<Option<StatementResult>> {
         if !matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
             || !self.context.call.has_transaction.load(Relaxed)

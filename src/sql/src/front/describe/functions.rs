@@ -112,6 +112,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("jsonb_array_elements_text jsonb_object_keys jsonb_pretty", &[JSONB], TEXT),
     ("json_rows", &[JSON, TEXT], Type::TEXT_ARRAY),
     ("jsonb_set jsonb_insert", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL], JSONB),
+    ("jsonb_set_lax", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL, TEXT], JSONB),
+    ("jsonb_path_exists jsonb_path_match", &[JSONB, Type::JSONPATH, JSONB, BOOL], BOOL),
+    ("jsonb_path_query jsonb_path_query_array jsonb_path_query_first", &[JSONB, Type::JSONPATH, JSONB, BOOL], JSONB),
     ("jsonb_exists", &[JSONB, TEXT], BOOL),
     ("jsonb_exists_any jsonb_exists_all", &[JSONB, Type::TEXT_ARRAY], BOOL),
     ("bool_and bool_or every", &[BOOL], BOOL),
@@ -127,6 +130,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("pg_blocking_pids", &[INT4], Type::INT4_ARRAY),
     ("pg_cancel_backend pg_terminate_backend", &[INT4, INT8], BOOL),
     ("pg_sleep", &[FLOAT8], Type::VOID),
+    ("pg_notify", &[TEXT, TEXT], Type::VOID),
+    ("pg_notification_queue_usage", &[], FLOAT8),
+    ("pg_listening_channels", &[], TEXT),
 ];
 
 /// Returns the types of a function's parameters and of its result, for arguments of these types.

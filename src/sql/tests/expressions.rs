@@ -52,11 +52,13 @@ const OPERATORS: &str = "s + s; i - b; b * i; b / i; i % s; -b; n * 19 / 100; n 
     CAST(i AS BOOLEAN); CAST(tz AS DATE); CAST(ts AS TIME); CAST(t AS JSON); CAST(t AS UUID); \
     j::jsonb ? 'a'; j::jsonb || '[1]'; j::jsonb = '[1.0,2]'; j::jsonb @> '[1]'; j::jsonb - 0; j::jsonb #- '{a,b}'";
 
-/// A constraint must be deterministic, and needs one value, not a whole row. The last two have a syntax of their own.
-/// No argument here is an enum: test/sql/enums.slt has those functions in a constraint.
+/// A constraint must be deterministic, and needs one value, not a whole row. Two have a syntax of their own.
+/// No argument here is an enum: test/sql/enums.slt has those functions in a constraint. Only queries can call
+/// `array_fill` and `width_bucket`.
 const NOT_COMPARED: &str = "age clock_timestamp current_date current_time current_timestamp gen_random_uuid grouping \
     localtime localtimestamp nextval now rand random regexp_matches statement_timestamp today transaction_timestamp \
-    uuid version currval setval row_to_json enum_first enum_last enum_range overlay position";
+    uuid version currval setval row_to_json enum_first enum_last enum_range overlay position \
+    array_fill width_bucket";
 
 /// The headings in docs/functions.md at which the functions of values, those of the server, and the aggregates begin.
 const SECTIONS: [&str; 3] = ["## Numbers", "## Locks and sessions", "## Aggregates"];

@@ -39,6 +39,7 @@ ADAPTATIONS = [
     Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),
     Adaptation("no COPY", r"^COPY\b(?!.*\$rows\$$).*"),
     Adaptation("a whole row becomes JSON, not text", r"\b((new|old)_table)::text", r"to_json(\1)::text"),
+    Adaptation("no random rows", r"\bstring_agg\(random\(\)::text", "string_agg(0.123456789::text"),
     Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
     Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
     Adaptation("one schema", r"(?<=\S) (CREATE TABLE (?!.*\$\$))", r"; \1"),
@@ -64,6 +65,14 @@ def is_refusal(statement, outcome):
     """An error that is not about the rows counts as a refusal, unless PostgreSQL has one too."""
     is_about_rows = kind_of(outcome) in DATA_ERRORS or starts_with(END, statement)
     return kind_of(outcome) is not None and (is_chained(statement) or not is_about_rows)
+
+
+def differ_in_ties(statement, expected, found):
+    """Whether a query with one sort key has returned the same rows, with the same order of their first column."""
+    if not (isinstance(expected, list) and isinstance(found, list) and re.search(r"(?i)ORDER BY \w+$", statement)):
+        return False
+    has_same_rows = sorted(expected, key=repr) == sorted(found, key=repr)
+    return has_same_rows and [row[0] for row in expected] == [row[0] for row in found]
 
 
 class Comparison:
@@ -125,7 +134,7 @@ class Comparison:
         if is_refused and expected != found:
             return REFUSED if kind_of(expected) in DATA_ERRORS else BOTH_REJECT, expected, found
         if expected != found:
-            return WRONG, expected, found
+            return REORDERED if differ_in_ties(statement, expected, found) else WRONG, expected, found
         if kind_of(found):
             return NO_TABLE if kind_of(found) == "NO_SUCH_TABLE" else SAME_ERROR, expected, found
         is_write = starts_with(f"{WRITE}|TRUNCATE|MERGE|WITH|COPY", statement)

@@ -27,6 +27,7 @@ sign, signum | number | same as the argument | the sign: -1, 0 or 1
 sqrt | number | DOUBLE | the square root
 cbrt | number | DOUBLE | the cube root
 trunc | number [, digits] | same as the argument; DOUBLE for an integer | truncates to this many fractional digits
+width_bucket | number, low, high, count; or value, array | INTEGER | the bucket of a histogram, of equal widths or by sorted lower bounds; not in constraints, defaults and indexes
 sin, cos, tan, cot | angle | DOUBLE | the trigonometric functions of an angle in radians
 asin, acos, atan | number | DOUBLE | the inverse trigonometric functions, in radians
 sinh, cosh, tanh | number | DOUBLE | the hyperbolic functions
@@ -138,11 +139,12 @@ array_append, array_push_back | array, element | array | appends the element
 array_avg | array | DOUBLE | the average of the elements
 array_compact | array | array | removes NULL elements
 array_concat, array_cat | array, ... | array | concatenates the arrays
-array_dims | array | BIGINT[] | the length of each dimension
+array_dims | array | BIGINT[] | the length of each dimension; on the PostgreSQL port, text such as `[1:2][1:3]`
 array_distance | array, array | DOUBLE | the Euclidean distance between two vectors
 array_distinct | array | array | removes duplicate elements
 array_element, array_extract | array, n | element | the n-th element, counted from 1; a negative n counts from the end
 array_except | array, array | array | the elements of the first array that are not in the second
+array_fill | element, ARRAY[length] | array | repeats the element; not in constraints, defaults and indexes
 array_has, array_contains | array, element | BOOLEAN | whether the array contains the element
 array_has_all | array, array | BOOLEAN | whether the first array contains all elements of the second
 array_has_any, arrays_overlap | array, array | BOOLEAN | whether the arrays have an element in common
@@ -200,7 +202,7 @@ to_json | value | JSON | converts the value to JSON; `to_jsonb` converts it to J
 
 pub const TYPE_FUNCTIONS: &str = "
 enum_first, enum_last | enum | same as the argument | the first or last label of the argument's type
-enum_range | enum | array | all labels of the argument's type, in their order
+enum_range | enum [, enum] | array | all labels of the argument's type in their order, or those between two; NULL leaves an end open
 family | inet | INTEGER | 4 for IPv4, and 6 for IPv6
 host | inet | TEXT | the address without the length of the prefix
 masklen | inet | INTEGER | the length of the prefix

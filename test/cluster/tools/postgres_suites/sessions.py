@@ -14,6 +14,7 @@ import types
 import psycopg
 import tarantool
 from psycopg.pq import TransactionStatus
+from psycopg.types.string import TextLoader
 
 from harness import Cluster, pg, pg_text
 from harness.errors import CODES
@@ -83,6 +84,8 @@ class OnPostgres(PostgresSession):
         super().__init__(server)
         # The suites create tables of one name with other columns, which a prepared statement would not survive.
         self.connection.prepare_threshold = None
+        # picodata sends a row value as text.
+        self.connection.adapters.register_loader("record", TextLoader)
 
     def is_open(self):
         return self.connection.info.transaction_status != TransactionStatus.IDLE
@@ -128,7 +131,7 @@ class WithMessages(OnPostgres):
 
 def on_port(instance):
     """Returns a `WithMessages` on the PostgreSQL port of an instance."""
-    connection = pg.connect(instance)
+    connection = pg.connect(instance, dbname="postgres")
     pg_text.register(connection.adapters)
     return WithMessages(types.SimpleNamespace(connect=lambda: connection))
 

@@ -7,6 +7,7 @@
 pub mod ages;
 pub mod arithmetic;
 mod array_assignment;
+mod array_fill;
 pub mod array_rows;
 pub mod array_slices;
 pub mod arrays;
@@ -62,6 +63,7 @@ pub mod temporal;
 pub mod time_precision;
 pub mod user_types;
 pub mod values;
+mod width_bucket;
 pub mod window_lists;
 pub mod zones;
 
@@ -245,6 +247,8 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         digests::functions(),
         arrays::functions(),
         array_assignment::functions(),
+        array_fill::functions(),
+        width_bucket::functions(),
         array_rows::functions(),
         subscripts::functions(),
         quantified::functions(),

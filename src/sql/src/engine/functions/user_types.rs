@@ -35,7 +35,13 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         Function::new(DOMAIN_VALUE, any::<2>, same, check_domain).udf(),
         Function::new("enum_first", any::<1>, text, |_, _| wrong_types_error("enum_first")).udf(),
         Function::new("enum_last", any::<1>, text, |_, _| wrong_types_error("enum_last")).udf(),
-        Function::new("enum_range", any::<1>, labels, |_, _| wrong_types_error("enum_range")).udf(),
+        Function::new(
+            "enum_range",
+            |types| any::<1>(types).or_else(|_| any::<2>(types)),
+            labels,
+            |_, _| wrong_types_error("enum_range"),
+        )
+        .udf(),
     ]
 }
 

@@ -5,7 +5,9 @@ use crate::engine::resolve::Resolver;
 use crate::syntax::fold_case;
 use generics::walk;
 use model::{Code, Error, Result, sqlstate};
-use sqlparser::ast::{Expr, ObjectNamePart, Query};
+use sqlparser::ast::{Expr, GroupByExpr, ObjectNamePart, Query, SetExpr};
+
+const INVALID_RECURSION: &str = "42P19";
 
 /// Finds aggregates and window functions of the query itself, not of its subqueries.
 struct Calls<'a> {
@@ -41,6 +43,18 @@ impl Resolver<'_> {
         let mut calls = Calls { is_aggregate: self.is_aggregate, depth: 0, has_aggregate: false, has_window: false };
         walk::read(clause, &mut calls)?;
         Ok(calls)
+    }
+
+    /// Errors: `InvalidStatement` if the recursive term of a UNION ALL returns a row even for no input, and so never
+    /// ends.
+    pub fn check_recursion_can_end(&self, term: &SetExpr) -> Result<()> {
+        let SetExpr::Select(select) = term else { return Ok(()) };
+        let has_one_group = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        if has_one_group && select.having.is_none() && self.calls(&select.projection)?.has_aggregate {
+            let message = "an aggregate without GROUP BY or HAVING makes this recursive query endless";
+            return Err(Error::precise(Code::InvalidStatement, INVALID_RECURSION, message));
+        }
+        Ok(())
     }
 
     /// Errors: `InvalidStatement` for a window function in this clause.

@@ -11,7 +11,7 @@ use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, query};
 use crate::syntax::search_and_cycle::traversals;
 use model::{Code, Error, Result, sqlstate};
-use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, TableAlias, With};
+use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, With};
 use std::cell::Cell;
 
 /// A common table expression.
@@ -89,7 +89,7 @@ impl Resolver<'_> {
     /// on.
     fn recursive(&mut self, cte: &mut Cte, at: usize) -> Result<Vec<(String, String)>> {
         let Query { with, body, order_by, limit_clause, fetch, .. } = &mut *cte.query;
-        let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &mut **body else {
+        let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } = &mut **body else {
             return self
                 .subquery(&mut cte.query, OutputNaming::Original)
                 .and_then(|outputs| apply_alias(Some(&cte.alias), outputs));
@@ -104,6 +104,9 @@ impl Resolver<'_> {
         let was_in_recursive_term = std::mem::replace(&mut self.is_in_recursive_term, true);
         let next_outputs = self.body(right, OutputNaming::Operand(1))?;
         self.is_in_recursive_term = was_in_recursive_term;
+        if *set_quantifier == SetQuantifier::All && self.ctes[at].is_read.get() {
+            self.check_recursion_can_end(right)?;
+        }
         let clauses = traversals(order_by.as_ref());
         if !clauses.is_empty() {
             *order_by = None;

@@ -174,6 +174,9 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         jsonb::rewrite_path_cast(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
+        if !self.schema.is_for_stored_expression() {
+            typed::subscripts_to_slices(expr);
+        }
         typed::slice_last_dimension(expr);
         typed::keep_spaces_of_printed_literals(expr);
         quantified::expand_array_literal(expr)

@@ -10,6 +10,7 @@
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
 //! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: DataFusion counts from the end |
 //! | `a[1:2][3:4]`                     | `slice_dimension(a[1:2], 2, 3, 4)`                     |
+//! | `a[1:2][3]`                       | `a[1:2][1:3]`                                          |
 //! | `a::uuid[]`, also JSON, CHAR(n), VARCHAR(n) | `convert_to_array(a::text[], 'uuid', 1)` |
 //! | `'...' = ANY (a::uuid[])`         | the literal cast to UUID                               |
 //! | VALUES with CASTs to UUID or JSON, or to CHAR(n) | the whole column cast to that type, or to text |
@@ -108,6 +109,26 @@ pub fn rename_regex_substring_call(expr: &mut Expr) {
         && matches!(pattern, Expr::Cast { data_type: DataType::Text, .. })
     {
         matches::SUBSTRING.clone_into(&mut name.value);
+    }
+}
+
+/// Beside a slice, a subscript `n` means the slice `1:n`. A string is the name of a field.
+pub fn subscripts_to_slices(expr: &mut Expr) {
+    let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return };
+    let is_field = |access: &AccessExpr| match access {
+        AccessExpr::Subscript(Subscript::Index { index }) => is_text_literal(index),
+        other => matches!(other, AccessExpr::Dot(_)),
+    };
+    for dimensions in access_chain.split_mut(is_field) {
+        if !dimensions.iter().any(|access| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. }))) {
+            continue;
+        }
+        for access in dimensions {
+            if let AccessExpr::Subscript(Subscript::Index { index }) = access {
+                let upper_bound = Some(index.clone());
+                *access = AccessExpr::Subscript(Subscript::Slice { lower_bound: None, upper_bound, stride: None });
+            }
+        }
     }
 }
 

@@ -90,6 +90,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("array_append array_remove array_replace", &[ARRAY, SAME], ARRAY),
     ("array_prepend", &[SAME, ARRAY], ARRAY),
     ("array_cat array_or_empty", &[ARRAY], ARRAY),
+    ("array_fill", &[SAME, Type::INT4_ARRAY], ARRAY),
     ("array_agg make_array", &[SAME], ARRAY),
     ("unnest", &[ARRAY], SAME),
     ("array_length array_lower array_upper array_ndims cardinality", &[ARRAY, INT4], INT4),
@@ -143,6 +144,8 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
     match (name, arguments) {
         (ASSIGN_FUNCTION, [_, _, _]) => (&[ARRAY, INT4, SAME], ARRAY),
         (ASSIGN_FUNCTION, _) => (&[ARRAY, INT4, INT4, ARRAY], ARRAY),
+        ("width_bucket", [_, _]) => (&[SAME, ARRAY], INT4),
+        ("width_bucket", _) => (&[FLOAT8, FLOAT8, FLOAT8, INT4], INT4),
         ("all", _) => (&[Type::TEXT_ARRAY], TEXT),
         ("sum", [Type::INT2 | Type::INT4]) => (&[ANY], INT8),
         ("sum" | "avg", _) if is_exact => (&[ANY], NUMERIC),

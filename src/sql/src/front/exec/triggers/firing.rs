@@ -115,6 +115,10 @@ impl<'f> Firing<'f> {
             let Some(returned) = execution.call_trigger(&call).await? else { return Ok(None) };
             if let Some(whole) = &mut row.new {
                 assign_visible(table, whole, returned)?;
+                // In an UPDATE, the next trigger does not see what this one has put into a generated column.
+                if row.old.is_some() {
+                    table.generated_columns().for_each(|(at, _)| whole[at] = Value::Null);
+                }
             }
         }
         if let Some(new) = &mut row.new {

@@ -283,6 +283,12 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
     }
+    // The word may also name a column.
+    let has_options =
+        [3, 5].into_iter().any(|at| source.is_word_at(at, "INCLUDING") || source.is_word_at(at, "EXCLUDING"));
+    if source.is_word_at(1, "LIKE") && has_options {
+        return Err(like_error(source));
+    }
     let (definitions, constraints) = source.parse_with(Parser::parse_columns)?;
     if definitions.len() > COLUMNS_MAX {
         let message = format!("a table can have at most {COLUMNS_MAX} columns, not {}", definitions.len());
@@ -290,7 +296,9 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     }
     let mut columns = Vec::with_capacity(definitions.len());
     for definition in &definitions {
-        columns.push(column_draft(source, definition)?);
+        let is_like = source.types.is_some() && definition.name.to_string().eq_ignore_ascii_case("like");
+        columns
+            .push(column_draft(source, definition).map_err(|error| if is_like { like_error(source) } else { error })?);
     }
     let mut foreign_keys: Vec<_> = columns.iter_mut().flat_map(|column| column.foreign_keys.drain(..)).collect();
     for constraint in &constraints {
@@ -307,6 +315,10 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
         is_one_drop: false,
         storage_parameters,
     })
+}
+
+fn like_error(source: &StatementParser) -> Error {
+    source.unsupported("LIKE in CREATE TABLE", None).with_hint("use CREATE TABLE ... AS TABLE name WITH NO DATA")
 }
 
 fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {

@@ -18,9 +18,9 @@ use model::{Code, ColumnType, Error};
 use std::mem::take;
 
 /// The functions that return an array of the elements of their arguments.
-const REARRANGING: &str = "array_append array_concat array_distinct array_except array_intersect array_pop_back \
-    array_pop_front array_prepend array_remove_all array_remove_n array_replace_all array_replace_n array_reverse \
-    array_slice array_union make_array slice_dimension";
+const REARRANGING: &str = "array_append array_concat array_distinct array_except array_fill array_intersect \
+    array_pop_back array_pop_front array_prepend array_remove_all array_remove_n array_replace_all array_replace_n \
+    array_reverse array_slice array_union make_array slice_dimension";
 
 /// The type of an array's elements, if they need a mark.
 pub(super) fn element_mark(array: &Expr, schema: &DFSchema) -> Option<ColumnType> {

@@ -21,11 +21,15 @@ use crate::engine::functions::sort_keys::{
 use crate::engine::plan::semantics::expressions::is_comparison;
 use crate::engine::types::{arrow_type, parse_type, stored_type};
 use crate::syntax::call::CAST_TO_MARKED;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::functions::core::expr_fn::coalesce;
+use datafusion::functions_nested::expr_fn::array_slice;
+use datafusion::functions_nested::position::array_position_udf;
 use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, SortExpr, Subquery, lit,
+    BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, SortExpr, Subquery, cast, lit,
 };
 use generics::Tree;
 use model::bits::VARBIT;
@@ -240,6 +244,10 @@ fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfResult<Option
             Some(convert_to(Expr::Case(Case::new(None, vec![branch], Some(Box::new(value.clone())))), ty))
         }
         ("greatest" | "least", _) => extreme_by_sort_key(call, schema)?,
+        ("enum_range", bounds @ [first, last]) => match mark(bounds) {
+            Some(ty) => labels_between(first, last, ty, schema)?,
+            None => None,
+        },
         (name @ ("enum_first" | "enum_last" | "enum_range"), [value]) => {
             mark_of(value, schema).and_then(|ty| labels(name, ty))
         }
@@ -267,4 +275,15 @@ fn labels(function: &str, ty: ColumnType) -> Option<Expr> {
         }
     };
     Some(convert_to(lit(ScalarValue::Utf8View(text)), ty))
+}
+
+/// The result of `enum_range(first, last)`, where NULL leaves that end open; None if the type is not an enum.
+fn labels_between(first: &Expr, last: &Expr, ty: ColumnType, schema: &DFSchema) -> DfResult<Option<Expr>> {
+    let Some(all) = labels("enum_range", ty) else { return Ok(None) };
+    let position = |label: &Expr, open: i64| -> DfResult<Expr> {
+        let found = array_position_udf().call(vec![all.clone(), convert_to_marked_type(label.clone(), ty, schema)?]);
+        Ok(coalesce(vec![cast(found, DataType::Int64), lit(open)]))
+    };
+    let (first, last) = (position(first, 1)?, position(last, i32::MAX.into())?);
+    Ok(Some(convert_to(array_slice(all, first, last, None), ty.array())))
 }

@@ -87,7 +87,9 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Type(change) => format!("change type {}", change.name()),
-        SchemaChange::Namespace(NamespaceChange::Create { name, .. }) => format!("create schema {name}"),
+        SchemaChange::Namespace(NamespaceChange::Create { name, .. } | NamespaceChange::CreateTemporary { name }) => {
+            format!("create schema {name}")
+        }
         SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => format!("rename schema {name} to {to}"),
         SchemaChange::Namespace(NamespaceChange::Drop { name }) => format!("drop schema {name}"),
         SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),

@@ -57,9 +57,11 @@ impl Rights {
     pub const CONNECT: Rights = Rights(1 << 7);
     /// To call a procedure or a function.
     pub const EXECUTE: Rights = Rights(1 << 8);
+    /// To create temporary objects in the database. From format 14 on.
+    pub const TEMPORARY: Rights = Rights(1 << 9);
     pub const ALL: Rights = Rights(u16::MAX);
 
-    const NAMES: [(Rights, &str); 9] = [
+    const NAMES: [(Rights, &str); 10] = [
         (Rights::SELECT, "SELECT"),
         (Rights::INSERT, "INSERT"),
         (Rights::UPDATE, "UPDATE"),
@@ -69,10 +71,12 @@ impl Rights {
         (Rights::CREATE, "CREATE"),
         (Rights::CONNECT, "CONNECT"),
         (Rights::EXECUTE, "EXECUTE"),
+        (Rights::TEMPORARY, "TEMPORARY"),
     ];
 
     /// Parses a privilege name, ignoring case.
     pub fn from_name(name: &str) -> Option<Rights> {
+        let name = if name.eq_ignore_ascii_case("TEMP") { "TEMPORARY" } else { name };
         Self::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(right, _)| right)
     }
 
@@ -395,6 +399,17 @@ impl AccessChange {
             Self::SetOwner { of, .. } => of.needs_format_13(),
             Self::AlterDefaultPrivileges(change) => !change.other_schemas.is_empty(),
             Self::Batch(changes) => changes.iter().any(Self::needs_format_13),
+            _ => false,
+        }
+    }
+
+    /// Whether the change names the privilege TEMPORARY.
+    pub fn names_temporary(&self) -> bool {
+        match self {
+            AccessChange::Grant { rights, .. } | AccessChange::Revoke { rights, .. } => {
+                *rights != Rights::ALL && rights.has(Rights::TEMPORARY)
+            }
+            AccessChange::Batch(changes) => changes.iter().any(Self::names_temporary),
             _ => false,
         }
     }

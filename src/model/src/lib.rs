@@ -46,6 +46,7 @@ pub mod sequence_change;
 pub mod sqlstate;
 pub mod table;
 pub mod temporal;
+pub mod temporary;
 pub mod text;
 pub mod transaction;
 pub mod trigger;

@@ -9,9 +9,11 @@ use crate::error::{Code, Error, Result};
 use crate::schema::{Alteration, SchemaChange};
 use crate::sequence_change::{IdentityChange, SequenceChange};
 use crate::sqlstate;
+use crate::temporary::{self, is_temporary_schema};
 use crate::user_type::{TypeAlteration, TypeChange};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 pub const PUBLIC_SCHEMA: &str = "public";
 pub const CATALOG_SCHEMA: &str = "pg_catalog";
@@ -45,6 +47,10 @@ pub enum NamespaceChange {
     Drop {
         name: String,
     },
+    /// Creates the temporary schema of a session. Since format 14.
+    CreateTemporary {
+        name: String,
+    },
 }
 
 /// The schemas of a value of `search_path`, as one user sees them at one version of the catalog.
@@ -52,6 +58,10 @@ pub enum NamespaceChange {
 pub struct SearchPath {
     /// The schemas in their order, each with whether it exists and the user may use it.
     entries: Vec<(String, bool)>,
+    /// The session's temporary schema, if it has one.
+    temporary: Option<String>,
+    /// The stored names of the temporary relations that must not hide a permanent one.
+    distrusted: BTreeSet<String>,
 }
 
 /// Splits a stored name into its schema and the name within it.
@@ -104,9 +114,17 @@ pub fn exists_error(name: &str) -> Error {
 }
 
 impl Namespaces {
-    /// Whether `public` is the only schema, as in a new cluster.
+    /// Whether `public` is the only permanent schema, as in a new cluster.
     pub fn has_only_public(&self) -> bool {
-        self.named.is_empty() && !self.is_public_dropped
+        // The names are sorted, so all are temporary if the first and the last one are.
+        let mut ends = self.named.keys().next().into_iter().chain(self.named.keys().next_back());
+        ends.all(|name| name.starts_with(temporary::PREFIX)) && !self.is_public_dropped
+    }
+
+    /// The names of the temporary schemas of all sessions.
+    pub fn temporary(&self) -> impl Iterator<Item = &str> {
+        let from = self.named.range::<str, _>((Bound::Included(temporary::PREFIX), Bound::Unbounded));
+        from.map(|(name, _)| name.as_str()).take_while(|name| name.starts_with(temporary::PREFIX))
     }
 
     pub fn contains(&self, schema: &str) -> bool {
@@ -134,7 +152,10 @@ impl Namespaces {
 impl NamespaceChange {
     pub fn name(&self) -> &str {
         match self {
-            Self::Create { name, .. } | Self::Rename { name, .. } | Self::Drop { name } => name,
+            Self::Create { name, .. }
+            | Self::Rename { name, .. }
+            | Self::Drop { name }
+            | Self::CreateTemporary { name } => name,
         }
     }
 }
@@ -163,15 +184,47 @@ impl SchemaChange {
 impl SearchPath {
     /// The path of callers that cannot set one.
     pub fn public() -> Self {
-        Self { entries: vec![(PUBLIC_SCHEMA.to_owned(), true)] }
+        Self { entries: vec![(PUBLIC_SCHEMA.to_owned(), true)], temporary: None, distrusted: BTreeSet::new() }
     }
 
     /// `is_usable` tells whether a schema of users exists, and the user may use it.
     pub fn new(names: &[String], user: &str, is_usable: impl Fn(&str) -> bool) -> Self {
         let mut seen = BTreeSet::new();
         let names = names.iter().map(|name| if name == "$user" { user } else { name.as_str() });
-        let names = names.filter(|name| (*name == CATALOG_SCHEMA || may_be_user_schema(name)) && seen.insert(*name));
-        Self { entries: names.map(|name| (name.to_owned(), name == CATALOG_SCHEMA || is_usable(name))).collect() }
+        let is_kept = |name: &str| [CATALOG_SCHEMA, temporary::ALIAS].contains(&name) || may_be_user_schema(name);
+        let names = names.filter(|name| is_kept(name) && seen.insert(*name));
+        let entries = names.map(|name| (name.to_owned(), name == CATALOG_SCHEMA || is_usable(name))).collect();
+        Self { entries, temporary: None, distrusted: BTreeSet::new() }
+    }
+
+    /// Makes relations be looked up in a temporary schema too: where the path has `pg_temp`, or else first.
+    pub fn add_temporary(&mut self, schema: &str) {
+        self.temporary = Some(schema.to_owned());
+        if let Some(entry) = self.entries.iter_mut().find(|(name, _)| name == temporary::ALIAS) {
+            *entry = (schema.to_owned(), true);
+        }
+    }
+
+    /// Makes these temporary relations be found last, unless the path begins with `pg_temp`.
+    pub fn distrust(&mut self, stored: BTreeSet<String>) {
+        if !self.begins_with_temporary() {
+            self.distrusted = stored;
+        }
+    }
+
+    pub fn temporary(&self) -> Option<&str> {
+        self.temporary.as_deref()
+    }
+
+    /// The temporary schema, if it is searched although the path does not name it.
+    pub fn implied_temporary(&self) -> Option<&str> {
+        self.temporary().filter(|own| self.existing().all(|name| name != *own))
+    }
+
+    /// Whether `pg_temp` precedes all schemas that exist, so that new objects are temporary.
+    pub fn begins_with_temporary(&self) -> bool {
+        let first = self.entries.iter().find(|(name, exists)| *exists || name == temporary::ALIAS);
+        first.is_some_and(|(name, _)| temporary::is_written_as_temporary(name))
     }
 
     /// The schemas that exist, as PostgreSQL's `current_schemas(false)` returns them.
@@ -179,19 +232,33 @@ impl SearchPath {
         self.entries.iter().filter(|(_, exists)| *exists).map(|(name, _)| name.as_str())
     }
 
-    /// The schemas in which the objects of users are looked up. A path that names none searches `public`.
+    /// The permanent schemas in which the objects of users are looked up. A path that names none searches `public`.
     pub fn searched(&self) -> impl Iterator<Item = &str> {
+        self.searched_for_relations().filter(|name| !is_temporary_schema(name))
+    }
+
+    /// Like `searched`, with the temporary schema in its place.
+    pub fn searched_for_relations(&self) -> impl Iterator<Item = &str> {
         let implied = self.first_named().is_none().then_some(PUBLIC_SCHEMA);
-        self.existing().filter(|name| *name != CATALOG_SCHEMA).chain(implied)
+        let named = self.existing().filter(|name| *name != CATALOG_SCHEMA);
+        self.implied_temporary().into_iter().chain(named).chain(implied)
     }
 
     /// Whether every name without a schema means an object of `public`.
     pub fn is_only_public(&self) -> bool {
-        self.searched().eq([PUBLIC_SCHEMA])
+        self.searched_for_relations().eq([PUBLIC_SCHEMA])
     }
 
-    /// Returns the stored name of the first object of this name. `exists` is asked about stored names.
+    /// Returns the stored name of the first relation or type of this name. `exists` is asked about stored names.
     pub fn find(&self, name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
+        let found = self.searched_for_relations().map(|schema| stored_name(schema, name));
+        let mut found = found.filter(|stored| exists(stored));
+        let first = found.next()?;
+        Some(if self.distrusted.contains(&first) { found.next().unwrap_or(first) } else { first })
+    }
+
+    /// Like `find`, for a routine. A temporary one is found only by a name with its schema.
+    pub fn find_routine(&self, name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
         self.searched().map(|schema| stored_name(schema, name)).find(|stored| exists(stored))
     }
 
@@ -216,7 +283,7 @@ impl SearchPath {
     }
 
     fn first_named(&self) -> Option<&str> {
-        self.entries.iter().map(|(name, _)| name.as_str()).find(|name| *name != CATALOG_SCHEMA)
+        self.entries.iter().map(|(name, _)| name.as_str()).find(|name| may_be_user_schema(name))
     }
 }
 
@@ -243,6 +310,22 @@ mod tests {
         assert!(path.existing().eq(["ann", CATALOG_SCHEMA, PUBLIC_SCHEMA]));
         assert_eq!(path.find("t", |stored| stored == "t").as_deref(), Some("t"));
         assert_eq!(path.name_of_missing("t"), "ann.t");
+    }
+
+    #[test]
+    fn the_temporary_schema_is_first_unless_it_is_placed_or_distrusted() {
+        let with_temporary = |names: &[&str]| {
+            let mut path = path(names);
+            path.add_temporary("pg_temp_1_2");
+            path
+        };
+        let mut implied = with_temporary(&["public"]);
+        assert_eq!(implied.find("t", |_| true).as_deref(), Some("pg_temp_1_2.t"));
+        assert_eq!(implied.find_routine("t", |_| true).as_deref(), Some("t"));
+        assert_eq!(with_temporary(&["public", "pg_temp"]).find("t", |_| true).as_deref(), Some("t"));
+        implied.distrust(["pg_temp_1_2.t".to_owned()].into());
+        assert_eq!(implied.find("t", |_| true).as_deref(), Some("t"));
+        assert_eq!(implied.find("t", |stored| stored != "t").as_deref(), Some("pg_temp_1_2.t"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Finds the schema changes that builds before the formats 11, 13 and 14 cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
+use crate::namespace::NamespaceChange;
 use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
@@ -31,6 +32,7 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 14.
     pub fn needs_format_14(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            SchemaChange::Namespace(NamespaceChange::CreateTemporary { .. }) => true,
             _ => false,
         })
     }

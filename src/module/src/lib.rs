@@ -19,6 +19,7 @@
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
 //! | `interactive` | interactive transactions: handles, streams, savepoints, BEGIN and COMMIT |
+//! | `temporary` | temporary schemas: keeps other sessions out, and drops them when their sessions end |
 //! | `schema` | keeps spaces and indexes in line with the catalog; rows of global tables |
 //! | `placement` | passes the leader's placement plan on to operators |
 //! | `moving` | bucket moves between replicasets, sender and receiver |
@@ -61,6 +62,7 @@ mod schema;
 mod start;
 mod storage;
 mod tasks;
+mod temporary;
 mod vshard;
 
 use std::ffi::c_int;

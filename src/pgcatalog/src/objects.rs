@@ -106,6 +106,10 @@ impl Class {
         }
     }
 
+    pub fn is_temporary(&self) -> bool {
+        model::temporary::is_temporary_schema(&self.schema)
+    }
+
     pub fn schema(&self) -> &str {
         &self.schema
     }

@@ -10,7 +10,7 @@ use model::{Code, Error, PrivilegeTarget, Result, Rights, RoleId};
 use postgres::oids;
 
 /// The letters of an access control list, in PostgreSQL's order.
-const LETTERS: [(Rights, char); 9] = [
+const LETTERS: [(Rights, char); 10] = [
     (Rights::INSERT, 'a'),
     (Rights::SELECT, 'r'),
     (Rights::UPDATE, 'w'),
@@ -19,6 +19,7 @@ const LETTERS: [(Rights, char); 9] = [
     (Rights::EXECUTE, 'X'),
     (Rights::USAGE, 'U'),
     (Rights::CREATE, 'C'),
+    (Rights::TEMPORARY, 'T'),
     (Rights::CONNECT, 'c'),
 ];
 
@@ -36,7 +37,7 @@ fn applicable(object: &Object) -> Rights {
         Object::Sequence(_) => PrivilegeTarget::AllSequences,
         Object::Routine(_) | Object::Program(_) | Object::AllOfRole(_) => PrivilegeTarget::AllRoutines,
         Object::Schema | Object::NamedSchema(_) => PrivilegeTarget::Schema,
-        Object::Database => PrivilegeTarget::Database,
+        Object::Database => return Rights::CONNECT.with(Rights::TEMPORARY),
     }
     .rights()
 }
@@ -72,7 +73,7 @@ impl Catalog {
             "s" => (false, all(PrivilegeTarget::AllSequences)),
             "f" => (false, all(PrivilegeTarget::AllRoutines)),
             "n" => (false, all(PrivilegeTarget::Schema)),
-            "d" => (true, all(PrivilegeTarget::Database)),
+            "d" => (true, letters(applicable(&Object::Database), Rights::NONE)),
             "l" | "T" => (true, "U".to_owned()),
             "F" | "S" => (false, "U".to_owned()),
             "L" => (false, "rw".to_owned()),
@@ -113,7 +114,7 @@ impl Catalog {
 
     /// Whether the caller has any privilege on a class, so that `information_schema` shows it.
     pub(crate) fn has_any_privilege(&self, class: &Class) -> bool {
-        !self.rights(&self.by, class).is_empty()
+        !self.rights(&self.by, class).is_empty() && !self.is_other_temporary_schema(class.schema())
     }
 
     pub(crate) fn may_execute(&self, routine: &model::Routine) -> bool {
@@ -131,7 +132,7 @@ impl Catalog {
         };
         let mut grants = vec![of_owner(owner, rights)];
         let public = access.identity(PUBLIC).map_or(Rights::NONE, |public| access.rights(&public, object));
-        let by_default = public.and(Rights::USAGE.with(Rights::CONNECT));
+        let by_default = public.and(Rights::USAGE.with(Rights::CONNECT).with(Rights::TEMPORARY));
         if matches!(object, Object::Schema | Object::Database) && !by_default.is_empty() {
             grants.push(of_owner(PUBLIC, by_default));
         }

@@ -7,6 +7,7 @@ use crate::relations::{INFORMATION_SCHEMA, PG_CATALOG, PUBLIC};
 use crate::snapshot::Catalog;
 use catalog::access::Object;
 use model::namespace::stored_name;
+use model::temporary;
 use postgres::oids;
 
 impl Catalog {
@@ -17,7 +18,16 @@ impl Catalog {
     }
 
     pub(crate) fn schema_oid(&self, name: &str) -> Option<u32> {
-        schema_oid_in(&self.state.schema.namespaces, name)
+        schema_oid_in(&self.state.schema.namespaces, self.unaliased(name))
+    }
+
+    /// Replaces `pg_temp` with the name of the session's temporary schema, if it has one.
+    fn unaliased<'a>(&'a self, schema: &'a str) -> &'a str {
+        self.path.temporary().filter(|_| schema == temporary::ALIAS).unwrap_or(schema)
+    }
+
+    pub(crate) fn is_other_temporary_schema(&self, schema: &str) -> bool {
+        temporary::is_temporary_schema(schema) && self.path.temporary() != Some(schema)
     }
 
     pub(crate) fn schema_name(&self, oid: u32) -> Option<&str> {
@@ -51,7 +61,7 @@ impl Catalog {
 
     /// Prints the stored name of a relation or a type, with its schema unless the search path finds it.
     pub(crate) fn public_name(&self, stored: &str) -> String {
-        self.name_by_visibility(stored, |other| self.has_relation_or_type(other))
+        self.name_by_visibility(stored, self.is_type_visible(stored))
     }
 
     /// Prints the table of an index or the view of a rule, which only a pretty text may have without its schema.
@@ -64,22 +74,24 @@ impl Catalog {
 
     /// Like `public_name`, for the name of a routine in SQL.
     pub(crate) fn routine_name(&self, stored: &str) -> String {
-        self.name_by_visibility(stored, |other| self.has_routine(other))
+        self.name_by_visibility(stored, self.is_routine_visible(stored))
     }
 
     /// Whether the search path finds an enum, a domain or a row type by its bare name.
     pub(crate) fn is_type_visible(&self, stored: &str) -> bool {
-        self.is_found_first(stored, |other| self.has_relation_or_type(other))
+        let exists = |other: &str| other == stored || self.has_relation_or_type(other);
+        self.path.find(self.bare_name(stored), exists).as_deref() == Some(stored)
     }
 
     /// Like `is_type_visible`, for the name of a routine in SQL.
     pub(crate) fn is_routine_visible(&self, stored: &str) -> bool {
-        self.is_found_first(stored, |other| self.has_routine(other))
+        let exists = |other: &str| other == stored || self.has_routine(other);
+        self.path.find_routine(self.bare_name(stored), exists).as_deref() == Some(stored)
     }
 
     /// The stored names that a name may mean, in the order in which they are tried.
     pub(crate) fn candidates(&self, schema: Option<&str>, name: &str) -> Vec<String> {
-        match schema {
+        match schema.map(|schema| self.unaliased(schema)) {
             Some(schema) => Vec::from_iter(self.state.schema_object(schema).map(|_| stored_name(schema, name))),
             None => self.path.searched().map(|schema| stored_name(schema, name)).collect(),
         }
@@ -91,9 +103,13 @@ impl Catalog {
 
     /// Looks up a name without a schema, as queries do.
     pub(crate) fn visible_class(&self, name: &str) -> Option<&Class> {
-        let mut namespaces =
-            self.path.searched().filter_map(|schema| self.schema_oid(schema)).chain([oids::PG_CATALOG]);
-        namespaces.find_map(|namespace| self.objects().class_named(namespace, name))
+        let class_in = |schema: &str| self.objects().class_named(self.schema_oid(schema)?, name);
+        let of_system = self.objects().class_named(oids::PG_CATALOG, name);
+        if of_system.is_some() || self.path.temporary().is_none() {
+            return self.path.searched().find_map(class_in).or(of_system);
+        }
+        let stored = self.path.find(name, |stored| self.class_of_stored_name(stored).is_some())?;
+        self.class_of_stored_name(&stored)
     }
 
     /// Whether a class can be named without its schema.
@@ -109,15 +125,11 @@ impl Catalog {
         }
     }
 
-    fn name_by_visibility(&self, stored: &str, exists: impl Fn(&str) -> bool) -> String {
-        match self.is_found_first(stored, exists) && !(self.qualifies_names && self.schema_of(stored) == PUBLIC) {
+    fn name_by_visibility(&self, stored: &str, is_visible: bool) -> String {
+        match is_visible && !(self.qualifies_names && self.schema_of(stored) == PUBLIC) {
             true => identifier(self.bare_name(stored)),
             false => self.qualified_name(stored),
         }
-    }
-
-    fn is_found_first(&self, stored: &str, exists: impl Fn(&str) -> bool) -> bool {
-        self.path.find(self.bare_name(stored), |other| other == stored || exists(other)).as_deref() == Some(stored)
     }
 
     fn has_relation_or_type(&self, stored: &str) -> bool {

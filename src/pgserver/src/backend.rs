@@ -40,6 +40,15 @@ pub trait SessionBackend: Send + Sync {
 
     /// Releases the advisory locks that `keep_transaction_locks` has kept.
     fn release_kept_locks(&self) -> BoxFuture<'static, Result<()>>;
+
+    /// Whether a schema change concerns only temporary objects, and can run within the open transaction.
+    fn keeps_transaction(&self, text: Arc<str>) -> BoxFuture<'static, Result<bool>>;
+
+    /// Does the work of `TemporarySchema::due_cleanup`. If this fails, the next statement tries again.
+    fn clean_temporary_schema(&self) -> BoxFuture<'static, Result<()>>;
+
+    /// Drops the session's temporary schema.
+    fn discard_temporary_schema(&self) -> BoxFuture<'static, Result<()>>;
 }
 
 /// A statement to run, with its parameters and the session's settings.

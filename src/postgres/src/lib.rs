@@ -21,6 +21,7 @@ pub mod session;
 pub mod split;
 pub mod table_locks;
 pub mod tag;
+pub mod temporary;
 pub mod types;
 pub mod values;
 pub mod variables;

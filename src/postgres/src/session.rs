@@ -9,6 +9,7 @@ use crate::notices::{NoticeQueue, QueuedNotice};
 use crate::objects::SessionObjects;
 use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
+use crate::temporary::TemporarySchema;
 use crate::variables::{Command, Outcome, Variables};
 use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
 use model::{Code, Error, Result};
@@ -36,6 +37,7 @@ pub struct ClientSession {
     pub objects: SessionObjects,
     pub table_locks: TableLocks,
     pub sequence_values: SequenceValues,
+    pub temporary: TemporarySchema,
     notices: Mutex<NoticeQueue>,
     /// Whether a routine has changed rows, which the text of its statement does not show.
     has_routine_written: AtomicBool,
@@ -105,6 +107,7 @@ impl ClientSession {
     pub fn new(identity: SessionIdentity) -> Self {
         let variables = Mutex::new(Variables::new(&identity.user).with_port(&identity.port));
         Self {
+            temporary: TemporarySchema::new(identity.pid),
             identity,
             activity: Activity::default(),
             objects: SessionObjects::default(),
@@ -120,6 +123,11 @@ impl ClientSession {
     /// The run-time parameters. Do not call `notify` or `execute` while holding them.
     pub fn variables(&self) -> MutexGuard<'_, Variables> {
         self.variables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether its names mean objects of `public`, provided that there is no other permanent schema.
+    pub fn has_plain_path(&self) -> bool {
+        !self.temporary.is_in_use() && !self.variables().current().path_omits_public
     }
 
     /// Runs SET, RESET or SHOW.

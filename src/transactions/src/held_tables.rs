@@ -91,6 +91,11 @@ impl HeldTables {
         self.0.push((held, lock_count));
     }
 
+    /// Forgets the selected tables, and returns their ids.
+    pub fn remove(&mut self, is_selected: impl Fn(&HeldTable) -> bool) -> Vec<TableId> {
+        self.0.extract_if(.., |(held, _)| is_selected(held)).map(|(held, _)| held.table.id).collect()
+    }
+
     /// Forgets the tables that none of the first `lock_count` locks is in.
     pub fn truncate(&mut self, lock_count: usize) {
         self.0.retain(|(_, count)| *count <= lock_count);

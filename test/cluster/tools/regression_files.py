@@ -39,12 +39,12 @@ ADAPTATIONS = [
     Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),
     Adaptation("no COPY", r"^COPY\b(?!.*\$rows\$$).*"),
     Adaptation("a whole row becomes JSON, not text", r"\b((new|old)_table)::text", r"to_json(\1)::text"),
-    Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
     Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
     Adaptation("one schema", r"(?<=\S) (CREATE TABLE (?!.*\$\$))", r"; \1"),
     Adaptation("one schema", r"\bfkpart\d+\.|^CREATE SCHEMA \w+|^(SET|RESET) search_path.*"),
     *PARTITIONS,
 ]
+WITHOUT_SESSION = [Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE")]
 SCHEMA_CHANGE = "CREATE|ALTER|DROP|TRUNCATE|COMMENT"
 # If these differ, so does the reason for which an application would handle the error.
 DATA_ERRORS = {"FOREIGN_KEY_VIOLATION", "DUPLICATE_KEY", "NULL_VIOLATION", "CHECK_VIOLATION", "TRANSACTION_ABORTED"}
@@ -52,12 +52,12 @@ VERDICTS = ("same", "same error", "both reject", "no such table", "after a refus
 SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE, AFTER_REFUSAL, REFUSED, REORDERED, WRONG = VERDICTS
 
 
-def statements_of(path, used, *, keeps_copied_rows):
+def statements_of(path, used, *, is_on_port):
     """Leaves out the commands of psql."""
-    replacement = r"\1 $rows$\2$rows$;" if keeps_copied_rows else r"\1;"
+    replacement = r"\1 $rows$\2$rows$;" if is_on_port else r"\1;"
     text = re.sub(r"(?ims)(FROM stdin[^;\n]*);?[^\n]*\n(.*?)^\\\.$", replacement, path.read_text())
     text = re.sub(r"(?m)^\\.*", "", text).replace("\\;", ";")
-    return adapt(split(text), ADAPTATIONS, used)
+    return adapt(split(text), ADAPTATIONS if is_on_port else ADAPTATIONS + WITHOUT_SESSION, used)
 
 
 def is_refusal(statement, outcome):
@@ -145,7 +145,7 @@ def run_file(comparison, path, is_verbose):
     """Prints the report of a file, and returns the number of wrong answers."""
     counts, refusals, adaptations = collections.Counter(), collections.defaultdict(list), set()
     print(path.name)
-    for statement in statements_of(path, adaptations, keeps_copied_rows=comparison.is_on_port):
+    for statement in statements_of(path, adaptations, is_on_port=comparison.is_on_port):
         verdict, expected, found = comparison.run(statement)
         counts[verdict] += 1
         if verdict == REFUSED:

@@ -121,6 +121,8 @@ impl State {
         let object = match schema {
             // The system's own view of tasks is in `public` even after that was dropped.
             PUBLIC_SCHEMA => Object::Schema,
+            // Only its own session can reach a temporary schema, and may use it in any role.
+            _ if model::temporary::is_temporary_schema(schema) => return Ok(()),
             _ => self.schema_object(schema).ok_or_else(|| missing_error(schema))?,
         };
         match self.access.rights(by, &object).has(Rights::USAGE) {

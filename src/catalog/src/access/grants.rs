@@ -86,6 +86,8 @@ impl State {
         for target in on {
             let creates_schemas = *target == PrivilegeTarget::Database && self.format >= FORMAT_WITH_TRIGGERS;
             let valid = target.rights().with(if creates_schemas { Rights::CREATE } else { Rights::NONE });
+            let has_temporary = *target == PrivilegeTarget::Database && self.format >= crate::op::FORMAT_14;
+            let valid = valid.with(if has_temporary { Rights::TEMPORARY } else { Rights::NONE });
             let rights = applicable_rights(named, valid, target)?;
             let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
             for target in self.targets_in_schema(by, target, action)? {

@@ -55,7 +55,7 @@ impl Object {
     fn default_rights(&self) -> Rights {
         match self {
             Object::Schema => Rights::USAGE,
-            Object::Database => Rights::CONNECT,
+            Object::Database => Rights::CONNECT.with(Rights::TEMPORARY),
             _ => Rights::NONE,
         }
     }
@@ -94,8 +94,8 @@ pub struct Access {
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
     id_last: RoleId,
-    /// The initial privileges (CONNECT on the database, USAGE on the schema) that were revoked from PUBLIC. From format
-    /// 7 on.
+    /// The initial privileges (CONNECT and TEMPORARY on the database, USAGE on the schema) that were revoked from
+    /// PUBLIC. From format 7 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     withheld: Rights,
     /// The privileges that new objects get from ALTER DEFAULT PRIVILEGES. From format 11 on.

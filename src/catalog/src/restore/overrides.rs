@@ -59,6 +59,7 @@ fn revocations(state: &State) -> Vec<AccessChange> {
     let Some(public) = state.access.identity(PUBLIC) else { return Vec::new() };
     [
         (Rights::CONNECT, Object::Database, PrivilegeTarget::Database),
+        (Rights::TEMPORARY, Object::Database, PrivilegeTarget::Database),
         (Rights::USAGE, Object::Schema, PrivilegeTarget::Schema),
     ]
     .into_iter()

@@ -15,6 +15,7 @@ mod namespaces;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+mod temporary;
 mod triggers;
 pub mod types;
 pub(crate) mod views;
@@ -333,6 +334,7 @@ impl State {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.check_schema_of_new_name(change)?;
+        self.check_temporary_objects(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_row_types(change)?;
         self.schema.check_type_copies(change)?;

@@ -13,7 +13,8 @@ use model::schema::BATCH_CHANGES_MAX;
 use model::sequence_change::SequenceChange;
 use model::user_type::{TypeAlteration, TypeChange};
 use model::{
-    Alteration, Code, CommentTarget, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, Table,
+    Alteration, Code, CommentTarget, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, SchemaChange,
+    Table,
 };
 
 const NAMESPACES_MAX: usize = 10_000;
@@ -50,6 +51,9 @@ impl State {
 
     /// Errors: `AccessDenied` without CREATE on the schema that a new object of this stored name belongs to.
     pub(crate) fn require_create(&self, by: &Identity, name: &str) -> Result<()> {
+        if model::temporary::is_temporary(name) {
+            return self.require_temporary_privilege(by);
+        }
         let on = PrivilegeTarget::of_schema(self.schema_of(name));
         self.check_privileges(by, &[RequiredRights { on, rights: Rights::CREATE }])
     }
@@ -98,6 +102,7 @@ impl State {
             }
             NamespaceChange::Rename { .. } => owns().and_then(|()| may_create()),
             NamespaceChange::Drop { .. } => owns(),
+            NamespaceChange::CreateTemporary { .. } => self.require_temporary_privilege(by),
         }
     }
 
@@ -122,6 +127,10 @@ impl State {
             NamespaceChange::Create { name, owner } => self.create_namespace(name, owner)?,
             NamespaceChange::Rename { name, to } => self.rename_namespace(name, to, version)?,
             NamespaceChange::Drop { name } => self.drop_namespace(name)?,
+            NamespaceChange::CreateTemporary { name } => {
+                self.check_new_temporary_schema(name)?;
+                self.add_namespace(name, ADMIN)?
+            }
         }
         if *self.access != *access_before {
             self.access.make_mut().version = version;
@@ -149,6 +158,10 @@ impl State {
         if owner == PUBLIC {
             return Err(Error::new(Code::InvalidStatement, "PUBLIC cannot own objects"));
         }
+        self.add_namespace(name, owner)
+    }
+
+    fn add_namespace(&mut self, name: &str, owner: RoleId) -> Result<()> {
         let namespaces = &mut self.schema.make_mut().namespaces;
         let object = if name == PUBLIC_SCHEMA {
             namespaces.is_public_dropped = false;
@@ -191,6 +204,9 @@ impl State {
             Error::new(Code::Unsupported, format!("renaming {what} is not supported"))
                 .with_hint("create the new schema, move the tables with SET SCHEMA, and recreate the other objects")
         };
+        if model::temporary::is_temporary_schema(name) {
+            return Err(Error::new(Code::Unsupported, "a temporary schema cannot be renamed"));
+        }
         let id = self.schema.namespaces.named.get(name).copied().filter(|_| to != PUBLIC_SCHEMA);
         let id = id.ok_or_else(|| refusal("a schema from or to \"public\""))?;
         let is_inside = |stored: &&String| self.schema_of(stored) == name;

@@ -1,13 +1,19 @@
 //! The standard `information_schema`, with the columns that tools read.
 
-use super::objects::{columns, default_of, parameter_default, return_type_text, routine_body_if_callable, tables};
+use super::objects::{columns, default_of, parameter_default, return_type_text, routine_body_if_callable};
 use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
 use crate::access::Identity;
 use crate::state::State;
 use model::access::PUBLIC;
 use model::routine::{ParameterMode, RoutineKind};
+use model::temporary::is_temporary;
 use model::{ColumnType, Generated, Table, Value};
+
+/// The permanent tables. The callers of these views have no session, and so no temporary ones.
+fn tables(state: &State) -> impl Iterator<Item = &Table> {
+    super::objects::tables(state).filter(|table| !is_temporary(&table.name))
+}
 
 pub(super) const fn standard_table(
     name: &'static str,
@@ -30,7 +36,7 @@ pub const TABLES: &[SystemTable] = &[
         &[("table_catalog", TEXT), ("table_schema", TEXT), ("table_name", TEXT), ("table_type", TEXT)],
         |state, _| {
             let tables = tables(state).map(|table| (&table.name, "BASE TABLE"));
-            let views = state.schema.views.keys().map(|name| (name, "VIEW"));
+            let views = state.schema.views.keys().filter(|name| !is_temporary(name)).map(|name| (name, "VIEW"));
             tables.chain(views).map(|(name, kind)| row_of_object(state, name, [text(kind)])).collect()
         },
     ),
@@ -57,7 +63,8 @@ pub const TABLES: &[SystemTable] = &[
         "views",
         &[("table_catalog", TEXT), ("table_schema", TEXT), ("table_name", TEXT), ("view_definition", TEXT)],
         |state, _| {
-            state.schema.views.values().map(|view| row_of_object(state, &view.name, [text(&view.text)])).collect()
+            let views = state.schema.views.values().filter(|view| !is_temporary(&view.name));
+            views.map(|view| row_of_object(state, &view.name, [text(&view.text)])).collect()
         },
     ),
     standard_table(

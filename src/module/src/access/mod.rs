@@ -134,6 +134,7 @@ pub fn role(session: &Session) -> Result<RoleId> {
 /// Errors: `AccessDenied`.
 #[inline]
 pub fn check(session: &Session, table: &Table, needed: Rights) -> Result<()> {
+    crate::temporary::check_use(session.client_session().map(|client| &**client), &table.name, needed)?;
     let user = session.user();
     if user == ADMIN || is_cached(user, table.id, needed) { Ok(()) } else { check_in_catalog(session, table, needed) }
 }

@@ -3,6 +3,7 @@
 //! The snapshot ends with that transaction, and so also when the command dies, stalls or is cancelled.
 
 use super::{missing_error, read_step, unknown_step_error};
+use crate::bridge;
 use crate::host::{Call, Deadline, Session};
 use crate::interactive;
 use crate::node::{self, propose};
@@ -13,6 +14,7 @@ use model::options::{Options, items};
 use model::{Code, Error, InstanceName, Result, TableId};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
+use std::sync::Arc;
 use wire::message::encode;
 
 const STEP_MS: u64 = 15_000;
@@ -66,7 +68,10 @@ fn begin(statement: &StatementScope, options: &Options<'_>, deadline: Deadline) 
     let only = options.integer("table", 0..=TableId::MAX.into())?;
     let with_rows = options.flag("digests_only")? != Some(true);
     let scans = statement.open_backup_scans(only, with_rows, deadline)?;
-    let state = &scans.state;
+    let mut state = Arc::clone(&scans.state);
+    if state.schema.namespaces.temporary().next().is_some() {
+        state = Arc::new(bridge::run(deadline, async move { state.without_temporary_schemas() })?);
+    }
     if let Some(restore) = state.restores.unfinished().filter(|_| with_rows) {
         return Err(restore.unfinished_error());
     }

@@ -11,12 +11,13 @@ use crate::interactive;
 use crate::query::activity::Registration;
 use crate::query::channel::{Part, ResultChannel, ResultReader, result_channel};
 use crate::query::{self, advisory, schema};
+use crate::temporary;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::msgpack::{write_array_len, write_str};
 use model::{Code, Error, Result, TransactionId, sqlstate};
 use pgserver::backend::{Parameters, Request, Response, RowBatch, RowStream, SessionBackend, TransactionScope};
-use postgres::session::{Notice, Severity};
+use postgres::session::{ClientSession, Notice, Severity};
 use postgres::table_locks::TableStamp;
 use postgres::types::{Description, Field, Type};
 use postgres::variables::TypedVariables;
@@ -53,6 +54,17 @@ impl InstanceSession {
     pub fn new(session: Session, registration: Registration) -> Self {
         let state = State { session, transaction: None, streaming: None, fields: None, is_closed: false };
         Self { shared: Arc::new(Shared(Mutex::new(state))), registration }
+    }
+
+    /// Changes the session's temporary objects on a fiber, once no query reads them any more.
+    fn on_temporary_schema(&self, change: fn(&ClientSession) -> Result<()>) -> BoxFuture<'static, Result<()>> {
+        let (shared, client) = (Arc::clone(&self.shared), Arc::clone(&self.registration.client));
+        async move {
+            // The reader of the query gets its error.
+            _ = shared.finish_streaming(None).await;
+            on_fiber(move || change(&client)).await
+        }
+        .boxed()
     }
 
     /// Runs work on a fiber, once the last query has ended.
@@ -160,6 +172,19 @@ impl SessionBackend for InstanceSession {
         };
         on_fiber(release).boxed()
     }
+
+    fn keeps_transaction(&self, text: Arc<str>) -> BoxFuture<'static, Result<bool>> {
+        let session = self.shared.state().session.clone();
+        on_fiber(move || query::keeps_transaction(&session, text)).boxed()
+    }
+
+    fn clean_temporary_schema(&self) -> BoxFuture<'static, Result<()>> {
+        self.on_temporary_schema(|client| temporary::clean(client, temporary::cleanup_deadline))
+    }
+
+    fn discard_temporary_schema(&self) -> BoxFuture<'static, Result<()>> {
+        self.on_temporary_schema(temporary::discard)
+    }
 }
 
 impl Drop for InstanceSession {
@@ -194,6 +219,9 @@ impl Shared {
     fn execute(&self, request: &Request, channel: &Arc<ResultChannel>) -> Result<StatementResult> {
         let _tracked = drain::admit_client(request.scope == TransactionScope::Continue)?;
         let session = self.session_for(request)?;
+        if let Some(client) = session.client_session() {
+            temporary::clean(client, temporary::cleanup_deadline)?;
+        }
         check_table_locks(&session, request.scope)?;
         let args = || {
             let mut args = Vec::new();

@@ -6,6 +6,7 @@
 
 use super::schema::{self, CatalogSchema};
 use crate::access::Caller;
+use crate::temporary;
 use catalog::access::{AuthorizedTables, Identity};
 use model::{Code, Error, RequiredRights, Result, Rights, TableId};
 use postgres::session::ClientSession;
@@ -35,15 +36,19 @@ fn current() -> Result<Arc<CatalogSchema>> {
 }
 
 /// An administrator has all rights, but a view or a SECURITY DEFINER function still reads with those of its owner.
+/// It cannot use the temporary objects of other sessions either.
 ///
-/// Errors: `AccessDenied`. Other errors in the statement are left to its execution.
-fn check_owners(needs: RequiredPrivilegesFn<'_>) -> Result<()> {
+/// Errors: `AccessDenied`, `Unsupported`. Other errors in the statement are left to its execution.
+fn check_owners(needs: RequiredPrivilegesFn<'_>, client: Option<&ClientSession>) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
-    if state.schema.views.is_empty() && state.schema.routines.is_empty() {
+    let has_temporary = state.schema.namespaces.temporary().next().is_some();
+    if state.schema.views.is_empty() && state.schema.routines.is_empty() && !has_temporary {
         return Ok(());
     }
-    for need in needs(&*schema).unwrap_or_default() {
+    let needs = needs(&*schema).unwrap_or_default();
+    temporary::check_needs(client, &needs)?;
+    for need in needs {
         match state.authorize(&Identity::admin(), &[need]) {
             Err(error) if error.code == Code::AccessDenied => return Err(error),
             _ => {}
@@ -115,10 +120,11 @@ impl StatementAuthorization {
     ///
     /// Errors: those of `needs` and of `Caller::authorize`.
     pub fn authorize(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
-        let Some(user) = self.restricted() else { return check_owners(needs) };
+        let Some(user) = self.restricted() else { return check_owners(needs, self.client.as_deref()) };
         *self.admitted() = None;
         let schema = self.visible(&*current()?);
         let needs = needs(&*schema)?;
+        temporary::check_needs(self.client.as_deref(), &needs)?;
         let permits = user.authorize(&schema.state, &needs)?;
         *self.admitted() = Some(Admitted { schema, needs, permits });
         Ok(())
@@ -136,6 +142,7 @@ impl StatementAuthorization {
     ///
     /// Errors: those of `Caller::authorize`.
     pub fn authorize_additional(&self, needs: &[RequiredRights]) -> Result<()> {
+        temporary::check_needs(self.client.as_deref(), needs)?;
         let Some(user) = self.restricted() else { return Ok(()) };
         let permits = user.authorize(&self.schema().state, needs)?;
         if let Some(admitted) = &mut *self.admitted() {

@@ -217,7 +217,8 @@ fn dispatch(
         (None, Some(control)) => interactive::control_without_transaction(session, &control?, deadline),
         (Some(transaction), Some(Ok(control))) => transaction.control(session, control, deadline),
         (Some(transaction), Some(Err(error))) => transaction.fail(session, error),
-        (Some(transaction), None) if control::is_schema_change(text.raw) => {
+        // A PostgreSQL session commits by itself, unless the change can run within its transaction.
+        (Some(transaction), None) if session.client_session().is_none() && control::is_schema_change(text.raw) => {
             transaction.commit_before_schema_change(session, deadline)?;
             let explain = |error: Error| Error {
                 message: format!("{}; the transaction was committed before this statement", error.message),
@@ -227,6 +228,15 @@ fn dispatch(
         }
         (Some(transaction), None) => transaction.run(session, deadline, run),
     }
+}
+
+/// Whether a schema change of a PostgreSQL client runs within its open transaction. Yields.
+///
+/// Errors: those of parsing it.
+pub fn keeps_transaction(session: &Session, text: Arc<str>) -> Result<bool> {
+    let sql = SqlRuntime::get()?;
+    let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_planning(session)?);
+    bridge::run(deadline_of(session), async move { sql.executor.keeps_transaction(&cluster, &text) })
 }
 
 /// Runs a statement as a transaction by itself.

@@ -272,11 +272,16 @@ impl Invocation<'_> {
                 privileges_version,
             })
         };
+        let client = self.session.client_session();
+        // Only its own session has a plan with a temporary table, and must learn of each write.
+        if let Some((client, table)) = client.zip(prepared.target()) {
+            crate::temporary::check_use(Some(&**client), &table.name, Rights::ALL)?;
+        }
         let before = current();
         if before.is_some_and(|authorization| prepared.is_authorized(authorization)) {
             return Ok(());
         }
-        let authorization = StatementAuthorization::of(access::caller(self.session)?);
+        let authorization = StatementAuthorization::of(access::caller(self.session)?).with_client(client.cloned());
         authorization.authorize(&|_| Ok(prepared.needs.clone()))?;
         prepared.tables().chain(prepared.target()).try_for_each(|table| authorization.check(table.id, Rights::ALL))?;
         before

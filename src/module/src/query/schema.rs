@@ -78,6 +78,13 @@ impl CatalogSchema {
         Self { state: Arc::new(state), ..self.clone() }
     }
 
+    fn with_temporary_schema(&self, mut path: SearchPath) -> SearchPath {
+        if let Some(client) = self.client.as_ref().filter(|client| client.temporary.is_in_use()) {
+            path.add_temporary(client.temporary.name());
+        }
+        path
+    }
+
     fn catalog_relation(&self, schema: &str, name: &str) -> Option<&'static Relation> {
         relations::resolve(&self.state, self.client.is_some(), schema, name)
     }
@@ -187,14 +194,18 @@ impl Schema for CatalogSchema {
         let (names, access) = (split_names(value).unwrap_or_default(), &self.state.access);
         if let Some((role, identity)) = role.and_then(|role| Some((role, access.identity(access.find_role(role)?.id)?)))
         {
-            return self.state.search_path(&names, &identity, role);
+            let mut path = self.with_temporary_schema(self.state.search_path(&names, &identity, role));
+            // The caller of a SECURITY DEFINER routine must not be able to replace the routine's tables with its own.
+            let of_others = path.temporary().map(|own| self.state.temporary_relations_of_others(own, identity.role));
+            path.distrust(of_others.unwrap_or_default());
+            return path;
         }
         // An administrator has no identity here, but its session knows its name.
         let user = match (&self.by, &self.client) {
             (None, Some(client)) => client.identity.user.clone(),
             _ => self.user_name(),
         };
-        self.state.search_path(&names, &self.caller(), &user)
+        self.with_temporary_schema(self.state.search_path(&names, &self.caller(), &user))
     }
 
     fn database_name(&self) -> &str {

@@ -14,11 +14,12 @@ use std::sync::Arc;
 /// Returns what the names of a session depend on besides the definitions; None if they mean the same as over IPROTO.
 pub fn path_key(session: &Session) -> Option<String> {
     let (client, schema) = (session.client_session()?, schema::current()?);
-    let variables = client.variables();
-    if schema.state.schema.namespaces.has_only_public() && !variables.current().path_omits_public {
+    if schema.state.schema.namespaces.has_only_public() && client.has_plain_path() {
         return None;
     }
-    Some(format!("{},{},{:?}", schema.state.access.version, session.user(), variables.search_path()))
+    let temporary = if client.temporary.is_in_use() { client.temporary.name() } else { "" };
+    let (version, variables) = (schema.state.access.version, client.variables());
+    Some(format!("{version},{},{temporary},{:?}", session.user(), variables.search_path()))
 }
 
 /// The key of a text in a cache that all sessions share. No statement begins with NUL.

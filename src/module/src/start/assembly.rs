@@ -89,6 +89,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
     moving::size_sampler::start(node)?;
     governor::start(node)?;
     tasks::start(node)?;
+    crate::temporary::orphans::start(node)?;
     Ok(node)
 }
 
@@ -127,6 +128,7 @@ fn on_catalog_change(state: &Arc<State>) {
     tell(&|| format::on_catalog_change(state.format));
     tell(&|| latest::on_catalog_change(node, state));
     tell(&|| audited::on_catalog_change(state));
+    tell(&|| crate::temporary::orphans::on_catalog_change(state));
     tell(&|| query::on_catalog_change(node, state));
     tell(&|| crate::interactive::on_catalog_change(state));
     tell(&|| crate::http::on_catalog_change(state));

@@ -103,9 +103,14 @@ pub static FUNCTIONS: &[Function] = &[
     ),
     function("pg_has_role", OF_PRIVILEGES, BOOL, rights::has_role),
     function("pg_indexes_size", BY_CLASS, INT8, sizes::indexes_size),
-    function("pg_is_other_temp_schema", BY_OID, BOOL, |call| call.oid(0).and_then(|_| found(false))),
+    function("pg_is_other_temp_schema", BY_OID, BOOL, |call| {
+        let (catalog, oid) = (call.catalog, call.oid(0)?);
+        found(catalog.schema_name(oid).is_some_and(|name| catalog.is_other_temporary_schema(name)))
+    }),
     function("pg_is_wal_replay_paused", &[&[]], BOOL, |_| found(false)),
-    function("pg_my_temp_schema", &[&[]], OID, |_| found(0_u32)),
+    function("pg_my_temp_schema", &[&[]], OID, |call| {
+        found(call.catalog.schema_oid(model::temporary::ALIAS).unwrap_or(0))
+    }),
     function("pg_opclass_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_CLASSES.map(|c| c.1))),
     function("pg_operator_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_opfamily_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_FAMILIES.map(|f| f.0))),

@@ -22,6 +22,7 @@ pub fn fill_pg_class(catalog: &Catalog, rows: &mut Rows) {
             oid: class.oid, relname: &class.name, relnamespace: class.namespace, relkind: class.code(),
             relowner: oids::of_role(catalog.owner(class)), relacl: catalog.class_acl(class),
             reltype: class.row_types().map_or(0, |(row, _)| row),
+            relpersistence: if class.is_temporary() { 't' } else { 'p' },
         );
         let pages = catalog.estimated_bytes(class).div_ceil(PAGE_BYTES).min(i32::MAX as u64);
         match &class.kind {

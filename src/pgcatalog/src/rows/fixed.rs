@@ -12,10 +12,11 @@ use postgres::oids;
 use postgres::types::{TYPES, Type};
 
 pub fn fill_pg_database(catalog: &Catalog, rows: &mut Rows) {
-    // The access control list is NULL while everybody may connect, as by default.
+    // The access control list is NULL while everybody may connect and create temporary objects, as by default.
     let grants = catalog.grants(&Object::Database);
-    let is_default = matches!(&grants[..], [_, other] if other.grantee == model::access::PUBLIC);
-    let acl = catalog.acl(&Object::Database).unwrap_or_else(|| vec!["admin=c/admin".to_owned()]);
+    let is_default = matches!(&grants[..], [owner, other]
+        if other.grantee == model::access::PUBLIC && other.held.rights.has(owner.held.rights));
+    let acl = catalog.acl(&Object::Database).unwrap_or_else(|| vec!["admin=Tc/admin".to_owned()]);
     row!(rows, oid: oids::DATABASE, datname: catalog.database(), datacl: (!is_default).then_some(acl));
 }
 

@@ -97,7 +97,7 @@ fn tables(catalog: &Catalog, rows: &mut Rows) {
     for class in relations(catalog) {
         row!(rows,
             table_catalog: catalog.database(), table_schema: class.schema(), table_name: &class.name,
-            table_type: if class.code() == 'r' { "BASE TABLE" } else { "VIEW" },
+            table_type: if class.is_temporary() { "LOCAL TEMPORARY" } else if class.code() == 'r' { "BASE TABLE" } else { "VIEW" },
             is_insertable_into: yes(matches!(class.kind, ClassKind::Table(_))),
         );
     }

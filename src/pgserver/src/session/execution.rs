@@ -74,6 +74,10 @@ impl Session<'_> {
         match command {
             Command::Empty => Ok(CommandOutcome::done("")),
             Command::Sql(sql) => {
+                if !(invocation.is_last && self.can_autocommit()) && self.keeps_transaction(sql).await? {
+                    self.transaction.may_have_written = true;
+                    return self.run_sql(sql, invocation).await;
+                }
                 self.commit_before_schema_change(sql).await?;
                 self.call_backend(sql, TransactionScope::Alone, invocation).await
             }
@@ -115,6 +119,9 @@ impl Session<'_> {
             Command::DiscardSequences => {
                 self.client.sequence_values.discard();
                 Ok(CommandOutcome::done("DISCARD SEQUENCES"))
+            }
+            Command::DiscardTemporary => {
+                self.discard_temporary_schema().await.map(|()| CommandOutcome::done("DISCARD TEMP"))
             }
             Command::NothingToDo(tag) => Ok(CommandOutcome::done(tag)),
         }
@@ -181,6 +188,7 @@ impl Session<'_> {
         }
         self.wait(self.backend.unlock_all()).await?;
         self.portals.retain(|_| false);
+        self.discard_temporary_schema().await?;
         self.statements.remove_named();
         self.client.sequence_values.discard();
         self.client.variables().discard_all();

@@ -23,6 +23,7 @@ mod portals;
 mod prepared;
 mod rows;
 mod simple;
+mod temporary;
 mod transaction;
 mod writes;
 

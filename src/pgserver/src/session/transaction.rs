@@ -14,6 +14,7 @@ use postgres::command::{Command, SqlStatement};
 use postgres::control::{COMMITTED_BEFORE_SCHEMA_CHANGE, Control, schema_change_in_transaction_error};
 use postgres::session::Severity;
 use postgres::tag::Tag;
+use postgres::temporary::CreationMark;
 use postgres::variables::TypedVariables;
 
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub struct Transaction {
     /// Whether the backend may have a transaction.
     pub is_open: bool,
     pub savepoints: Vec<String>,
+    /// For each savepoint, the temporary objects that precede it.
+    pub creation_marks: Vec<CreationMark>,
     /// Whether the transaction's only statement has already committed its changes, while its rows are still being sent.
     pub has_committed: bool,
     /// Whether one of its statements may have changed rows.
@@ -131,6 +134,9 @@ impl Session<'_> {
         });
         self.transaction = Transaction::default();
         self.client.variables().commit();
+        if self.client.temporary.end_transaction(true) {
+            Box::pin(self.clean_temporary_schema()).await;
+        }
         self.release_kept_locks().await;
         Ok(())
     }
@@ -159,6 +165,9 @@ impl Session<'_> {
             self.backend.roll_back().await;
         }
         self.client.variables().rollback();
+        if self.client.temporary.end_transaction(false) {
+            Box::pin(self.clean_temporary_schema()).await;
+        }
         self.release_kept_locks().await;
     }
 
@@ -200,6 +209,8 @@ impl Session<'_> {
                 self.require_block("SAVEPOINT")?;
                 self.client.variables().check_savepoint(name)?;
                 self.run_sql(sql, ExecutionOptions::default()).await?;
+                self.transaction.creation_marks.truncate(self.transaction.savepoints.len());
+                self.transaction.creation_marks.push(self.client.temporary.mark());
                 self.transaction.savepoints.push(name.clone());
                 self.client.variables().savepoint(name);
             }
@@ -284,6 +295,10 @@ impl Session<'_> {
         self.transaction.savepoints.truncate(kept);
         self.transaction.block = BlockState::Open;
         self.client.variables().rollback_to(name);
+        let mark = self.transaction.creation_marks.get(kept - 1).copied();
+        if mark.is_some_and(|mark| self.client.temporary.roll_back_to(mark)) {
+            self.clean_temporary_schema().await;
+        }
         Ok(())
     }
 

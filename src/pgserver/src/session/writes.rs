@@ -7,7 +7,7 @@ use postgres::words::Words;
 
 /// Whether a statement is anything but a query that leaves all rows as they are.
 pub(super) fn may_write(sql: &SqlStatement) -> bool {
-    sql.tag != Tag::SELECT || has_change_in_with(&sql.text)
+    sql.tag != Tag::SELECT || sql.is_schema_change || has_change_in_with(&sql.text)
 }
 
 /// Whether the statement begins with a WITH that changes rows. No nested WITH may do that.

@@ -48,6 +48,7 @@ pub enum Command {
     Close(Option<String>),
     DiscardAll,
     DiscardSequences,
+    DiscardTemporary,
     /// UNLISTEN, or DISCARD of something that no session has.
     NothingToDo(&'static str),
 }
@@ -97,7 +98,8 @@ impl Command {
     /// Errors: `Syntax` and `Unsupported`, but never for a statement that the SQL engine parses; `LimitExceeded`.
     pub fn parse(text: &str) -> Result<Self> {
         if let Some(tag) = Tag::of_data_statement(text) {
-            return Ok(Self::Sql(SqlStatement::new(text, tag)));
+            let is_schema_change = tag == Tag::SELECT && control::is_select_into(text);
+            return Ok(Self::Sql(SqlStatement { is_schema_change, ..SqlStatement::new(text, tag) }));
         }
         if has_more_tokens_than(text.as_bytes(), TOKENS_MAX) {
             return Err(Error::new(Code::LimitExceeded, format!("a statement has at most {TOKENS_MAX} tokens")));
@@ -285,7 +287,7 @@ fn discard(words: &mut Words<'_>) -> Result<Command> {
     } else if words.take("sequences") {
         Ok(Command::DiscardSequences)
     } else if words.take_any(&["temp", "temporary"]) {
-        Ok(Command::NothingToDo("DISCARD TEMP"))
+        Ok(Command::DiscardTemporary)
     } else {
         words.expected("ALL, PLANS, SEQUENCES or TEMP")
     }

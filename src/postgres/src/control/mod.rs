@@ -103,6 +103,27 @@ pub fn is_schema_change(text: &str) -> bool {
         }
     }
     words.take_any(&["create", "alter", "drop", "truncate", "comment", "grant", "revoke", "reassign"])
+        || is_select_into(text)
+}
+
+/// Whether the text is `SELECT ... INTO`, which creates a table.
+pub fn is_select_into(text: &str) -> bool {
+    let mut words = Words::new(text);
+    // Few queries have these letters, and the others need not be split into words.
+    let has_letters = || text.as_bytes().windows(4).any(|letters| letters.eq_ignore_ascii_case(b"into"));
+    if !(words.take_any(&["select", "with"]) && has_letters()) {
+        return false;
+    }
+    let mut previous = "";
+    while !words.is_at_end() && previous != ";" {
+        let word = words.skip();
+        let is_name_or_target = ["as", ".", "insert", "merge"].iter().any(|it| previous.eq_ignore_ascii_case(it));
+        if word.eq_ignore_ascii_case("into") && !is_name_or_target {
+            return true;
+        }
+        previous = word;
+    }
+    false
 }
 
 /// The notice for a client whose transaction a schema change has committed.

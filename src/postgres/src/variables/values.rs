@@ -4,7 +4,8 @@ use super::syntax::split_names;
 use crate::dialect::Dialect;
 use crate::session::Severity;
 use crate::values::{ByteaOutput, IntervalStyle, Style};
-use model::namespace::{PUBLIC_SCHEMA, may_be_user_schema};
+use model::namespace::{CATALOG_SCHEMA, PUBLIC_SCHEMA, may_be_user_schema};
+use model::temporary::ALIAS;
 use model::{ExecutorChoice, IsolationLevel, TransactionModes};
 use std::time::Duration;
 use zones::TimeZone;
@@ -24,7 +25,7 @@ pub struct TypedVariables {
     pub is_deferrable: bool,
     /// Whether a schema change commits the open transaction. Otherwise it is refused there.
     pub commits_before_schema_change: bool,
-    /// Whether `search_path` names schemas of users, but not `public`.
+    /// Whether `search_path` names schemas of users but not `public`, or may send new objects to `pg_temp`.
     pub path_omits_public: bool,
     pub executor: ExecutorChoice,
     /// `usize::MAX` if the session sets no limit; the same for `rows_max`.
@@ -112,8 +113,10 @@ impl TypedVariables {
             "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),
             "search_path" => {
                 let names = split_names(text).unwrap_or_default();
-                self.path_omits_public =
-                    names.iter().any(|name| may_be_user_schema(name)) && !names.iter().any(|name| name == PUBLIC_SCHEMA)
+                let first = names.iter().find(|name| [ALIAS, CATALOG_SCHEMA, PUBLIC_SCHEMA].contains(&name.as_str()));
+                self.path_omits_public = first.is_some_and(|name| name == ALIAS)
+                    || names.iter().any(|name| may_be_user_schema(name))
+                        && !names.iter().any(|name| name == PUBLIC_SCHEMA)
             }
             "TimeZone" => self.time_zone = TimeZone::parse(text).unwrap_or_default(),
             "extra_float_digits" => self.extra_float_digits = text.parse().unwrap_or_default(),

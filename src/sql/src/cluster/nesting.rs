@@ -37,6 +37,20 @@ pub trait NestedExecution: Send + Sync {
     /// Errors: `InvalidStatement` or `Unsupported` if the call may not end its transaction; those of a commit.
     async fn end_transaction(&self, boundary: TransactionBoundary, deadline: Instant) -> Result<()>;
 
+    /// Whether the call's writes are part of an open transaction. Only a PostgreSQL client's call has to tell.
+    ///
+    /// Errors: `InvalidStatement` if that transaction is read only.
+    async fn is_in_writable_transaction(&self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Does the work of `TemporarySchema::due_cleanup`, if the caller is a PostgreSQL client.
+    ///
+    /// Errors: those of a schema change.
+    async fn clean_temporary_schema(&self, _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+
     /// Writes a message of RAISE to the instance's log.
     fn log_notice(&self, severity: Severity, message: &Error);
 }

@@ -131,7 +131,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn has_plain_names(&self) -> bool {
         self.namespaces().has_only_public()
             && self.path_overrides().setting.is_none()
-            && self.client_session().is_none_or(|client| !client.variables().current().path_omits_public)
+            && self.client_session().is_none_or(|client| client.has_plain_path())
     }
     /// The name of the database that the caller has connected to.
     fn database_name(&self) -> &str {

@@ -55,10 +55,13 @@ impl PrivilegeCollector<'_> {
             Statement::Transaction { statements, .. } => {
                 statements.iter().try_for_each(|statement| self.statement(statement))
             }
-            Statement::Schema(schema) => schema.actions.iter().try_for_each(|action| match action {
-                SchemaAction::CreateTableAs { query, .. } => self.query(query),
-                _ => Ok(()),
-            }),
+            Statement::Schema(schema) => {
+                schema.copied_tables.iter().for_each(|it| self.add(PrivilegeTarget::Table(it.clone()), Rights::SELECT));
+                schema.actions.iter().try_for_each(|action| match action {
+                    SchemaAction::CreateTableAs { query, .. } => self.query(query),
+                    _ => Ok(()),
+                })
+            }
             Statement::Copy(copy) => {
                 self.add(table(&copy.table), Rights::INSERT);
                 Ok(())

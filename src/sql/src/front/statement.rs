@@ -17,6 +17,7 @@ use model::index::{IndexMethod, KeyOptions};
 use model::namespace::NamespaceChange;
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::temporary::OnCommit;
 use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
@@ -227,6 +228,12 @@ pub struct SchemaStatement {
     pub is_one_drop: bool,
     /// The names of the storage parameters that the text sets, and `LOGGED` or `UNLOGGED`. They have no effect.
     pub storage_parameters: Vec<String>,
+    /// The stored names of the new temporary tables that do not keep their rows, each with its ON COMMIT.
+    pub on_commit: Vec<(String, OnCommit)>,
+    /// The stored names of the tables whose definitions LIKE has copied.
+    pub copied_tables: Vec<String>,
+    /// Other things that the client is told once the statement has succeeded.
+    pub notices: Vec<String>,
 }
 
 impl SchemaStatement {
@@ -236,6 +243,9 @@ impl SchemaStatement {
         self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
         self.is_one_drop = false;
         self.storage_parameters.extend(next.storage_parameters);
+        self.on_commit.extend(next.on_commit);
+        self.copied_tables.extend(next.copied_tables);
+        self.notices.extend(next.notices);
     }
 }
 
@@ -484,6 +494,8 @@ pub(super) struct TableClauses {
     pub distribution: Option<DistributionDraft>,
     pub durability: Option<Durability>,
     pub storage_parameters: Option<Vec<String>>,
+    /// The inner None is PRESERVE ROWS.
+    pub on_commit: Option<Option<OnCommit>>,
     pub waits_globally: bool,
     pub timeout_ms: Option<u64>,
 }
@@ -564,7 +576,10 @@ impl SchemaAction {
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
             SchemaAction::AlterRoutine { .. } | SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
-            SchemaAction::Namespace { change: NamespaceChange::Create { .. }, .. } => "CREATE SCHEMA",
+            SchemaAction::Namespace {
+                change: NamespaceChange::Create { .. } | NamespaceChange::CreateTemporary { .. },
+                ..
+            } => "CREATE SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Rename { .. }, .. } => "ALTER SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Drop { .. }, .. } => "DROP SCHEMA",
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",

@@ -27,8 +27,8 @@ pg_column_is_updatable | table, number, with triggers | BOOLEAN | whether UPDATE
 pg_relation_size, pg_table_size, pg_indexes_size, pg_total_relation_size, pg_database_size | object | BIGINT | the bytes in the whole cluster, estimated from row counts and column types
 pg_size_pretty | bytes | TEXT | a size with its unit
 pg_tablespace_location | tablespace | TEXT | an empty string
-pg_my_temp_schema | | oid | 0, because there are no temporary tables
-pg_is_other_temp_schema | oid | BOOLEAN | false
+pg_my_temp_schema | | oid | the session's [temporary schema](temporary-tables.md); 0 if it has none
+pg_is_other_temp_schema | oid | BOOLEAN | whether it is the temporary schema of another session
 pg_is_wal_replay_paused | | BOOLEAN | false
 getdatabaseencoding | | name | `UTF8`
 pg_encoding_to_char, pg_char_to_encoding | number; name | name; INTEGER | converts between an encoding's number and its name

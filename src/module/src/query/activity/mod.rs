@@ -104,6 +104,9 @@ fn close(pid: i32) {
     advisory::unlock_all(&entry.client);
     advisory::release_kept_transaction_locks(&entry.client);
     SESSIONS.with_borrow_mut(|sessions| sessions.remove(&pid));
+    if entry.client.temporary.is_in_use() {
+        crate::temporary::orphans::wake();
+    }
     entry.ended.notify_all();
 }
 
@@ -111,12 +114,17 @@ fn find(pid: i32) -> Option<Rc<Entry>> {
     SESSIONS.with_borrow(|sessions| sessions.get(&pid).cloned())
 }
 
+/// The session of this instance that has this pid.
+pub fn client_of(pid: i32) -> Option<Arc<ClientSession>> {
+    find(pid).map(|entry| Arc::clone(&entry.client))
+}
+
 fn entry_of(session: &Session) -> Option<Rc<Entry>> {
     find(session.pid()?)
 }
 
 /// The Raft id of a session's instance.
-fn instance_of(pid: i32) -> Option<RaftId> {
+pub fn instance_of(pid: i32) -> Option<RaftId> {
     u64::try_from(pid).ok().map(|pid| pid / PIDS_PER_INSTANCE)
 }
 

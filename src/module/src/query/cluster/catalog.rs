@@ -8,6 +8,7 @@ use crate::host::audit;
 use crate::node::{self, propose, schema_change};
 use crate::query::placement;
 use crate::router::sequences;
+use crate::temporary;
 use async_trait::async_trait;
 use model::{AccessChange, Result, SchemaChange};
 use sql::cluster::{CatalogWriter, PlacementStatement};
@@ -30,8 +31,17 @@ impl CatalogWriter for ClusterAdapter {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
+        let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
+        temporary::check_change(client.as_deref(), &change, self.admission.is_admin())?;
         let change = move || {
-            schema_change::propose_and_wait(change, by, Deadline::at(deadline))?;
+            let propose = || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
+            let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);
+            // A routine goes on in its transaction, and a restart of its call would meet the change.
+            if let Some(Ok(statement)) = routine_call.filter(|_| has_changed_temporary).map(|it| it.failed_statement())
+            {
+                statement.mark_not_restartable();
+            }
+            result?;
             if ends_leases { sequences::await_end_of_leases(node::get()?, Deadline::at(deadline)) } else { Ok(()) }
         };
         self.propose(change).await?;

@@ -124,6 +124,15 @@ impl NestedExecution for ClusterAdapter {
         .await
     }
 
+    async fn is_in_writable_transaction(&self) -> Result<bool> {
+        self.in_statement(|statement| statement.check_writable().map(|()| statement.is_open())).await
+    }
+
+    async fn clean_temporary_schema(&self, deadline: Instant) -> Result<()> {
+        let Some(client) = self.client_session.clone() else { return Ok(()) };
+        bridge::on_tx_fiber(move || crate::temporary::clean(&client, || Deadline::at(deadline))).await
+    }
+
     fn log_notice(&self, severity: Severity, message: &Error) {
         notices::write_to_log(severity, self.admission.user().map_or("admin", |user| &user.name), message);
     }

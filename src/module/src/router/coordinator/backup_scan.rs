@@ -45,7 +45,8 @@ impl StatementScope {
             node.wait_for(deadline, &change, |state| state.change_that_delays_backup().is_none().then_some(()))?;
         }
         let (before, routes) = (node.state(), router::get()?.routes());
-        let tables = || before.schema.tables.values().filter(|table| only.is_none_or(|only| only == table.id));
+        let permanent = || before.schema.tables.values().filter(|table| !model::temporary::is_temporary(&table.name));
+        let tables = || permanent().filter(|table| only.is_none_or(|only| only == table.id));
         let mut buckets: BTreeMap<InstanceName, Vec<BucketRange>> = [(node.me.name.clone(), Vec::new())].into();
         for target in routes.replicasets() {
             let name = match router::execute::master_of(target).map_err(|failure| failure.error().clone())? {

@@ -5,10 +5,12 @@ use crate::node;
 use crate::storage::{TableSet, relocating};
 use catalog::State;
 use crud::Layout;
+use model::temporary::is_temporary;
 use model::{Result, TableId, TransactionId};
 use std::sync::Arc;
 use transactions::held_tables::HeldTable;
 use transactions::intents::serialization_error;
+use transactions::participant::Phase;
 
 fn truncation_in(state: &State, table: TableId) -> u64 {
     state.schema.truncated.get(&table).copied().unwrap_or(0)
@@ -38,6 +40,17 @@ impl Transactions {
     pub(super) fn check_definitions(&self, id: TransactionId, tables: &TableSet) -> Result<()> {
         let (state, mut participants) = (node::get()?.state(), self.participants.borrow_mut());
         let participant = participants.get(id)?;
+        // A transaction may drop a temporary table that it has written. Nobody needs those rows any more.
+        if participant.phase == Phase::Active {
+            let is_dropped = |held: &HeldTable| {
+                is_temporary(&held.table.name)
+                    && state.schema.tables.get(&held.table.name).is_none_or(|now| now.id != held.table.id)
+                    && state.schema.tables.values().all(|now| now.stable_id() != held.table.stable_id())
+            };
+            for table in participant.held_tables.remove(is_dropped) {
+                participant.intents.remove(&table);
+            }
+        }
         for held in participant.held_tables.iter() {
             check_held_table(held, &state)?;
             // The other tier may serve the rows of a sealed table before this instance learns of the switch.

@@ -12,6 +12,7 @@ use crud::history::{BYTES_MAX, History};
 use crud::overlay::SharedOverlay;
 use crud::read_view::{Change, ReadView};
 use foldhash::HashMap;
+use model::temporary::is_temporary;
 use model::{Code, Error, Result, TableId};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -160,6 +161,26 @@ impl SnapshotView {
         let (mut view, layout) = (self.view.borrow_mut(), self.coverage.layout(table));
         layout.inspect(|layout| view.watch(layout));
         Ok(view.old_versions(table)?.filter(|_| layout.is_some()).cloned())
+    }
+
+    /// Returns no old versions for a temporary table that was created after the snapshot of a transaction; None for
+    /// any other table. Only that transaction can have written it, so it has no committed rows.
+    pub fn versions_of_new_temporary_table(&self, layout: &Arc<Layout>) -> Result<Option<SharedOverlay>> {
+        let (table, coverage) = (&layout.table, &self.coverage);
+        let is_known = coverage.layouts.get(table.id).is_some() || table.stable_id() != table.id;
+        if !is_temporary(&table.name) || coverage.only.is_some() || !coverage.has_sharded || is_known {
+            return Ok(None);
+        }
+        let mut view = self.view.borrow_mut();
+        view.watch(layout);
+        let versions = view.old_versions(table.id)?.cloned();
+        Ok(versions.inspect(|versions| versions.borrow_mut().set_layout(Arc::clone(layout))))
+    }
+
+    /// Whether the reads of a table need no validation, because it is temporary. A table that the snapshot lacks cannot
+    /// have been read otherwise.
+    pub fn is_private(&self, table: TableId) -> bool {
+        self.coverage.layouts.get(table).is_none_or(|layout| is_temporary(&layout.table.name))
     }
 
     /// Calls `check` with up to `count` of the changes since the pin that have not passed it before. Returns whether

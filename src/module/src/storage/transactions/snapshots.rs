@@ -76,6 +76,13 @@ impl PinnedSnapshot {
             let message = format!("{TASK_VIEW_NAME} cannot be read at REPEATABLE READ or SERIALIZABLE");
             return Err(Error::new(Code::Unsupported, message).with_hint("read it at READ COMMITTED"));
         }
+        if self.is_of_transaction
+            && model::temporary::is_temporary(&table.name)
+            && let Some(current) = storage::get()?.tables().get(table.id)
+            && let Some(versions) = self.rows.versions_of_new_temporary_table(current)?
+        {
+            return Ok(versions);
+        }
         let versions = self.rows.old_versions(table.id).map_err(|error| match self.is_of_transaction {
             true => serialization_error(&error.message),
             false => error,

@@ -69,7 +69,7 @@ impl Transactions {
         let (snapshot, tables) =
             (self.snapshots.find(id, TRANSACTION_SNAPSHOT).ok_or_else(lost_error)?, storage::get()?.tables());
         snapshot.check_no_buckets_lost()?;
-        for table in reads.tables() {
+        for table in reads.tables().filter(|table| !snapshot.rows.is_private(*table)) {
             let layout = tables.get(table).ok_or_else(|| serialization_error("a table that was read is dropped"))?;
             snapshot.old_versions(layout, &[])?;
         }

@@ -41,6 +41,12 @@ impl RunningQuery {
     /// Returns the stored name for a name that was not known when the statement was parsed.
     fn find_sequence(&self, written: &str) -> String {
         let (schema, name) = (&self.site.schema, sequence_name(written));
+        if let Ok([alias, bare]) = parse_qualified(written).as_deref()
+            && alias == model::temporary::ALIAS
+            && let Some(own) = schema.search_path().temporary()
+        {
+            return model::namespace::stored_name(own, bare);
+        }
         let has_schema = parse_qualified(written).is_ok_and(|parts| parts.len() > 1);
         if has_schema || schema.has_plain_names() || schema.split_name(&name).1 != name {
             return name;

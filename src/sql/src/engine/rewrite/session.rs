@@ -142,7 +142,9 @@ impl QueryRewriter<'_> {
 fn schemas(path: &SearchPath, with_implicit: &Expr) -> Expr {
     let branch = |is_with: bool| {
         let implicit = (is_with && path.existing().all(|name| name != CATALOG_SCHEMA)).then_some(CATALOG_SCHEMA);
-        let names = implicit.into_iter().chain(path.existing()).map(|name| Value::Text(name.to_owned()));
+        let temporary = path.implied_temporary().filter(|_| is_with);
+        let names =
+            temporary.into_iter().chain(implicit).chain(path.existing()).map(|name| Value::Text(name.to_owned()));
         let names = model::array::print(&names.collect::<Vec<_>>(), |name| match name {
             Value::Text(name) => name.clone(),
             other => other.to_string(),

@@ -59,6 +59,8 @@ pub struct WrittenBody {
     pub shadowed: BTreeSet<String>,
     /// Whether the names in the trees were looked up in a search path.
     pub has_used_path: bool,
+    /// Whether one of the trees creates a temporary table, whose stored name depends on the session.
+    pub creates_temporary: bool,
 }
 
 /// The meaning of a name that both a variable and a column have.

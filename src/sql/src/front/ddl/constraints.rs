@@ -138,7 +138,7 @@ fn delete_set_parts(draft: &ForeignKeyDraft, names: NameResolver<'_>) -> Result<
 
 /// The name of the index that is created for a foreign key. It differs from the default name of an index on the same
 /// columns, because scripts that were written for PostgreSQL create one themselves.
-pub(super) fn index_name(constraint: &str) -> String {
+pub(in crate::front) fn index_name(constraint: &str) -> String {
     format!("{}_idx", shortened(constraint))
 }
 

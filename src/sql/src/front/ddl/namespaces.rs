@@ -36,6 +36,7 @@ pub(super) fn namespace_change(change: &NamespaceChange, schema: &dyn Schema, us
                 return Err(exists_error(name));
             }
         }
+        NamespaceChange::CreateTemporary { .. } => {}
         NamespaceChange::Rename { name, .. } | NamespaceChange::Drop { name } => {
             if !schema.namespaces().contains(name) {
                 return Err(missing_error(name));

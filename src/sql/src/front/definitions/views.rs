@@ -20,7 +20,9 @@ use std::sync::Arc;
 /// Prints a view's stored query. It has the planner's names for its columns, so an outer query renames those that
 /// differ from the view's.
 pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
-    let qualifies_names = names.qualifies_public || !names.schema.namespaces().has_only_public();
+    let qualifies_names = names.qualifies_public
+        || !names.schema.namespaces().has_only_public()
+        || model::temporary::is_temporary(&view.name);
     let spell_out = |query: &mut Query| names.spell_out_schemas(query).map(drop);
     let qualified = if qualifies_names { qualified_text(view, spell_out).ok() } else { None };
     let query = qualified.as_deref().unwrap_or(&view.text);

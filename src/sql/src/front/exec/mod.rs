@@ -19,6 +19,7 @@ mod search_path;
 pub(crate) mod slots;
 pub(crate) mod submit;
 mod table_locks;
+mod temporary;
 #[cfg(test)]
 mod tests;
 pub mod transaction;

@@ -34,7 +34,8 @@ impl Execution<'_> {
             )),
             _ => None,
         });
-        self.with_notices(result, schema.storage_parameters.iter().map(notice).chain(unbuilt).collect())
+        let notices = schema.storage_parameters.iter().map(notice).chain(unbuilt).chain(schema.notices.iter().cloned());
+        self.with_notices(result, notices.collect())
     }
 
     pub(super) fn with_ignored_privileges(&self, result: StatementResult, names: &[String]) -> StatementResult {

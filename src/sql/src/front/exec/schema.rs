@@ -37,7 +37,7 @@ impl Execution<'_> {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
         };
-        match self.apply_actions(schema, deadline).await {
+        match Box::pin(self.apply_with_temporary_objects(schema, deadline)).await {
             Ok(result) => Ok(self.with_trigger_warnings(self.with_schema_notices(result, schema), schema)),
             Err(error) if error.code == Code::SchemaAborted => {
                 Err(self.find_primary_key_violation(&schema.actions, deadline).await.unwrap_or(error))
@@ -46,7 +46,7 @@ impl Execution<'_> {
         }
     }
 
-    async fn apply_actions(&self, schema: &SchemaStatement, deadline: Instant) -> Result<StatementResult> {
+    pub(super) async fn apply_actions(&self, schema: &SchemaStatement, deadline: Instant) -> Result<StatementResult> {
         match &schema.actions[..] {
             actions if is_truncation_with_triggers(actions, &*self.cluster.schema()) => {
                 self.truncate_with_triggers(actions, deadline).await?

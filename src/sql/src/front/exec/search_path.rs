@@ -2,6 +2,7 @@
 
 use super::Executor;
 use crate::cluster::Schema;
+use crate::front::parse::name_scope::creates_temporary_object;
 use crate::front::parse::{Parsed, parse_in_path, secrets};
 use model::{Result, Routine};
 use std::borrow::Cow;
@@ -29,7 +30,7 @@ impl Executor {
             return Ok(Arc::clone(known));
         }
         let parsed = Arc::new(parse_in_path(text, &self.limits.text, schema, path)?);
-        if !secrets::has_secret(text) {
+        if !secrets::has_secret(text) && !creates_temporary_object(&parsed.statement) {
             self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(&key, version, Arc::clone(&parsed));
         }
         Ok(parsed)

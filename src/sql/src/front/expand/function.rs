@@ -367,7 +367,7 @@ impl<'a> Expansion<'a> {
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
         // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
         let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
-        if searches_others && !is_same_in_path(&query, function, PUBLIC_SCHEMA, schema)? {
+        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)? {
             return Ok(None);
         }
         // They also lack the overloads created since.

@@ -178,7 +178,7 @@ pub(super) fn rights_of(source: &StatementParser, mut names: Vec<Name>, ignored:
         text => Rights::from_name(text).ok_or_else(|| {
             source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at).with_hint(
                 "the privileges are SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
-                 USAGE and CREATE on schemas",
+                 USAGE and CREATE on schemas; CONNECT, CREATE and TEMPORARY on the database",
             )
         }),
     }

@@ -177,7 +177,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
         refuse(select_modifiers.is_some() || value_table_mode.is_some(), "a modifier of SELECT")?;
         refuse(top.is_some(), "TOP")?;
         refuse(exclude.is_some(), "EXCLUDE")?;
-        refuse(into.is_some(), "SELECT INTO")?;
+        refuse(into.is_some(), "SELECT INTO within another statement")?;
         refuse(!lateral_views.is_empty(), "LATERAL VIEW")?;
         refuse(prewhere.is_some(), "PREWHERE")?;
         refuse(!connect_by.is_empty(), "CONNECT BY")?;
@@ -341,7 +341,7 @@ mod tests {
             ("CREATE VIEW v AS SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
             ("CREATE VIEW v AS SELECT a FROM t FOR UPDATE", "FOR UPDATE"),
             ("CREATE TABLE u AS SELECT (SELECT a FROM t FOR KEY SHARE)", "FOR KEY SHARE"),
-            ("SELECT 1 INTO u FROM t", "SELECT INTO"),
+            ("SELECT * FROM (SELECT 1 INTO u FROM t) s", "SELECT INTO"),
             ("SELECT * FROM t WITH ORDINALITY", "WITH ORDINALITY after a table"),
         ] {
             let error = parse(text).unwrap_err();

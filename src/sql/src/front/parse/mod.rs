@@ -649,6 +649,9 @@ impl<'a> StatementParser<'a> {
 
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
+        if let Some(into) = ddl::table_as::take_into(&mut query) {
+            return ddl::table_as::select_into(self, &into, query).map(Statement::Schema);
+        }
         clauses::reject_unsupported_in_statement(&mut query, &self.calls)?;
         let Some(with) = query.with.take_if(|with| compound::changes_rows(with)) else {
             return self.convert_query(*query);

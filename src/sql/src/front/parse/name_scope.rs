@@ -12,6 +12,7 @@ use crate::syntax::types::{array_type, dimensions_and_element, user_type_name};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, parts};
 use model::namespace::{NamespaceChange, SearchPath, is_system_schema, missing_error, split_name, stored_name};
 use model::sequence_change::SequenceChange;
+use model::temporary::{self, is_meant_as_temporary, is_temporary, is_written_as_temporary};
 use model::user_type::{TypeAlteration, TypeChange};
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{DataType, Ident, ObjectName, ObjectNamePart};
@@ -54,6 +55,10 @@ impl<'a> NameScope<'a> {
         }
     }
 
+    pub fn schema(&self) -> &'a dyn Schema {
+        self.schema
+    }
+
     pub fn path(&self) -> SearchPath {
         self.path.borrow().clone()
     }
@@ -62,8 +67,24 @@ impl<'a> NameScope<'a> {
         self.path.borrow().is_only_public()
     }
 
+    /// The session's temporary schema always counts, because it is created with its first object.
     pub fn has_schema(&self, name: &str) -> bool {
-        self.changed_schemas.borrow().get(name).copied().unwrap_or_else(|| self.schema.namespaces().contains(name))
+        let exists = || self.schema.namespaces().contains(name) || self.temporary_schema() == Some(name);
+        self.changed_schemas.borrow().get(name).copied().unwrap_or_else(exists)
+    }
+
+    fn temporary_schema(&self) -> Option<&str> {
+        self.schema.client_session().map(|client| client.temporary.name())
+    }
+
+    /// Replaces `pg_temp` with the name of the temporary schema, if the path has one.
+    pub fn unaliased(&self, schema: &str) -> String {
+        self.path.borrow().temporary().filter(|_| schema == temporary::ALIAS).unwrap_or(schema).to_owned()
+    }
+
+    fn is_system_relation(&self, name: &str) -> bool {
+        let columns = self.schema.system_columns(PUBLIC_SCHEMA, name);
+        matches!(columns, Some(SystemColumns::Own(_) | SystemColumns::Catalog(_)))
     }
 
     pub fn split_name<'n>(&self, stored: &'n str) -> (&'n str, &'n str) {
@@ -89,7 +110,11 @@ impl<'a> NameScope<'a> {
     /// built-in one.
     pub fn find(&self, kind: NameKind, name: &str) -> Option<String> {
         let path = self.path.borrow();
-        path.find(name, |stored| self.exists(kind, stored)).or_else(|| {
+        // Any user can create a temporary table, so none may hide a system table.
+        let exists =
+            |stored: &str| self.exists(kind, stored) && !(is_temporary(stored) && self.is_system_relation(name));
+        let found = if kind == NameKind::Routine { path.find_routine(name, exists) } else { path.find(name, exists) };
+        found.or_else(|| {
             // Generated SQL has stored names, which include their schema.
             let is_stored = self.split_name(name).0 != PUBLIC_SCHEMA;
             self.exists(kind, name).then(|| if is_stored { name.to_owned() } else { path.name_of_missing(name) })
@@ -98,15 +123,11 @@ impl<'a> NameScope<'a> {
 
     /// Returns the stored name for a name without a schema. A later stage reports it if there is no such object.
     pub fn look_up(&self, kind: NameKind, name: &str) -> String {
-        let is_system = || {
-            let columns = self.schema.system_columns(PUBLIC_SCHEMA, name);
-            matches!(columns, Some(SystemColumns::Own(_) | SystemColumns::Catalog(_)))
-        };
         if self.searches_only_public() || name.starts_with(SYSTEM_PREFIX) || self.transition_tables.contains(name) {
             return name.to_owned();
         }
         self.find(kind, name).unwrap_or_else(|| match kind {
-            NameKind::Relation if is_system() => name.to_owned(),
+            NameKind::Relation if self.is_system_relation(name) => name.to_owned(),
             _ => self.path.borrow().name_of_missing(name),
         })
     }
@@ -115,6 +136,7 @@ impl<'a> NameScope<'a> {
     ///
     /// Errors: `NoSuchTable` if the schema is missing, and the stored name is that of an object of `public`.
     pub fn qualified(&self, kind: NameKind, schema: &str, name: &str) -> Result<String> {
+        let schema = &*self.unaliased(schema);
         let stored = stored_name(schema, name);
         let is_mistaken = schema != PUBLIC_SCHEMA && !self.has_schema(schema) && self.exists(kind, &stored);
         if is_mistaken { Err(missing_error(schema)) } else { Ok(stored) }
@@ -148,6 +170,15 @@ impl<'a> NameScope<'a> {
     ///
     /// Errors: `NoSuchTable` if there is no such schema; `InvalidStatement` for a name that would be ambiguous.
     fn new_name(&self, schema: Option<&str>, name: &str) -> Result<String> {
+        let is_temporary = match schema {
+            Some(schema) => schema == temporary::ALIAS || Some(schema) == self.temporary_schema(),
+            None => self.path.borrow().begins_with_temporary(),
+        };
+        if is_temporary {
+            let own = self.temporary_schema().ok_or_else(no_session_error)?;
+            self.path.borrow_mut().add_temporary(own);
+            return Ok(stored_name(own, name));
+        }
         let path = self.path.borrow();
         let Some(schema) = schema.or_else(|| path.searched().next()) else {
             let message = "no schema has been selected to create in";
@@ -197,8 +228,19 @@ impl<'a> NameScope<'a> {
     }
 }
 
+fn no_session_error() -> Error {
+    Error::new(Code::Unsupported, "temporary objects need a session of the PostgreSQL protocol, with which they end")
+        .with_hint("connect to the PostgreSQL port, or create an ordinary table and drop it afterwards")
+}
+
+/// Whether a statement creates a temporary object. Its tree then has the name of one session's schema.
+pub(in crate::front) fn creates_temporary_object(statement: &Statement) -> bool {
+    let creates = |action| introduced_name(action).is_some_and(|(_, stored)| is_meant_as_temporary(stored));
+    matches!(statement, Statement::Schema(schema) if schema.actions.iter().any(creates))
+}
+
 /// The stored name that an action gives to a new or renamed object.
-fn introduced_name(action: &SchemaAction) -> Option<(NameKind, &str)> {
+pub(in crate::front) fn introduced_name(action: &SchemaAction) -> Option<(NameKind, &str)> {
     use SchemaAction as A;
     Some(match action {
         A::CreateTable { table, .. } => (NameKind::Relation, table.name.as_str()),
@@ -250,7 +292,27 @@ impl StatementParser<'_> {
     /// The stored name for an object that the statement creates.
     pub fn new_object_name(&mut self) -> Result<Name> {
         let written = self.parse_with(|parser| parser.parse_object_name(false))?;
-        let (schema, name) = self.schema_and_name(&written)?;
+        self.new_relation_name(&written, false)
+    }
+
+    /// Like `new_object_name`, for an object that the statement declares temporary.
+    ///
+    /// Errors: `InvalidStatement` if the name has a permanent schema.
+    fn new_temporary_name(&self, written: &ObjectName) -> Result<Name> {
+        let (schema, name) = self.schema_and_name(written)?;
+        if schema.as_deref().is_some_and(|schema| !is_written_as_temporary(schema)) {
+            let error = temporary::definition_error("a temporary relation cannot be created in a permanent schema");
+            return Err(error.with_hint("leave the schema out"));
+        }
+        self.name_in_schema(schema.as_deref().or(Some(temporary::ALIAS)), name)
+    }
+
+    /// The stored name for a new table, view or sequence, whose name has been parsed already.
+    pub fn new_relation_name(&self, written: &ObjectName, is_temporary: bool) -> Result<Name> {
+        if is_temporary {
+            return self.new_temporary_name(written);
+        }
+        let (schema, name) = self.schema_and_name(written)?;
         self.name_in_schema(schema.as_deref(), name)
     }
 
@@ -317,7 +379,7 @@ impl StatementParser<'_> {
             _ => return self.unqualified_name(written).map(|name| (None, name)),
         };
         let schema_name = fold_case(schema).text;
-        if is_system_schema(&schema_name) {
+        if is_system_schema(&schema_name) && !is_written_as_temporary(&schema_name) {
             let code = if schema_name == "information_schema" { Code::InvalidStatement } else { Code::Unsupported };
             let what = format!("{written} is in a schema of system tables, which can only be read");
             return Err(error_at(code, what, self.text, Position::of(schema.span.start)));

@@ -12,6 +12,7 @@ use crate::syntax::parts::{alias, quoted};
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::namespace::{is_system_schema, stored_name};
+use model::temporary::is_written_as_temporary;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
     AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query,
@@ -101,7 +102,8 @@ impl Resolver<'_> {
             [database, schema, name] => self.names.check_database(database).map(|()| (schema, name))?,
             _ => return Ok(None),
         };
-        if is_system_schema(schema) { Ok(None) } else { self.names.qualified(kind, schema, name).map(Some) }
+        let is_of_system = is_system_schema(schema) && !is_written_as_temporary(schema);
+        if is_of_system { Ok(None) } else { self.names.qualified(kind, schema, name).map(Some) }
     }
 
     fn table(&mut self, name: &mut ObjectName, known_as: &mut Option<TableAlias>) -> Result<()> {
@@ -164,13 +166,13 @@ impl Resolver<'_> {
                 let message = format!("\"{table}\" alone is not supported where it names tables of several schemas");
                 return Err(Error::new(Code::Unsupported, message).with_hint("write its schema too, or use aliases"));
             }
-            [schema, table] if self.names.has_schema(schema) => (schema, table),
+            [schema, table] if self.names.has_schema(&self.names.unaliased(schema)) => (schema, table),
             [database, schema, table] if self.names.has_schema(schema) => {
                 self.names.check_database(database).map(|()| (schema, table))?
             }
             _ => return Ok(None),
         };
-        let stored = stored_name(schema, table);
+        let stored = stored_name(&self.names.unaliased(schema), table);
         self.note_meaning(table, Some(&stored));
         if self.pass == Pass::Survey {
             self.told_apart.insert(table.clone());

@@ -104,7 +104,7 @@ impl Execution<'_> {
             return Ok(None);
         }
         let is_outside_public =
-            schema.split_name(&routine.name).0 != PUBLIC_SCHEMA || !schema.search_path().is_only_public();
+            schema.split_name(&routine.name).0 != PUBLIC_SCHEMA || !schema.search_path().searched().eq([PUBLIC_SCHEMA]);
         // The privileges of its calls cannot be stored, because each caller's path may lead to other objects.
         if is_outside_public && !is_same_in_path(&query, routine, PATH_WITHOUT_OBJECTS, schema)? {
             return Ok(None);
@@ -117,6 +117,14 @@ impl Execution<'_> {
         let mut needs = rights::required_rights(&Statement::Query(query.clone()), schema)?;
         if !self.checks_function_bodies() {
             add_missing_functions(&query, schema, &mut needs)?;
+        }
+        // Its calls in other sessions would need privileges on the objects of this one.
+        let is_temporary = |need: &RequiredRights| {
+            matches!(&need.on, PrivilegeTarget::Table(name) | PrivilegeTarget::Sequence(name) | PrivilegeTarget::Routine(name)
+                if model::temporary::is_meant_as_temporary(name))
+        };
+        if needs.iter().any(is_temporary) {
+            return Ok(None);
         }
         // A dump restores with an empty path, in which the function that an unqualified call means is not found.
         let is_missing_in_public = |need: &RequiredRights| {

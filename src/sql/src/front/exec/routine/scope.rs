@@ -65,6 +65,7 @@ pub(in crate::front) struct Subtransaction {
     /// `CallState::effects` at its start.
     pub(super) effects: u64,
     pub(super) variables: Option<Checkpoint>,
+    pub(super) temporary_objects: Option<postgres::temporary::CreationMark>,
     pub(super) _active: Counted,
 }
 

@@ -7,6 +7,7 @@
 use super::scope::{Subtransaction, TransactionEnd, is_catchable};
 use crate::cluster::{TransactionBoundary, invalid_termination_error};
 use crate::front::exec::Execution;
+use crate::front::exec::temporary::keeps_transaction_in_routine;
 use crate::front::statement::Statement;
 use crate::result::StatementResult;
 use model::{Code, Error, Result, TransactionModes};
@@ -36,6 +37,7 @@ impl Execution<'_> {
             start: self.cluster.undo_point(),
             effects: call.effects.count(),
             variables: self.cluster.client_session().map(|client| client.variables().checkpoint()),
+            temporary_objects: self.cluster.client_session().map(|client| client.temporary.mark()),
             _active: call.count_subtransaction(),
         })
     }
@@ -61,6 +63,10 @@ impl Execution<'_> {
         if let Some((client, before)) = self.cluster.client_session().zip(subtransaction.variables) {
             client.variables().restore(before);
         }
+        let marked = self.cluster.client_session().zip(subtransaction.temporary_objects);
+        if marked.is_some_and(|(client, mark)| client.temporary.roll_back_to(mark)) {
+            self.clean_temporary_schema().await?;
+        }
         Ok(())
     }
 
@@ -83,12 +89,30 @@ impl Execution<'_> {
             return Err(error.with_hint("move it out of the block that has EXCEPTION"));
         }
         self.cross_boundary(boundary).await?;
-        match (client, end) {
-            (Some(client), TransactionEnd::Commit) => client.variables().commit(),
-            (Some(client), TransactionEnd::Rollback) => client.variables().rollback(),
-            (None, _) => {}
+        let Some(client) = client else { return Ok(()) };
+        match end {
+            TransactionEnd::Commit => client.variables().commit(),
+            TransactionEnd::Rollback => client.variables().rollback(),
+        }
+        if client.temporary.end_transaction(boundary == TransactionBoundary::Commit) {
+            self.clean_temporary_schema().await?;
         }
         Ok(())
+    }
+
+    async fn clean_temporary_schema(&self) -> Result<()> {
+        self.cluster.clean_temporary_schema(self.deadline).await.and_then(|()| self.refresh_schema())
+    }
+
+    /// Changes temporary objects within the call's transaction. A restart of the call would meet them, so from now on
+    /// each statement is retried by itself, as after a commit.
+    async fn change_temporary_objects(&self, statement: &Statement) -> Result<StatementResult> {
+        let call = &self.context.call;
+        self.require_transaction().await?;
+        let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
+        call.transactions_ended.fetch_add(1, Relaxed);
+        call.effects.record();
+        self.refresh_schema().and(result)
     }
 
     async fn cross_boundary(&self, boundary: TransactionBoundary) -> Result<()> {
@@ -101,6 +125,9 @@ impl Execution<'_> {
 
     /// Runs a change of the schema, of privileges or of placement between two transactions of the call.
     pub(super) async fn change_catalog_in_routine(&self, statement: &Statement) -> Result<StatementResult> {
+        if keeps_transaction_in_routine(statement, &*self.cluster.schema()) {
+            return self.change_temporary_objects(statement).await;
+        }
         let call = &self.context.call;
         if self.nesting.triggers > 0 || call.indivisible_statements.load(Relaxed) > 0 {
             let place = match self.nesting.triggers {

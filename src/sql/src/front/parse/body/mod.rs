@@ -179,6 +179,7 @@ struct BodyParser<'a> {
     needs_format_13: bool,
     fragment_count: usize,
     may_write: bool,
+    creates_temporary: bool,
 }
 
 /// A block or a loop whose END has not come yet.
@@ -225,6 +226,7 @@ impl<'a> BodyParser<'a> {
             needs_format_13: false,
             fragment_count: 0,
             may_write: false,
+            creates_temporary: false,
         };
         for parameter in parameters {
             parser.declare(parameter);
@@ -236,7 +238,12 @@ impl<'a> BodyParser<'a> {
 
     fn finish(self, block: Block) -> Body {
         let (text, shadowed) = (self.text.to_owned(), self.shadowed.clone());
-        let written = Some(WrittenBody { text, shadowed, has_used_path: self.types.is_some() });
+        let written = Some(WrittenBody {
+            text,
+            shadowed,
+            has_used_path: self.types.is_some(),
+            creates_temporary: self.creates_temporary,
+        });
         Body {
             variables: self.variables,
             names: self.names,

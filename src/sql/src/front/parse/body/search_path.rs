@@ -19,7 +19,14 @@ use std::collections::BTreeSet;
 
 /// The search path on which the names of a running body depend; None if its trees have the right names.
 pub(in crate::front) fn current_path(body: &Body, schema: &dyn Schema) -> Option<SearchPath> {
-    (body.written.as_ref()?.has_used_path || !schema.has_plain_names()).then(|| schema.search_path())
+    let written = body.written.as_ref()?;
+    let depends = written.has_used_path || written.creates_temporary || !schema.has_plain_names();
+    let mut path = depends.then(|| schema.search_path())?;
+    // Sessions that have no temporary schema yet must not share the statement that creates it.
+    if let Some(client) = schema.client_session().filter(|_| written.creates_temporary) {
+        path.add_temporary(client.temporary.name());
+    }
+    Some(path)
 }
 
 /// The names at one moment of a call.

@@ -3,6 +3,7 @@
 use super::reader::{is_any_word, name_of};
 use super::{BodyParser, scalar_variable};
 use crate::front::body::{Action, Destination, Expression, Fragment, Source, has_returning};
+use crate::front::parse::name_scope::creates_temporary_object;
 use crate::front::parse::tokens::current_user;
 use crate::front::parse::{TextKind, parse_tokens, word_is};
 use crate::front::statement::{SchemaAction, Statement};
@@ -288,10 +289,11 @@ impl BodyParser<'_> {
         let tokens = if self.is("show") { self.until(&["into"]) } else { self.until(&[]) };
         // The query of CREATE TABLE AS may read variables.
         let is_create_table = word_is(tokens.first(), "create")
-            && tokens.iter().take(3).any(|token| word_is(Some(token), "table"))
+            && tokens.iter().take(4).any(|token| word_is(Some(token), "table"))
             && tokens.iter().any(|token| word_is(Some(token), "as"));
         let tokens = if is_create_table { self.rewritten(tokens).ok() } else { None };
         let table_as = tokens.and_then(|tokens| Some((self.parsed(&tokens).ok().filter(is_table_as)?, tokens)));
+        self.creates_temporary |= table_as.as_ref().is_some_and(|(statement, _)| creates_temporary_object(statement));
         let source = match table_as {
             Some((statement, tokens)) => Source::Sql(self.fragment(statement, tokens)),
             None => Source::Utility(self.text_since(start).to_owned()),

@@ -129,7 +129,7 @@ fn predicate(source: &mut StatementParser) -> Result<Option<Expr>> {
 }
 
 /// The name that PostgreSQL gives an unnamed index.
-fn default_name(table: &str, index: &IndexDraft) -> String {
+pub(super) fn default_name(table: &str, index: &IndexDraft) -> String {
     fn label(key: &Expr) -> Option<String> {
         match key {
             Expr::Identifier(name) => Some(fold_case(name).text),

@@ -13,6 +13,7 @@ mod comment;
 pub(crate) mod constraint;
 mod extension;
 pub(crate) mod index;
+mod like;
 pub(crate) mod namespace;
 mod options;
 pub(crate) mod placement;
@@ -22,6 +23,7 @@ pub(crate) mod sequence;
 mod signature;
 pub(crate) mod standard_body;
 pub(crate) mod table_as;
+pub(crate) mod temporary;
 mod trigger;
 mod tuning;
 pub(crate) mod user_type;
@@ -29,8 +31,9 @@ pub(crate) mod view;
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::alter::{alter_index, alter_table};
-use crate::front::parse::ddl::column::{column_draft, hidden_key};
+use crate::front::parse::ddl::column::hidden_key;
 use crate::front::parse::ddl::index::{create_index, index_columns};
+use crate::front::parse::ddl::like::{TableElements, parse_elements};
 use crate::front::parse::ddl::routine::{ROUTINE_KEYWORDS, alter_routine, create_routine, routine_kind};
 use crate::front::parse::ddl::sequence::{alter_sequence, create_sequence};
 use crate::front::parse::ddl::table_as::{create_table_as, is_table_as};
@@ -43,8 +46,8 @@ use crate::front::statement::{
 use crate::syntax::position::{error_at, syntax_error};
 use crate::syntax::{Name, fold_case};
 use model::error::closest_name;
-use model::table::{CHECKS_MAX, COLUMNS_MAX};
-use model::{Check, Code, Column, Distribution, Engine, Error, GlobalUnique, Index, Result, Table, TableState};
+use model::table::CHECKS_MAX;
+use model::{Check, Code, Column, Distribution, Engine, GlobalUnique, Index, Result, Table, TableState};
 use sqlparser::ast::{IndexColumn, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
@@ -91,11 +94,15 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         if let Some(kind) = others.into_iter().find(|kind| source.is_word(kind)) {
             return Err(source.unsupported(&format!("CREATE OR REPLACE {kind}"), at));
         }
+        let is_temporary = temporary::take_keywords(source);
         source.expect_word("VIEW")?;
-        return create_view(source, replace);
+        return create_view(source, replace, is_temporary);
+    }
+    if temporary::take_keywords(source) {
+        return temporary::create_temporary(source);
     }
     if source.take_word("VIEW") {
-        return create_view(source, replace);
+        return create_view(source, replace, false);
     }
     if let Some(kind) = routine_kind(source) {
         return create_routine(source, kind, replace);
@@ -104,10 +111,10 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         return extension::create_extension(source);
     }
     if source.take_word("SEQUENCE") {
-        return create_sequence(source);
+        return create_sequence(source, false);
     }
     if source.take_word("TABLE") {
-        return create_table(source);
+        return create_table(source, false);
     }
     if source.take_word(UNLOGGED) {
         return create_unlogged(source);
@@ -126,10 +133,10 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
 /// Parses what follows `CREATE UNLOGGED`.
 fn create_unlogged(source: &mut StatementParser) -> Result<SchemaStatement> {
     let mut statement = if source.take_word("SEQUENCE") {
-        create_sequence(source)?
+        create_sequence(source, false)?
     } else {
         source.expect_word("TABLE")?;
-        create_table(source)?
+        create_table(source, false)?
     };
     statement.storage_parameters.push(UNLOGGED.to_owned());
     Ok(statement)
@@ -264,28 +271,17 @@ fn set_once<T>(source: &StatementParser, slot: &mut Option<T>, value: T, clause:
     }
 }
 
-fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
+fn create_table(source: &mut StatementParser, is_temporary: bool) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.new_object_name()?;
+    let written = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let name = source.new_relation_name(&written, is_temporary)?;
     if is_table_as(source) {
         return create_table_as(source, name, if_not_exists);
-    }
-    // Its own foreign keys may name the table.
-    if let Some(names) = source.calls.names {
-        names.record_name(NameKind::Relation, &name.text);
     }
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
     }
-    let (definitions, constraints) = source.parse_with(Parser::parse_columns)?;
-    if definitions.len() > COLUMNS_MAX {
-        let message = format!("a table can have at most {COLUMNS_MAX} columns, not {}", definitions.len());
-        return Err(Error::new(Code::InvalidStatement, message));
-    }
-    let mut columns = Vec::with_capacity(definitions.len());
-    for definition in &definitions {
-        columns.push(column_draft(source, definition)?);
-    }
+    let TableElements { mut columns, constraints, indexes, copied_tables, notices } = parse_elements(source, &name)?;
     let mut foreign_keys: Vec<_> = columns.iter_mut().flat_map(|column| column.foreign_keys.drain(..)).collect();
     for constraint in &constraints {
         if let TableConstraint::ForeignKey(key) = constraint {
@@ -294,12 +290,17 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     }
     let clauses = table_clauses(source)?;
     let (timeout_ms, storage_parameters) = (clauses.timeout_ms, clauses.storage_parameters.clone().unwrap_or_default());
+    let on_commit = temporary::on_commit_of(&name, clauses.on_commit)?;
     let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
+    let created = SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists };
     Ok(SchemaStatement {
-        actions: vec![SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists }],
+        actions: std::iter::once(created).chain(indexes).collect(),
+        copied_tables,
+        notices,
         timeout_ms,
-        is_one_drop: false,
         storage_parameters,
+        on_commit,
+        ..SchemaStatement::default()
     })
 }
 
@@ -320,6 +321,9 @@ fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
             let options = options::parse_with_options(source)?;
             set_once(source, &mut clauses.storage_parameters, options.storage_parameters, "WITH")?;
             clauses.durability = options.durability;
+        } else if source.is_word("ON") {
+            let action = temporary::parse_on_commit(source)?;
+            set_once(source, &mut clauses.on_commit, action, "ON COMMIT")?;
         } else if !take_wait_or_timeout_clause(source, &mut clauses)? {
             return Ok(clauses);
         }

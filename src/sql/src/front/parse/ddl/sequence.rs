@@ -34,9 +34,10 @@ pub(in crate::front) fn identity_sequence(ty: ColumnType, written: &[ast::Sequen
 }
 
 /// Parses what follows `CREATE SEQUENCE`: options in any order.
-pub(in crate::front) fn create_sequence(source: &mut StatementParser) -> Result<SchemaStatement> {
+pub(in crate::front) fn create_sequence(source: &mut StatementParser, is_temporary: bool) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.new_object_name()?;
+    let written = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let name = source.new_relation_name(&written, is_temporary)?;
     let (mut options, mut owned_by) = (SequenceOptions::default(), None);
     loop {
         if source.take_word("OWNED") {

@@ -3,6 +3,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish_statement;
+use crate::front::parse::ddl::temporary::reads_temporary_relation;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::fold_case;
@@ -12,12 +13,16 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-/// Parses what follows `CREATE [OR REPLACE] VIEW`.
-pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
+/// Parses what follows `CREATE [OR REPLACE] [TEMPORARY] VIEW`.
+pub(in crate::front) fn create_view(
+    source: &mut StatementParser,
+    replace: bool,
+    is_temporary: bool,
+) -> Result<SchemaStatement> {
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
-    let name = source.new_object_name()?;
+    let written = source.parse_with(|parser| parser.parse_object_name(false))?;
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
         columns =
@@ -37,7 +42,13 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
         return Err(source.unsupported("WITH CHECK OPTION or WITH NO DATA", None));
     }
     balance(&mut query);
-    finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })
+    let is_implied = !is_temporary && reads_temporary_relation(source, &mut query);
+    let name = source.new_relation_name(&written, is_temporary || is_implied)?;
+    let bare = source.split_name(&name.text).1;
+    let notices =
+        Vec::from_iter(is_implied.then(|| format!("view \"{bare}\" is temporary, as it reads a temporary relation")));
+    let statement = finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })?;
+    Ok(SchemaStatement { notices, ..statement })
 }
 
 /// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may

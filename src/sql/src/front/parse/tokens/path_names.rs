@@ -82,7 +82,13 @@ impl Names<'_> {
     fn resolve_sequence(&self, token: &mut Token) {
         let Token::SingleQuotedString(written) = token else { return };
         let parts = parse_qualified(written).unwrap_or_default();
-        let [name] = &parts[..] else { return };
+        let name = match &parts[..] {
+            [name] => name,
+            [schema, name] if schema == model::temporary::ALIAS => {
+                return *written = quoted_text(&stored_name(&self.scope.unaliased(schema), name));
+            }
+            _ => return,
+        };
         let stored = self.find(NameKind::Relation, name).unwrap_or_else(|| self.path.name_of_missing(name));
         if stored != *name {
             *written = quoted_text(&stored);

@@ -33,6 +33,7 @@ impl SchemaChange {
     pub fn needs_format_14(&self) -> bool {
         self.parts().iter().any(|part| match part {
             SchemaChange::Namespace(NamespaceChange::CreateTemporary { .. }) => true,
+            SchemaChange::RenameView { .. } => true,
             _ => false,
         })
     }

@@ -19,11 +19,11 @@
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
 //! | `interactive` | interactive transactions: handles, streams, savepoints, BEGIN and COMMIT |
-//! | `temporary` | temporary schemas: keeps other sessions out, and drops them when their sessions end |
 //! | `schema` | keeps spaces and indexes in line with the catalog; rows of global tables |
 //! | `placement` | passes the leader's placement plan on to operators |
 //! | `moving` | bucket moves between replicasets, sender and receiver |
 //! | `router` | routes a key to the master that owns it |
+//! | `notifications` | LISTEN and NOTIFY: the log of this instance, and the readers of the others' logs |
 //! | `storage` | rows in spaces of this instance |
 //! | `access` | callers and their privileges; logins |
 //! | `replication` | acknowledgements, the lease, upstreams, data copies for joining instances |
@@ -52,6 +52,7 @@ mod mastership;
 mod moving;
 mod net;
 mod node;
+mod notifications;
 mod pg;
 mod placement;
 mod query;
@@ -62,7 +63,6 @@ mod schema;
 mod start;
 mod storage;
 mod tasks;
-mod temporary;
 mod vshard;
 
 use std::ffi::c_int;

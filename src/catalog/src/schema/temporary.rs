@@ -33,21 +33,32 @@ fn limit_error(message: String) -> Error {
 
 /// The stored names of the sequences, functions and relations on which a change makes its object depend.
 fn dependencies(change: &SchemaChange) -> Vec<&str> {
-    fn sequence_of(generated: &Option<Generated>) -> Option<&str> {
-        if let Some(Generated::NextOf { name, .. }) = generated { Some(name) } else { None }
+    fn of_default(generated: &Option<Generated>) -> Vec<&str> {
+        match generated {
+            Some(Generated::NextOf { name, .. }) => vec![name.as_str()],
+            Some(Generated::Computed(program)) => {
+                let needs = program.query_needs().unwrap_or_default().iter();
+                let names = needs.filter_map(|need| match &need.on {
+                    PrivilegeTarget::Sequence(name) | PrivilegeTarget::Routine(name) => Some(name.as_str()),
+                    _ => None,
+                });
+                names.collect()
+            }
+            _ => Vec::new(),
+        }
     }
     match change {
         SchemaChange::CreateTable { table } => {
-            table.columns.iter().filter_map(|column| sequence_of(&column.generated)).collect()
+            table.columns.iter().flat_map(|column| of_default(&column.generated)).collect()
         }
         SchemaChange::CreateView { view, .. } => view.uses.iter().chain(&view.calls).map(String::as_str).collect(),
-        SchemaChange::CreateRoutine { routine, .. } => Vec::from_iter(routine.row_type_table()),
+        SchemaChange::CreateRoutine { routine, .. } => routine.row_types().collect(),
         SchemaChange::Sequence(SequenceChange::OwnedBy { column: Some((table, _)), .. }) => vec![table.as_str()],
         SchemaChange::AlterTable { alteration, .. } => match alteration {
             Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. } => {
-                Vec::from_iter(sequence_of(&column.generated))
+                of_default(&column.generated)
             }
-            Alteration::SetDefault { generated, .. } => Vec::from_iter(sequence_of(generated)),
+            Alteration::SetDefault { generated, .. } => of_default(generated),
             Alteration::AddForeignKey { parent, .. } => vec![parent.as_str()],
             Alteration::Trigger(TriggerChange::Create { trigger, .. }) => {
                 trigger.functions().map(String::as_str).collect()
@@ -174,7 +185,7 @@ impl State {
                 TemporaryObject::Routine(_) => vec![SchemaChange::DropRoutine { name }],
                 TemporaryObject::Sequence(_) => vec![SchemaChange::DropSequence { name }],
                 TemporaryObject::Table(_) => with_prefix(&self.schema.routines, &prefix)
-                    .filter(|(_, routine)| routine.row_type_table() == Some(name.as_str()))
+                    .filter(|(_, routine)| routine.row_types().any(|used| used == name))
                     .map(|(routine, _)| SchemaChange::DropRoutine { name: routine.clone() })
                     .chain([SchemaChange::DropTable { table: name.clone(), cascade: true }])
                     .collect(),

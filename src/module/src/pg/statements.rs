@@ -10,8 +10,8 @@ use crate::host::{Deadline, Session, audit, endpoint, guard, inbox};
 use crate::interactive;
 use crate::query::activity::Registration;
 use crate::query::channel::{Part, ResultChannel, ResultReader, result_channel};
+use crate::query::temporary;
 use crate::query::{self, advisory, schema};
-use crate::temporary;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::msgpack::{write_array_len, write_str};
@@ -157,6 +157,15 @@ impl SessionBackend for InstanceSession {
             Ok(())
         };
         on_fiber(unlock).boxed()
+    }
+
+    fn unlisten_all(&self) -> BoxFuture<'static, Result<()>> {
+        let client = Arc::clone(&self.registration.client);
+        let unlisten = move || {
+            crate::notifications::unlisten_all(&client);
+            Ok(())
+        };
+        on_fiber(unlisten).boxed()
     }
 
     fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>> {

@@ -6,7 +6,7 @@
 
 use super::schema::{self, CatalogSchema};
 use crate::access::Caller;
-use crate::temporary;
+use crate::access::temporary;
 use catalog::access::{AuthorizedTables, Identity};
 use model::{Code, Error, RequiredRights, Result, Rights, TableId};
 use postgres::session::ClientSession;

@@ -35,6 +35,7 @@ pub mod scripts;
 mod search_path;
 pub mod splitting;
 pub mod statistics;
+pub mod temporary;
 mod transaction_tables;
 
 use crate::access;

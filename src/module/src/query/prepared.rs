@@ -275,7 +275,7 @@ impl Invocation<'_> {
         let client = self.session.client_session();
         // Only its own session has a plan with a temporary table, and must learn of each write.
         if let Some((client, table)) = client.zip(prepared.target()) {
-            crate::temporary::check_use(Some(&**client), &table.name, Rights::ALL)?;
+            access::temporary::check_use(Some(&**client), &table.name, Rights::ALL)?;
         }
         let before = current();
         if before.is_some_and(|authorization| prepared.is_authorized(authorization)) {

@@ -123,6 +123,8 @@ impl Session<'_> {
             Command::DiscardTemporary => {
                 self.discard_temporary_schema().await.map(|()| CommandOutcome::done("DISCARD TEMP"))
             }
+            Command::Unlisten(sql) if self.client.listener.is_used() => self.run_sql(sql, invocation).await,
+            Command::Unlisten(_) => Ok(CommandOutcome::done("UNLISTEN")),
             Command::NothingToDo(tag) => Ok(CommandOutcome::done(tag)),
         }
     }
@@ -187,6 +189,9 @@ impl Session<'_> {
             return Err(state_error(sqlstate::ACTIVE_SQL_TRANSACTION, message));
         }
         self.wait(self.backend.unlock_all()).await?;
+        if self.client.listener.is_used() {
+            self.wait(self.backend.unlisten_all()).await?;
+        }
         self.portals.retain(|_| false);
         self.discard_temporary_schema().await?;
         self.statements.remove_named();

@@ -25,6 +25,7 @@ use model::{
     AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
     ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
 };
+use postgres::notifications::ChannelAction;
 use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -49,6 +50,8 @@ pub enum Statement {
     /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
     LockTables(Vec<Name>),
     SetConstraints(SetConstraints),
+    /// LISTEN, UNLISTEN or NOTIFY.
+    Channel(ChannelAction),
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
@@ -568,6 +571,7 @@ impl Statement {
             Statement::Copy(_) => "COPY",
             Statement::Maintenance(maintenance) => maintenance.kind.name(),
             Statement::LockTables(_) => "LOCK TABLE",
+            Statement::Channel(action) => action.kind(),
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",

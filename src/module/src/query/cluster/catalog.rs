@@ -7,8 +7,8 @@ use crate::host::Deadline;
 use crate::host::audit;
 use crate::node::{self, propose, schema_change};
 use crate::query::placement;
+use crate::query::temporary;
 use crate::router::sequences;
-use crate::temporary;
 use async_trait::async_trait;
 use model::{AccessChange, Result, SchemaChange};
 use sql::cluster::{CatalogWriter, PlacementStatement};
@@ -32,7 +32,7 @@ impl CatalogWriter for ClusterAdapter {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
         let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
-        temporary::check_change(client.as_deref(), &change, self.admission.is_admin())?;
+        access::temporary::check_change(client.as_deref(), &change, self.admission.is_admin())?;
         let change = move || {
             let propose = || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);

@@ -130,7 +130,7 @@ impl NestedExecution for ClusterAdapter {
 
     async fn clean_temporary_schema(&self, deadline: Instant) -> Result<()> {
         let Some(client) = self.client_session.clone() else { return Ok(()) };
-        bridge::on_tx_fiber(move || crate::temporary::clean(&client, || Deadline::at(deadline))).await
+        bridge::on_tx_fiber(move || crate::query::temporary::clean(&client, || Deadline::at(deadline))).await
     }
 
     fn log_notice(&self, severity: Severity, message: &Error) {

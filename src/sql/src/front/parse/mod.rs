@@ -16,6 +16,7 @@ mod excluded_features;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
+mod notifications;
 mod query_names;
 pub mod redact;
 pub mod scan;
@@ -226,7 +227,10 @@ pub(super) fn parse_tokens(
     let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
+    tokens::table_queries::tables_to_selects(&mut tokens);
     remove_only(&mut tokens);
+    tokens::array_targets::move_subscripts(&mut tokens);
+    tokens::frame_offsets::enclose_casts(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);
     catalog_names::unquote_types(&mut tokens);
     if let Some(names) = names {
@@ -239,6 +243,9 @@ pub(super) fn parse_tokens(
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
     normalize_locking_clauses(&mut tokens);
+    tokens::search_and_cycle::move_into_queries(&mut tokens);
+    tokens::fetch_counts::counts_to_limits(&mut tokens);
+    tokens::similar_substrings::similar_to_from(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);
@@ -366,6 +373,7 @@ fn transaction(
             }
             // A block with a CALL is a procedure, whose result is one count.
             call @ Statement::Call(_) if schema.is_none() && !in_block => statements.push(call),
+            action @ Statement::Channel(_) if schema.is_none() && !in_block => statements.push(action),
             _ => {
                 let what = "a transaction takes SELECT, INSERT, UPDATE, DELETE and CALL, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
@@ -638,6 +646,9 @@ impl<'a> StatementParser<'a> {
             Keyword::CALL => parse_call(self),
             Keyword::COPY => copy::parse_copy(self),
             _ if self.is_word("LOCK") => table_locks::parse_lock_table(self),
+            _ if notifications::FIRST_WORDS.iter().any(|word| self.is_word(word)) => {
+                notifications::parse_channel_action(self)
+            }
             Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
             _ if maintenance::FIRST_WORDS.iter().any(|word| self.is_word(word)) => maintenance::parse_maintenance(self),
             _ => match access_statement(self)? {
@@ -699,6 +710,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Schema(_)
             | Statement::Access(_)
             | Statement::Call(_)
+            | Statement::Channel(_)
             | Statement::Copy(_)
             | Statement::LockTables(_)
             | Statement::SetConstraints(_)

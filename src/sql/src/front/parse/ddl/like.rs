@@ -4,7 +4,6 @@ use super::check_text::parse_program;
 use super::column::column_draft;
 use super::index::default_name;
 use crate::cluster::Schema;
-use crate::front::ddl::constraints::index_name;
 use crate::front::names::NameResolver;
 use crate::front::parse::StatementParser;
 use crate::front::parse::name_scope::NameKind;
@@ -190,8 +189,9 @@ impl Original<'_> {
         if !table.has_hidden_key() {
             elements.constraints.push(self.key("PRIMARY KEY", &table.primary_key)?);
         }
-        let serves_foreign_key =
-            |index: &&Index| table.constraints.foreign_keys.iter().any(|key| index_name(&key.name) == index.name);
+        let serves_foreign_key = |index: &&Index| {
+            table.constraints.foreign_keys.iter().any(|key| index.name.strip_suffix("_idx") == Some(&key.name))
+        };
         for index in &table.indexes {
             let unique = index.unique || table.global_unique(index).is_some();
             if unique && !index.is_standalone && index.definition.is_none() {

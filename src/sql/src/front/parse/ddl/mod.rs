@@ -98,13 +98,12 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
             return Err(source.unsupported(&format!("CREATE OR REPLACE {kind}"), at));
         }
         let is_temporary = temporary::take_keywords(source);
-        source.expect_word("VIEW")?;
         return create_view(source, replace, is_temporary);
     }
     if temporary::take_keywords(source) {
         return temporary::create_temporary(source);
     }
-    if source.take_word("VIEW") {
+    if source.is_word("VIEW") || source.is_word("RECURSIVE") {
         return create_view(source, replace, false);
     }
     if let Some(kind) = routine_kind(source) {

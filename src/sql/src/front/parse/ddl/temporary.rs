@@ -3,13 +3,13 @@
 use super::create_table;
 use super::sequence::create_sequence;
 use super::view::create_view;
-use crate::front::expand::views::walk_tables;
 use crate::front::parse::StatementParser;
 use crate::front::statement::SchemaStatement;
 use crate::syntax::Name;
+use generics::walk::{self, RewritingVisitor};
 use model::Result;
 use model::temporary::{OnCommit, definition_error, is_meant_as_temporary, is_temporary};
-use sqlparser::ast::Query;
+use sqlparser::ast::{Query, TableFactor};
 
 /// Consumes `[GLOBAL | LOCAL] TEMP[ORARY]`, if it comes next. As in PostgreSQL, the first word makes no difference.
 pub(super) fn take_keywords(source: &mut StatementParser) -> bool {
@@ -25,7 +25,7 @@ pub(super) fn take_keywords(source: &mut StatementParser) -> bool {
 pub(super) fn create_temporary(source: &mut StatementParser) -> Result<SchemaStatement> {
     if source.take_word("TABLE") {
         create_table(source, true)
-    } else if source.take_word("VIEW") {
+    } else if source.is_word("VIEW") || source.is_word("RECURSIVE") {
         create_view(source, false, true)
     } else if source.take_word("SEQUENCE") {
         create_sequence(source, true)
@@ -60,13 +60,16 @@ pub(super) fn on_commit_of(table: &Name, clause: Option<Option<OnCommit>>) -> Re
 
 /// Whether a query, whose names are resolved, reads a temporary table or view.
 pub(super) fn reads_temporary_relation(source: &StatementParser, query: &mut Query) -> bool {
-    let mut has_found = false;
-    if source.calls.names.is_some_and(|names| names.path().temporary().is_some()) {
-        // An invalid name is reported when the query is planned.
-        _ = walk_tables(query, |_, stored| {
-            has_found |= is_temporary(&stored);
+    struct Finder(bool);
+    impl RewritingVisitor for Finder {
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            if let TableFactor::Table { name, args: None, .. } = factor {
+                self.0 |= name.0.last().and_then(|part| part.as_ident()).is_some_and(|it| is_temporary(&it.value));
+            }
             Ok(())
-        });
+        }
     }
-    has_found
+    let mut finder = Finder(false);
+    let has_schema = source.calls.names.is_some_and(|names| names.path().temporary().is_some());
+    has_schema && walk::change(query, &mut finder).is_ok() && finder.0
 }

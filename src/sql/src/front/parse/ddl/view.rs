@@ -6,34 +6,40 @@ use crate::front::parse::ddl::finish_statement;
 use crate::front::parse::ddl::temporary::reads_temporary_relation;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
-use crate::syntax::fold_case;
+use crate::syntax::{Name, fold_case, parts};
 use model::Result;
-use sqlparser::ast::SetExpr;
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{Cte, Query, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, With};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Span, Token};
 
-/// Parses what follows `CREATE [OR REPLACE] [TEMPORARY] VIEW`.
-pub(in crate::front) fn create_view(
-    source: &mut StatementParser,
-    replace: bool,
-    is_temporary: bool,
-) -> Result<SchemaStatement> {
+/// Parses what follows `CREATE [OR REPLACE] [TEMPORARY]`, from `[RECURSIVE] VIEW` on.
+pub(super) fn create_view(source: &mut StatementParser, replace: bool, is_temporary: bool) -> Result<SchemaStatement> {
+    let is_recursive = source.take_word("RECURSIVE");
+    source.expect_word("VIEW")?;
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
     let written = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let last_part = written.0.last().and_then(|part| part.as_ident()).map(|it| fold_case(it).text).unwrap_or_default();
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
         columns =
             source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
         source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
+    if is_recursive && columns.is_empty() {
+        return source.expected("the columns of the recursive view");
+    }
     if source.take_word("WITH") {
         options(source)?;
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
+    if is_recursive {
+        *query = read_recursively(&last_part, &columns, query.clone());
+    }
     clauses::reject_unsupported(&mut query, &source.calls)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
@@ -49,6 +55,16 @@ pub(in crate::front) fn create_view(
         Vec::from_iter(is_implied.then(|| format!("view \"{bare}\" is temporary, as it reads a temporary relation")));
     let statement = finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })?;
     Ok(SchemaStatement { notices, ..statement })
+}
+
+/// Builds `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.
+fn read_recursively(name: &str, columns: &[Name], query: Box<Query>) -> Query {
+    let defined = |column: &Name| TableAliasColumnDef { name: parts::quoted(&column.text), data_type: None };
+    let alias = TableAlias { explicit: false, columns: columns.iter().map(defined).collect(), ..parts::alias(name) };
+    let cte = Cte { alias, query, from: None, materialized: None, closing_paren_token: AttachedToken::empty() };
+    let with = With { with_token: AttachedToken::empty(), recursive: true, cte_tables: vec![cte] };
+    let items = columns.iter().map(|column| SelectItem::UnnamedExpr(parts::column(name, &column.text))).collect();
+    Query { with: Some(with), ..parts::select(items, vec![parts::table(&[name], name)], None) }
 }
 
 /// Parses what follows `ALTER VIEW`. SET SCHEMA and OWNER TO are parsed with those of other objects.

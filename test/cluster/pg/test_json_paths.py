@@ -11,6 +11,7 @@ from harness.errors import expect_error
 
 SCHEMA = """
 CREATE TABLE doc (id INT PRIMARY KEY, d JSONB CHECK (d @@ '$.price > 0'));
+CREATE UNIQUE INDEX one_price ON doc ((jsonb_path_query_first(d, '$.price') #>> '{}')) WHERE d @? '$.tags';
 CREATE VIEW tags AS SELECT id, tag FROM doc, jsonb_path_query(d, '$.tags[*]') AS tag WHERE d @? '$.tags'::jsonpath
 """
 
@@ -26,6 +27,7 @@ def db(shared_factory):
 def test_a_path_is_a_parameter_over_iproto(db):
     assert db.sql("SELECT jsonb_path_query_first(d, ?) FROM doc WHERE d @? ?", "$.tags[last]", "$.price") == [['"b"']]
     expect_error("CHECK_VIOLATION", db.sql, "INSERT INTO doc VALUES (2, ?)", '{"price": 0}')
+    expect_error("DUPLICATE_KEY", db.sql, "INSERT INTO doc VALUES (2, ?)", '{"price": 5, "tags": []}')
 
 
 def test_parameters_and_results_have_the_type_jsonpath(db):
@@ -57,6 +59,27 @@ def test_errors_have_the_sqlstates_of_postgresql(db, path, sqlstate):
     assert caught.value.sqlstate == sqlstate
 
 
+def test_a_part_is_assigned_with_parameters(db):
+    async def run():
+        connection = await asyncpg.connect(pg.uri(db))
+        update = "UPDATE doc SET d[$1] = $2, d['b'][$3] = $4 WHERE id = 1 RETURNING d -> 'a', d -> 'b'"
+        row = await connection.fetchrow(update, "a", "[1]", "c", "true")
+        await connection.close()
+        assert tuple(row) == ("[1]", '{"c": true}')
+
+    asyncio.run(run())
+
+
+def test_the_search_path_finds_the_table_of_a_record(db):
+    with pg.connect(db) as connection:
+        connection.execute("CREATE SCHEMA other")
+        connection.execute("CREATE TABLE other.doc (price INT)")
+        connection.execute("SET search_path = other, public")
+        for row in ("NULL::doc", "CAST(NULL AS doc)", "NULL::other.doc"):
+            select = f"SELECT r.* FROM public.doc, jsonb_populate_record({row}, d) AS r"
+            assert connection.execute(select).fetchall() == [(5,)]
+
+
 def test_the_definition_of_a_view_can_be_run_again(db):
     with pg.connect(db) as connection:
         (definition,) = connection.execute("SELECT pg_get_viewdef('tags')").fetchone()
@@ -70,6 +93,7 @@ def test_paths_wait_for_format_14(factory):
         "SELECT d @? '$' FROM doc",
         "SELECT * FROM doc, jsonb_path_query(d, '$')",
         "SELECT * FROM doc, jsonb_to_record(d) AS r (a INT)",
+        "UPDATE doc SET d['a']['b'] = '1'",
         "CREATE TABLE t (d JSONB CHECK (d @@ '$ > 0'))",
         "CREATE DOMAIN positive AS JSONB CHECK (VALUE @@ '$ > 0')",
         "CREATE INDEX some_ids ON doc (id) WHERE jsonb_path_exists(d, '$.a')",

@@ -1,6 +1,6 @@
 //! Reads JSON text, with PostgreSQL's rules for `jsonb`: exact numbers, paired surrogates and no NUL character.
 
-use super::{DEPTH_MAX, Error, Jsonb, Result, check_size};
+use super::{DEPTH_MAX, Error, Jsonb, PARTS_MAX, Result, TOO_MANY_PARTS, check_size};
 use std::borrow::Cow;
 
 /// The limits of PostgreSQL's NUMERIC.
@@ -15,12 +15,12 @@ const ZEROS_PER_BYTE: usize = 64;
 const ZEROS_TOTAL_MAX: usize = 64 << 20;
 
 impl<'a> Jsonb<'a> {
-    /// Parses JSON text. Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for a very long
-    /// text, or too many large exponents.
+    /// Parses JSON text. Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for a very large
+    /// value, or too many large exponents.
     pub fn parse(text: &'a str) -> Result<Self> {
         check_size(text.len())?;
         let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX).min(ZEROS_TOTAL_MAX);
-        let mut parser = Parser { rest: text, zeros_left };
+        let mut parser = Parser { rest: text, zeros_left, parts_left: PARTS_MAX };
         let value = parser.value(0)?;
         parser.skip_space();
         if parser.rest.is_empty() { Ok(value) } else { Err(Error::Syntax) }
@@ -30,6 +30,7 @@ impl<'a> Jsonb<'a> {
 struct Parser<'a> {
     rest: &'a str,
     zeros_left: usize,
+    parts_left: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -63,6 +64,7 @@ impl<'a> Parser<'a> {
         if depth > DEPTH_MAX {
             return Err(Error::TooDeep);
         }
+        self.parts_left = self.parts_left.checked_sub(1).ok_or(TOO_MANY_PARTS)?;
         if self.take_sign("{") {
             self.object(depth)
         } else if self.take("[") {

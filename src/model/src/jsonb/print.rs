@@ -1,6 +1,6 @@
 //! Prints values: as their normal text, and indented as by `jsonb_pretty`.
 
-use super::{DEPTH_MAX, Error, Jsonb, Result, check_size};
+use super::{DEPTH_MAX, Error, Jsonb, PARTS_MAX, Result, TOO_MANY_PARTS, check_size};
 use crate::json::write_string;
 
 /// The maximum size of an indented text, which may be hundreds of times that of the normal text.
@@ -12,7 +12,7 @@ impl Jsonb<'_> {
     ///
     /// Errors: `TooDeep` if changes have nested the value so deeply that the text could not be read again; `Limit`.
     pub fn to_text(&self) -> Result<String> {
-        let mut printer = Printer { out: String::new(), is_indented: false };
+        let mut printer = Printer { out: String::new(), is_indented: false, parts_left: PARTS_MAX };
         printer.value(self, 0)?;
         check_size(printer.out.len()).map(|()| printer.out)
     }
@@ -21,7 +21,7 @@ impl Jsonb<'_> {
     ///
     /// Errors: `TooDeep`, `Limit`.
     pub fn to_indented_text(&self) -> Result<String> {
-        let mut printer = Printer { out: String::new(), is_indented: true };
+        let mut printer = Printer { out: String::new(), is_indented: true, parts_left: PARTS_MAX };
         printer.value(self, 0).map(|()| printer.out)
     }
 }
@@ -29,6 +29,7 @@ impl Jsonb<'_> {
 struct Printer {
     out: String,
     is_indented: bool,
+    parts_left: usize,
 }
 
 impl Printer {
@@ -36,6 +37,7 @@ impl Printer {
         if depth > DEPTH_MAX {
             return Err(Error::TooDeep);
         }
+        self.parts_left = self.parts_left.checked_sub(1).ok_or(TOO_MANY_PARTS)?;
         match value {
             Jsonb::Null => self.out.push_str("null"),
             Jsonb::Boolean(truth) => self.out.push_str(if *truth { "true" } else { "false" }),

@@ -21,6 +21,7 @@ use crate::engine::plan::semantics::catalog_types;
 use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
 use crate::engine::plan::semantics::expressions;
+use crate::engine::plan::semantics::json_operands;
 use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
@@ -249,7 +250,11 @@ impl Session {
             .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
+        let plan = self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?;
+        if !schema.is_for_stored_expression() {
+            json_operands::check(&plan).map_err(from_datafusion_error)?;
+        }
+        Ok((plan, outputs))
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.

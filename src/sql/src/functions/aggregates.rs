@@ -49,6 +49,7 @@ generate_subscripts | array, dimension [, reverse] | INTEGER | the valid subscri
 json_array_elements, json_array_elements_text | json | JSON; TEXT | the elements of a JSON array, in the column `value`
 json_each, json_each_text | json | `key` and `value` | the members of a JSON object; only in FROM
 json_object_keys | json | TEXT | the keys of a JSON object
+json_populate_record, json_populate_recordset | `NULL::table`, json | the columns of the table | an object, or each object of an array, as a row; only in FROM
 json_to_record, json_to_recordset | json | the columns of the alias | an object, or each object of an array, as a row; only in FROM, with `AS r (a INT, ...)`
 jsonb_path_query | jsonb, path [, vars [, silent]] | JSONB | the items that a [JSON path](types.md#json-paths) selects
 regexp_split_to_table | text, pattern [, flags] | TEXT | like `regexp_split_to_array`, with one row for each part

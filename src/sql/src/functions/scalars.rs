@@ -177,6 +177,7 @@ make_array, make_list | value, ... | array | the same as `ARRAY[value, ...]`
 ";
 
 pub const JSON_FUNCTIONS: &str = "
+array_to_json | array | JSON | the same as `to_json`
 json_array_length | json | INTEGER | the number of elements in a JSON array
 json_build_array | value, ... | JSON | builds a JSON array from the values
 json_build_object | name, value, ... | JSON | builds a JSON object from the names and values
@@ -184,6 +185,7 @@ json_extract_path | json, name or index, ... | JSON | the value at the path
 json_extract_path_text | json, name or index, ... | TEXT | the value at the path, as a string
 json_strip_nulls | json | JSON | the value without the members of objects that are null
 json_typeof | json | TEXT | the type: object, array, string, number, boolean or null
+jsonb_concat, jsonb_contains, jsonb_contained, jsonb_delete, jsonb_delete_path | jsonb, value | JSONB or BOOLEAN | the [operators](types.md#jsonb) that join values, `@>`, `<@`, `-` and `#-`
 jsonb_exists | jsonb, name | BOOLEAN | the operator `?`: whether the value has this key or this string as an element
 jsonb_exists_any, jsonb_exists_all | jsonb, array | BOOLEAN | the same for any or all of the names
 jsonb_insert | jsonb, path, jsonb [, after] | JSONB | adds a new key or an element at the path

@@ -1,11 +1,13 @@
 //! Assignment to a part of an array: `SET a[i] = x` and `SET a[i:j] = x`.
 //!
 //! It becomes an assignment of the whole column, with the value `assign_array_part(t.a, i, x)` or
-//! `assign_array_part(t.a, i, j, x)`. TRUE stands for a bound that is left out.
+//! `assign_array_part(t.a, i, j, x)`. TRUE stands for a bound that is left out. The same syntax assigns to `jsonb`, which
+//! may have several subscripts: see `jsonb::ASSIGN_PART`.
 
 use crate::syntax::call::builtin_call;
+use crate::syntax::jsonb::ASSIGN_PART;
 use model::{Code, Error, Result};
-use sqlparser::ast::{AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Subscript, Value};
+use sqlparser::ast::{AccessExpr, Expr, Ident, Subscript, Value};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
@@ -39,7 +41,7 @@ pub fn part_and_value(expr: &Expr) -> Option<(&[AccessExpr], &Expr)> {
 
 /// Builds the array that has `value` in place of a part.
 ///
-/// Errors: `Unsupported` unless there is one subscript or slice.
+/// Errors: `Unsupported` for a field, and for a slice beside other subscripts.
 pub fn with_part(array: Expr, part: &[AccessExpr], value: Expr) -> Result<Expr> {
     let bound = |bound: &Option<Expr>| bound.clone().unwrap_or_else(|| Expr::value(Value::Boolean(true)));
     let bounds = match part {
@@ -48,29 +50,26 @@ pub fn with_part(array: Expr, part: &[AccessExpr], value: Expr) -> Result<Expr> 
             vec![bound(lower_bound), bound(upper_bound)]
         }
         _ => {
-            let error = Error::new(Code::Unsupported, "SET with several subscripts or with a field is not supported");
-            return Err(error.with_hint("a stored array has one dimension; for JSONB, use jsonb_set"));
+            let index = |access: &AccessExpr| match access {
+                AccessExpr::Subscript(Subscript::Index { index }) => Ok(index.clone()),
+                _ => Err(several_subscripts_error()),
+            };
+            let subscripts = part.iter().map(index).collect::<Result<Vec<Expr>>>()?;
+            return Ok(builtin_call(ASSIGN_PART, [array, value].into_iter().chain(subscripts)));
         }
     };
     Ok(builtin_call(ASSIGN_FUNCTION, std::iter::once(array).chain(bounds).chain([value])))
 }
 
-/// The operands of a call that `with_part` has built.
-pub struct AssignedPart<'e> {
-    pub array: &'e mut Expr,
-    pub value: &'e mut Expr,
-    pub is_slice: bool,
+pub fn several_subscripts_error() -> Error {
+    Error::new(
+        Code::Unsupported,
+        "SET with several subscripts is supported only for JSONB, and without slices or fields",
+    )
+    .with_hint("a stored array has one dimension")
 }
 
-pub fn assigned_part(expr: &mut Expr) -> Option<AssignedPart<'_>> {
-    use FunctionArg::Unnamed;
-    let Expr::Function(call) = expr else { return None };
-    let is_assignment = call.name.to_string() == ASSIGN_FUNCTION;
-    let FunctionArguments::List(list) = &mut call.args else { return None };
-    match &mut list.args[..] {
-        [Unnamed(FunctionArgExpr::Expr(array)), bounds @ .., Unnamed(FunctionArgExpr::Expr(value))] => {
-            is_assignment.then_some(AssignedPart { array, value, is_slice: bounds.len() > 1 })
-        }
-        _ => None,
-    }
+/// Whether `with_part` has built an expression.
+pub fn is_assigned_part(expr: &Expr) -> bool {
+    matches!(expr, Expr::Function(call) if [ASSIGN_FUNCTION, ASSIGN_PART].contains(&call.name.to_string().as_str()))
 }

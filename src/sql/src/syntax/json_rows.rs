@@ -24,6 +24,11 @@ pub fn returns_records(function: &str) -> bool {
     ["json_to_record", "json_to_recordset", "jsonb_to_record", "jsonb_to_recordset"].contains(&function)
 }
 
+/// Whether this is `json_populate_record` or one of its kin, whose columns are those of a table.
+pub fn populates_records(function: &str) -> bool {
+    function.contains("_populate_") && returns_records(&function.replacen("_populate_", "_to_", 1))
+}
+
 #[derive(Clone, Copy)]
 pub struct JsonRows {
     is_jsonb: bool,

@@ -18,7 +18,10 @@ const BUILDERS: [&str; 5] = ["jsonb_agg", "jsonb_build_array", "jsonb_build_obje
 /// The `jsonb_` functions that read their first argument as their `json_` equivalent does.
 const READERS: [&str; 4] = ["jsonb_array_length", "jsonb_extract_path", "jsonb_extract_path_text", "jsonb_typeof"];
 /// The functions that return a changed copy of their first argument, or parts of it.
-const CHANGERS: [&str; 6] = [
+const CHANGERS: [&str; 9] = [
+    "jsonb_concat",
+    "jsonb_delete",
+    "jsonb_delete_path",
     "jsonb_insert",
     "jsonb_path_query_array",
     "jsonb_path_query_first",

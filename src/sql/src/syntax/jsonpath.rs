@@ -28,7 +28,7 @@ impl walk::ReadingVisitor for BeforeFormat14 {
             (Expr::BinaryOp { op: BinaryOperator::AtAt | BinaryOperator::AtQuestion, .. }, _) => "a JSON path".into(),
             (Expr::Cast { data_type, .. }, _) if is_jsonpath(data_type) => "a JSON path".into(),
             (_, Some(name)) if name.starts_with("jsonb_path_") => "a JSON path".into(),
-            (_, Some(name)) if name == "jsonb_set_lax" => name,
+            (_, Some(name)) if ["array_to_json", "jsonb_contained", "jsonb_set_lax"].contains(&name.as_str()) => name,
             (_, Some(name)) if name == JSON_FIELD => "json_to_record".into(),
             (_, Some(name)) if name == ASSIGN_PART => "assignment to a part of jsonb".into(),
             _ => return Ok(()),

@@ -8,11 +8,14 @@ pub const ROW_NUMBER_COLUMN: &str = "pico$row";
 pub const EXCLUDED: &str = "excluded";
 
 pub const ROW_TO_JSON: &str = "row_to_json";
+pub const ARRAY_TO_JSON: &str = "array_to_json";
+/// `json_agg` has this before each row and array, except the first.
+pub const JSON_LINE_BREAK: &str = "\n ";
 
 /// Whether a function converts its arguments to JSON, and so takes a row as an object.
 pub fn takes_row_as_json(function: &str) -> bool {
     let rest = function.strip_prefix("json_").or_else(|| function.strip_prefix("jsonb_"));
-    [ROW_TO_JSON, "to_json", "to_jsonb"].contains(&function)
+    [ROW_TO_JSON, ARRAY_TO_JSON, "to_json", "to_jsonb"].contains(&function)
         || rest.is_some_and(|rest| ["agg", "object_agg", "build_array", "build_object"].contains(&rest))
 }
 

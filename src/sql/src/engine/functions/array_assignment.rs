@@ -7,6 +7,7 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::{
     build_list_array, convert_elements, dimensions_and_element_type, parse_array_texts,
 };
+use crate::engine::functions::jsonb::is_jsonb_field;
 use crate::engine::functions::{Function, is_text, nullable, wrong_types_error};
 use crate::engine::limits::value_size::check_allocation;
 use crate::engine::types::stored_type_of;
@@ -48,11 +49,15 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
     let [array, bounds @ .., value] = &types[..] else { return wrong_types_error(ASSIGN_FUNCTION) };
     let wrong = |message: &str| Err(to_datafusion_error(Error::new(Code::WrongType, message)));
-    let (1, element) = dimensions_and_element_type(array) else {
-        let error = Error::new(Code::Unsupported, "SET with a subscript is supported only for an array");
-        return Err(to_datafusion_error(error.with_hint("for JSONB, use jsonb_set")));
-    };
     let is_slice = bounds.len() > 1;
+    // `plan::semantics::marked_types` replaces such a call.
+    if !is_slice && is_jsonb_field(&args.arg_fields[0]) {
+        return Ok(args.arg_fields[0].as_ref().clone().with_nullable(true));
+    }
+    let (1, element) = dimensions_and_element_type(array) else {
+        let message = "SET with a subscript is supported only for an array, and for JSONB without a slice";
+        return Err(to_datafusion_error(Error::new(Code::Unsupported, message)));
+    };
     if !bounds.iter().all(|ty| ty.is_integer() || is_text(ty) || is_slice && *ty == DataType::Boolean) {
         return wrong("a subscript in SET must be an integer");
     }

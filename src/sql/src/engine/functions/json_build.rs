@@ -7,6 +7,7 @@ use crate::engine::functions::json::check_json_size;
 use crate::engine::functions::{Function, arrays, each_row, nullable, wrong_types_error, wrong_value};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{column_type_from_metadata, parse_type, with_type_mark};
+use crate::syntax::whole_rows::JSON_LINE_BREAK;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -26,7 +27,7 @@ pub const OBJECT_FUNCTION: &str = "json_object_of";
 
 /// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
 /// lost when a plan is sent to another instance.
-const JSON: DataType = DataType::LargeUtf8;
+pub const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
 pub fn converts_arguments_to_json(function: &str) -> bool {
@@ -72,7 +73,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
             build_object,
         )
         .udf(),
-        Function::new(JSON_VALUE_FUNCTION, |types| values(types, JSON_VALUE_FUNCTION, 1..=1), json, value).udf(),
+        Function::new(JSON_VALUE_FUNCTION, |types| values(types, JSON_VALUE_FUNCTION, 1..=1), json, element).udf(),
         Function::new(JSON_MEMBER_FUNCTION, |types| values(types, JSON_MEMBER_FUNCTION, 2..=2), json, member).udf(),
         Function::new(ARRAY_FROM_LIST_FUNCTION, list, json, |args, _| joined(args, ["[", "]"])).udf(),
         Function::new(OBJECT_FUNCTION, list, json, |args, _| joined(args, ["{ ", " }"])).udf(),
@@ -172,6 +173,16 @@ fn value(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     })
 }
 
+/// Computes an element of `json_agg`.
+fn element(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let writers = writers(args, call)?;
+    rows(args, call, |row, out| {
+        out.push_str(if args[0].data_type().is_nested() && args[0].is_valid(row) { JSON_LINE_BREAK } else { "" });
+        writers[0](row, out);
+        Ok(())
+    })
+}
+
 fn to_json(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let values = value(args, call)?;
     each_row(args, |row, texts| {
@@ -233,8 +244,9 @@ fn joined(args: &[ArrayRef], around: [&str; 2]) -> DfResult<ArrayRef> {
         let bytes = items.iter().flatten().map(|item| item.len() + 2).sum();
         check_json_size(bytes)?;
         texts.reserve(bytes)?;
-        let items: Vec<&str> = items.iter().flatten().collect();
-        texts.builder.append_value(format!("{}{}{}", around[0], items.join(", "), around[1]));
+        let items = items.iter().flatten().collect::<Vec<&str>>().join(", ");
+        let items = items.strip_prefix(JSON_LINE_BREAK).unwrap_or(&items);
+        texts.builder.append_value([around[0], items, around[1]].concat());
         Ok(())
     })
 }

@@ -10,6 +10,7 @@ use crate::engine::functions::jsonpath::{self, Form};
 use crate::engine::functions::{Function, is_text, nullable, text, wrong_types_error};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{column_type_from_metadata, with_type_mark};
+use crate::syntax::array_assignment::several_subscripts_error;
 use crate::syntax::jsonb::ASSIGN_PART;
 use crate::syntax::jsonpath::{PATH_QUERY_ARRAY, PATH_TEXT};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringViewArray};
@@ -136,7 +137,7 @@ impl Operation {
             Self::StripNulls => new("jsonb_strip_nulls", |it| coerce(it, &[Text]), jsonb, strip_nulls),
             Self::Pretty => new("jsonb_pretty", |it| coerce(it, &[Text]), text, pretty),
             Self::SetLax => new("jsonb_set_lax", coerce_lax_change, jsonb, set_lax),
-            Self::AssignPart => new(ASSIGN_PART, coerce_assignment, jsonb, assign_part),
+            Self::AssignPart => new(ASSIGN_PART, coerce_assignment, assigned_field, assign_part),
             Self::PathText => new(PATH_TEXT, |it| coerce(it, &[Text]), text, jsonpath::normalize),
             Self::PathExists => {
                 new("jsonb_path_exists", coerce_path, boolean, |args, _| jsonpath::exists(args, Form::Function))
@@ -227,6 +228,10 @@ fn coerce_lax_change(given: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 fn coerce_assignment(given: &[DataType]) -> DfResult<Vec<DataType>> {
+    // `assigned_field` reports an array.
+    if given.first().is_some_and(DataType::is_nested) {
+        return Ok(given.to_vec());
+    }
     let kind = |(at, ty): (usize, &DataType)| if at > 1 && ty.is_integer() { Kind::Index } else { Kind::Text };
     let kinds: Vec<Kind> = given.iter().enumerate().map(kind).collect();
     if kinds.len() > 2 { coerce(given, &kinds) } else { wrong_types_error(ASSIGN_PART) }
@@ -238,6 +243,11 @@ fn coerce_path(given: &[DataType]) -> DfResult<Vec<DataType>> {
 
 fn jsonb(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(with_type_mark(nullable(DataType::Utf8View), ColumnType::Jsonb))
+}
+
+fn assigned_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    let is_array = args.arg_fields.first().is_some_and(|whole| whole.data_type().is_nested());
+    if is_array { Err(to_datafusion_error(several_subscripts_error())) } else { jsonb(args) }
 }
 
 fn boolean(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {

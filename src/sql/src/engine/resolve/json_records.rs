@@ -1,4 +1,5 @@
-//! Builds the query behind `json_to_record` and `json_to_recordset`, whose alias defines the columns.
+//! Builds the query behind `json_to_record` and `json_to_recordset`, whose alias defines the columns, and
+//! behind `json_populate_record` and `json_populate_recordset`, which take the columns of a table.
 //!
 //! `json_to_recordset(j) AS r (a INT)` becomes `SELECT CAST(json_field(o, 'a', 'integer') AS INT)` from the elements
 //! `o` of `j`.
@@ -11,10 +12,43 @@ use crate::syntax::fold_case;
 use crate::syntax::json_rows::{ELEMENTS, JSON_FIELD, JSON_ROWS};
 use crate::syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
 use crate::syntax::set_functions::UNNEST;
-use crate::syntax::types::{column_type, dimensions_and_element, user_type_name};
+use crate::syntax::types::{column_type, data_type_of, dimensions_and_element, user_type_name};
+use model::precision::rounded_digits;
 use model::user_type::UserType;
-use model::{Code, ColumnType, Error, Result};
-use sqlparser::ast::{CastKind, DataType, Expr, Query, SelectItem, TableAliasColumnDef};
+use model::{Code, Column, ColumnType, Error, Result};
+use sqlparser::ast::{
+    CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem,
+    TableAliasColumnDef, Value,
+};
+
+/// Removes the first argument of `json_populate_record(NULL::t, j)`, and returns the columns of `t`.
+///
+/// Errors: `Unsupported` for any other first argument.
+pub(super) fn take_table_columns(
+    function: &str,
+    arguments: &mut Vec<Expr>,
+    schema: &dyn Schema,
+) -> Result<Vec<TableAliasColumnDef>> {
+    let table = match &arguments[..] {
+        [Expr::Cast { expr, data_type: ty @ DataType::Custom(..), .. }, _] if matches!(&**expr, Expr::Value(it) if it.value == Value::Null) => {
+            user_type_name(ty).and_then(|name| schema.table(&name))
+        }
+        _ => None,
+    };
+    let table = table.ok_or_else(|| {
+        Error::new(Code::Unsupported, format!("{function} is supported only with NULL of a table's row type"))
+            .with_hint(format!("write {function}(NULL::table_name, value), or use json_to_record"))
+    })?;
+    arguments.remove(0);
+    let definition = |column: &Column| {
+        let mut ty = data_type_of(column.ty)?;
+        if let DataType::Time(digits, _) | DataType::Timestamp(digits, _) = &mut ty {
+            *digits = rounded_digits(column.spelling).map(u64::from);
+        }
+        Ok(TableAliasColumnDef { name: quoted(&column.name), data_type: Some(ty) })
+    };
+    table.visible_positions().map(|at| definition(&table.columns[at])).collect()
+}
 
 /// Returns the query with the rows of a call. `inner` is an unused table name.
 ///
@@ -59,6 +93,19 @@ fn type_to_read(written: &DataType, schema: &dyn Schema) -> ColumnType {
     if dimensions > 0 { ty.scalar().array() } else { ty }
 }
 
-fn cast(value: Expr, data_type: DataType) -> Expr {
+/// Makes `array_agg` collect its values as JSON, because the elements of an array would lose that type. Returns false
+/// if it has DISTINCT, which must compare the values themselves.
+pub(super) fn convert_elements_to_json(aggregate: &mut Function) -> bool {
+    let FunctionArguments::List(list) = &mut aggregate.args else { return false };
+    let ([FunctionArg::Unnamed(value)], None) = (&mut list.args[..], list.duplicate_treatment) else { return false };
+    let element = match &*value {
+        FunctionArgExpr::Expr(element) => element.clone(),
+        _ => return false,
+    };
+    *value = FunctionArgExpr::Expr(call("to_json", vec![element]));
+    true
+}
+
+pub(super) fn cast(value: Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
 }

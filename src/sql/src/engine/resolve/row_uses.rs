@@ -4,17 +4,18 @@
 //! expression out of the tree when the walk enters it, and returns its resolved form.
 
 use crate::engine::resolve::Resolver;
+use crate::engine::resolve::json_records::{cast, convert_elements_to_json};
 use crate::engine::resolve::scope::Column;
 use crate::engine::resolve::whole_rows::{Row, only_if, row_as_value};
-use crate::engine::rewrite::{binary, call, chain_conditions, negated_if};
+use crate::engine::rewrite::{binary, call, chain_conditions, negated_if, text};
 use crate::syntax::fold_case;
-use crate::syntax::types::column_type;
-use crate::syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
+use crate::syntax::types::{array_type, column_type};
+use crate::syntax::whole_rows::{ARRAY_TO_JSON, JSON_LINE_BREAK, ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Ident, ObjectName, ObjectNamePart, SelectItem, SetExpr, Value,
+    AccessExpr, BinaryOperator, DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Ident, ObjectName, ObjectNamePart, SelectItem, SetExpr, Value,
 };
 
 impl Resolver<'_> {
@@ -117,9 +118,12 @@ impl Resolver<'_> {
             } else if takes_json
                 && let Expr::Function(aggregate) = value
                 && is_call_of(aggregate, "array_agg")
-                && arguments(aggregate).iter().any(|it| self.row_named(it).is_some())
             {
-                aggregate.name = ObjectName::from(vec![Ident::new("json_agg")]);
+                if convert_elements_to_json(aggregate) {
+                    *value = cast(value.clone(), array_type(DataType::JSON, 1));
+                } else if arguments(aggregate).iter().any(|it| self.row_named(it).is_some()) {
+                    aggregate.name = ObjectName::from(vec![Ident::new("json_agg")]);
+                }
             }
         }
     }
@@ -130,10 +134,12 @@ impl Resolver<'_> {
     pub(super) fn resolve_row_arguments(&mut self, function: &mut Function) -> Result<()> {
         let name = built_in_name(function);
         let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
-        if name == ROW_TO_JSON {
-            if !matches!(&list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))]) {
-                return Err(not_a_row());
-            }
+        if name == ROW_TO_JSON
+            && !matches!(&list.args[..], [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))])
+        {
+            return Err(not_a_row());
+        }
+        if [ROW_TO_JSON, ARRAY_TO_JSON].contains(&name.as_str()) {
             function.name = ObjectName::from(vec![Ident::new("to_json")]);
         }
         let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
@@ -143,6 +149,10 @@ impl Resolver<'_> {
             let value = match name.as_str() {
                 "count" if !is_distinct => self.count_argument_for_table(&table)?,
                 "count" | "array_agg" => self.whole_row(&table)?.into_record(false)?,
+                "json_agg" => {
+                    let object = cast(self.whole_row(&table)?.into_json(), DataType::Text);
+                    cast(binary(text(JSON_LINE_BREAK), BinaryOperator::StringConcat, object), DataType::JSON)
+                }
                 name if takes_row_as_json(name) => self.whole_row(&table)?.into_json(),
                 name if takes_row_as_text(name) => self.whole_row(&table)?.into_text(),
                 _ => return Err(row_as_value()),

@@ -11,18 +11,19 @@
 //! | `json_to_record(t.a) AS r (b INT)`    | see `json_records`                                               |
 //! | `lower(t.a)`                          | `LATERAL (SELECT lower(t.a))`                                    |
 
+use crate::cluster::Schema;
 use crate::engine::functions::array_rows::{NUMBERED_ROWS, numbered_field};
 use crate::engine::functions::series;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::calls::ArgumentNames;
 use crate::engine::resolve::from::apply_alias;
-use crate::engine::resolve::json_records::records_query;
+use crate::engine::resolve::json_records::{records_query, take_table_columns};
 use crate::engine::resolve::labels::values_column_name;
 use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{Column, Relation, Scope};
 use crate::engine::rewrite::{binary, call, literal_one, text};
 use crate::syntax::call::ExprRewriteHazards;
-use crate::syntax::json_rows::{JsonRows, returns_records};
+use crate::syntax::json_rows::{JsonRows, populates_records, returns_records};
 use crate::syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use crate::syntax::set_functions::{self, EXPAND_ARRAY, EXPANDED_FIELDS, UNNEST};
 use crate::syntax::{fold_case, literal};
@@ -44,6 +45,8 @@ struct TableCall {
     arguments: Vec<Expr>,
     has_ordinality: bool,
     alias: Option<TableAlias>,
+    /// The columns of a function that reads records from JSON.
+    record_columns: Option<Vec<TableAliasColumnDef>>,
 }
 
 impl TableCall {
@@ -62,24 +65,34 @@ impl TableCall {
             }
             _ => return Ok(None),
         };
-        Ok(Some(Self { name, arguments, has_ordinality: *with_ordinality, alias: alias.clone() }))
+        Ok(Some(Self { name, arguments, has_ordinality: *with_ordinality, alias: alias.clone(), record_columns: None }))
     }
 
     fn table_name(&self) -> String {
         self.alias.as_ref().map_or_else(|| self.name.clone(), |alias| fold_case(&alias.name).text)
     }
 
-    fn alias_columns(&self) -> &[TableAliasColumnDef] {
-        self.alias.as_ref().map_or(&[][..], |alias| &alias.columns[..])
+    fn find_record_columns(&mut self, schema: &dyn Schema) -> Result<()> {
+        if populates_records(&self.name) {
+            self.record_columns = Some(take_table_columns(&self.name, &mut self.arguments, schema)?);
+        } else if returns_records(&self.name) {
+            self.record_columns = Some(self.alias.as_ref().map(|alias| alias.columns.clone()).unwrap_or_default());
+        }
+        if self.record_columns.is_some() && self.has_ordinality {
+            return Err(Error::new(Code::Unsupported, format!("{} WITH ORDINALITY is not supported", self.name)));
+        }
+        Ok(())
     }
 
     /// Returns the default names of the columns. A single column is named after the table.
     fn column_names(&self) -> Vec<String> {
+        if let Some(columns) = &self.record_columns {
+            return columns.iter().map(|column| fold_case(&column.name).text).collect();
+        }
         let mut names = match self.name.as_str() {
             UNNEST => vec![self.table_name(); self.arguments.len()],
             EXPAND_ARRAY => EXPANDED_FIELDS.map(str::to_owned).to_vec(),
             OPTIONS_TO_TABLE => OPTION_COLUMNS.map(str::to_owned).to_vec(),
-            name if returns_records(name) => vec![self.table_name(); self.alias_columns().len()],
             name => {
                 JsonRows::of(name).map_or_else(|| vec![self.table_name()], |it| it.column_names(&self.table_name()))
             }
@@ -111,6 +124,7 @@ impl Resolver<'_> {
         let is_user_defined = !is_built_in && !self.schema.routines_named(&called.name).is_empty();
         if !is_user_defined {
             crate::functions::check_supported(&called.name)?;
+            called.find_record_columns(self.schema)?;
         }
         if (self.is_aggregate)(&called.name) {
             return Err(Error::new(Code::InvalidStatement, "an aggregate cannot be used in FROM"));
@@ -141,12 +155,9 @@ impl Resolver<'_> {
         let mut beside = before.iter().flat_map(|scope| &scope.relations);
         let is_lateral = beside.any(|relation| read.qualifiers.contains(&relation.planned));
         let inner = self.unique_table_name("__numbered", before);
-        let rows = match returns_records(&called.name) {
-            true if called.has_ordinality => {
-                return Err(Error::new(Code::Syntax, "WITH ORDINALITY cannot be used with definitions of columns"));
-            }
-            true => records_query(&called.name, &called.arguments, called.alias_columns(), &inner, self.schema)?,
-            false => rows_query(&called, &inner),
+        let rows = match &called.record_columns {
+            Some(columns) => records_query(&called.name, &called.arguments, columns, &inner, self.schema)?,
+            None => rows_query(&called, &inner),
         };
         *factor = lateral_table_if(is_lateral, rows, alias(&planned));
         let mut relation = Relation::new(Some(called.table_name()), planned, columns);

@@ -10,7 +10,7 @@
 use crate::engine::rewrite::calls::arguments;
 use crate::engine::rewrite::typed::cast;
 use crate::engine::rewrite::{QueryRewriter, call, is_text_literal, null, text};
-use crate::syntax::json_rows::{JsonRows, returns_records};
+use crate::syntax::json_rows::{JsonRows, populates_records, returns_records};
 use crate::syntax::jsonb::{is_jsonb_builder, json_equivalent_of};
 use crate::syntax::jsonpath::{PATH_TEXT, is_jsonpath};
 use crate::syntax::set_functions::UNNEST;
@@ -22,9 +22,9 @@ impl QueryRewriter<'_> {
     ///
     /// Errors: `Unsupported` for `jsonb_each` and the like outside FROM.
     pub(super) fn rewrite_jsonb_call(&self, name: &str, function: &mut Function) -> Result<Option<Expr>> {
-        if returns_records(name) {
+        if returns_records(name) || populates_records(name) {
             let error = Error::new(Code::Unsupported, format!("{name} is supported only in FROM"));
-            return Err(error.with_hint(format!("write FROM {name}(...) AS r (a INT, b TEXT)")));
+            return Err(error.with_hint(format!("write SELECT ... FROM {name}(...)")));
         }
         if let Some(rows) = JsonRows::of(name) {
             let arrays = rows.arrays(&arguments(function));
@@ -33,6 +33,9 @@ impl QueryRewriter<'_> {
                 return Err(error.with_hint(format!("write SELECT key, value FROM ..., {name}(...)")));
             }
             return Ok(Some(named(rows.typed(0, call(UNNEST, arrays)))));
+        }
+        if let ("jsonb_contained", [part, whole]) = (name, &arguments(function)[..]) {
+            return Ok(Some(call("jsonb_contains", vec![whole.clone(), part.clone()])));
         }
         let Some(twin) = json_equivalent_of(name) else { return Ok(None) };
         function.name = twin;

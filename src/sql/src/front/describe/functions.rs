@@ -113,6 +113,11 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("jsonb_array_elements_text jsonb_object_keys jsonb_pretty", &[JSONB], TEXT),
     ("json_rows", &[JSON, TEXT], Type::TEXT_ARRAY),
     ("jsonb_set jsonb_insert", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL], JSONB),
+    ("jsonb_assign_part", &[JSONB, JSONB, TEXT], JSONB),
+    ("jsonb_concat", &[JSONB], JSONB),
+    ("jsonb_contains jsonb_contained", &[JSONB], BOOL),
+    ("jsonb_delete", &[JSONB, TEXT], JSONB),
+    ("jsonb_delete_path", &[JSONB, Type::TEXT_ARRAY], JSONB),
     ("jsonb_set_lax", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL, TEXT], JSONB),
     ("jsonb_path_exists jsonb_path_match", &[JSONB, Type::JSONPATH, JSONB, BOOL], BOOL),
     ("jsonb_path_query jsonb_path_query_array jsonb_path_query_first", &[JSONB, Type::JSONPATH, JSONB, BOOL], JSONB),
@@ -141,6 +146,7 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
     let first = arguments.first().copied().unwrap_or(NOT_INFERRED);
     let is_exact = is_integer(first) || first == NUMERIC;
     match (name, arguments) {
+        (ASSIGN_FUNCTION, [JSONB, _, _]) => (&[JSONB, TEXT, JSONB], JSONB),
         (ASSIGN_FUNCTION, [_, _, _]) => (&[ARRAY, INT4, SAME], ARRAY),
         (ASSIGN_FUNCTION, _) => (&[ARRAY, INT4, INT4, ARRAY], ARRAY),
         ("all", _) => (&[Type::TEXT_ARRAY], TEXT),

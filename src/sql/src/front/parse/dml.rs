@@ -4,7 +4,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
-use crate::syntax::array_assignment::{assigned_part, part_and_value, with_part};
+use crate::syntax::array_assignment::{is_assigned_part, part_and_value, with_part};
 use crate::syntax::balance::balance;
 use crate::syntax::call::row_values;
 use crate::syntax::parts::{attach_with, column};
@@ -277,8 +277,8 @@ impl StatementParser<'_> {
 /// Removes the earlier assignment to parts of a column, and returns the array that it builds.
 fn take_assigned_parts(assignments: &mut Vec<Assignment>, column: &Name) -> Option<Expr> {
     let has_parts =
-        |(name, value): &mut Assignment| name.text == column.text && value.as_mut().and_then(assigned_part).is_some();
-    let at = assignments.iter_mut().position(has_parts)?;
+        |(name, value): &Assignment| name.text == column.text && value.as_ref().is_some_and(is_assigned_part);
+    let at = assignments.iter().position(has_parts)?;
     assignments.remove(at).1
 }
 

@@ -6,6 +6,7 @@
 use crate::front::parse::name_scope::{NameKind, NameScope};
 use crate::front::parse::word_is;
 use crate::syntax::fold_case;
+use crate::syntax::json_rows::populates_records;
 use crate::syntax::parts::quoted_text;
 use crate::syntax::server_functions::{Effect, effect_of};
 use crate::syntax::types::is_built_in;
@@ -41,11 +42,18 @@ pub(in crate::front) fn resolve_types_and_sequences(tokens: &mut [TokenWithSpan]
         } else if (is(before, &Token::DoubleColon) || word_is(before, "as") && casts.last() == Some(&true))
             && !is(tokens.get(at + 1), &Token::Period)
             && let Some(name) = word(tokens.get(at)).filter(|name| !is_built_in(name))
-            && let Some(stored) = names.find(NameKind::Type, &name).filter(|stored| *stored != name)
+            && let Some(stored) = names.find(kind_of_cast_target(&tokens[..at]), &name).filter(|stored| *stored != name)
         {
             tokens[at].token = Token::make_word(&stored, Some('"'));
         }
     }
+}
+
+/// The type in `json_populate_record(NULL::t, ...)` is that of a table's rows.
+fn kind_of_cast_target(before: &[TokenWithSpan]) -> NameKind {
+    let opened = before.iter().rev().take(6).skip_while(|token| !word_is(Some(*token), "null")).skip(1);
+    let mut called = opened.filter(|token| token.token != Token::LParen && !word_is(Some(*token), "cast"));
+    if word(called.next()).is_some_and(|name| populates_records(&name)) { NameKind::Relation } else { NameKind::Type }
 }
 
 fn is(token: Option<&TokenWithSpan>, expected: &Token) -> bool {

@@ -6,6 +6,7 @@ use crate::engine::functions::convert::{convert_to, unwrap_as_written};
 use crate::engine::functions::jsonb::{Operation, is_jsonb};
 use crate::engine::plan::semantics::comparisons::field_of;
 use crate::engine::types::{column_type_from_metadata, column_type_of};
+use crate::syntax::array_assignment::ASSIGN_FUNCTION;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -94,6 +95,9 @@ pub(super) fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfRe
         ("json_part" | "json_extract_path", [whole, ..]) if is_jsonb(whole, schema) => {
             convert_to(func.call(args.clone()), ColumnType::Jsonb)
         }
+        (ASSIGN_FUNCTION, [whole, subscript, value]) if is_jsonb(whole, schema) => {
+            Operation::AssignPart.call(vec![whole.clone(), value.clone(), subscript.clone()])
+        }
         ("greatest", values) if has_jsonb(values) => Operation::Greatest.call(args.clone()),
         ("least", values) if has_jsonb(values) => Operation::Least.call(args.clone()),
         _ => return Ok(None),
@@ -114,6 +118,7 @@ fn prepare_arguments(operation: Operation, args: &mut [Expr], schema: &DFSchema)
         O::Delete => Some("-"),
         O::DeletePath => Some("#-"),
         O::PathExistsOperator => Some("@?"),
+        O::AssignPart => Some("[]"),
         O::Exists | O::ExistsAny | O::ExistsAll => Some("?"),
         _ => None,
     };

@@ -16,6 +16,7 @@ import uuid
 import msgpack
 import psycopg.adapt
 import tarantool
+from psycopg.types.string import TextLoader
 from tarantool.msgpack_ext import packer
 
 from answers import Answer
@@ -154,6 +155,7 @@ class Postgres:
         self.server = postgres.Server().start()
         self.connection = self.server.connect("differential")
         self.connection.adapters.register_loader("float4", Real)
+        self.connection.adapters.register_loader("inet", TextLoader)
         # Few texts are sent twice, so preparing them would only cost time.
         self.connection.prepare_threshold = None
         self.connection.execute("SET statement_timeout = '20s'")

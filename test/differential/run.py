@@ -1,8 +1,9 @@
 """Compares both executors and PostgreSQL on random statements.
 
-Three fifths of the statements are short reads and writes (`short.py`), which run on clusters of three replicasets. The
-others are analytical queries, which DataFusion also runs on one replicaset. Half of those are deeply nested
-(`nested.py`), and some of the rest (`generator.py`) are TLP and NoREC checks. `tester.py` defines what a difference is.
+Of the statements, 45% are short reads and writes (`short.py`), and 25% use further types, indexes and routines
+(`features.py`). Both kinds run on clusters of three replicasets. The others are analytical queries, which DataFusion
+also runs on one replicaset. Half of those are deeply nested (`nested.py`), and some of the rest (`generator.py`) are
+TLP and NoREC checks. `tester.py` defines what a difference is.
 
 The seed is printed; the same seed and generator give the same statements. A difference names its schema as SEED/NUMBER,
 which `--seed SEED --schema NUMBER` runs alone. The exit code is 1 if there was a difference.
@@ -19,9 +20,9 @@ import time
 import engines
 from tester import DIFFERENCES_MAX, NESTED_SHARE, Tester
 
-STATEMENTS_PER_SCHEMA = {"short": 900, "analytical": 150}
+STATEMENTS_PER_SCHEMA = {"short": 900, "analytical": 150, "features": 250}
 # The generators of successive schemas.
-CYCLES = {"all": ["short", *["analytical"] * 4], "short": ["short"], "analytical": ["analytical"]}
+CYCLES = {"all": ["short", *["analytical", "analytical", "features"] * 2]} | {it: [it] for it in STATEMENTS_PER_SCHEMA}
 REASONS_SHOWN = 15
 
 
@@ -48,7 +49,7 @@ def start_sides(given, stack):
     wanted = [(size, "light")]
     if not given.without_datafusion:
         wanted.append((size, "datafusion"))
-        if not given.replicasets and given.generator != "short":
+        if not given.replicasets and "analytical" in CYCLES[given.generator]:
             wanted.append((1, "datafusion"))
     sides = []
     for replicasets, executor in wanted:
@@ -62,13 +63,15 @@ def start_sides(given, stack):
 
 
 def print_summary(tester, seed, seconds):
-    total, light = tester.statements.total(), tester.light.total()
-    print(
-        f"seed {seed}: {total} statements, {light} ({light / max(total, 1):.0%}) on the light executor, "
-        f"{len(tester.differences)} differences, {seconds:.0f} s"
-    )
-    for kind, count in tester.statements.items():
-        print(f"  {kind}: {count}, {tester.light[kind]} on the light executor, {tester.failed[kind]} without a result")
+    def shares(kinds):
+        count = sum(tester.statements[kind] for kind in kinds)
+        counters = tester.light, tester.failed, tester.with_rows
+        light, failed, with_rows = (sum(counter[kind] for kind in kinds) / max(count, 1) for counter in counters)
+        return f"{count} statements, {light:.0%} on the light executor, {failed:.1%} failed, {with_rows:.0%} with rows"
+
+    print(f"seed {seed}: {shares(tester.statements)}, {len(tester.differences)} differences, {seconds:.0f} s")
+    for kind in sorted(tester.statements):
+        print(f"  {kind}: {shares([kind])}")
     for title, reasons in ("no result", tester.failures), ("not light", tester.light_refusals):
         for reason, count in reasons.most_common(REASONS_SHOWN):
             print(f"  {title}: {count} x {reason}")
@@ -83,14 +86,18 @@ def main():
         if reference:
             stack.callback(reference.stop)
         tester = Tester(sides, reference, given.nested, given.echo)
+        schemas = {
+            "short": tester.short_schema,
+            "analytical": tester.analytical_schema,
+            "features": tester.features_schema,
+        }
         began, left, cycle = time.monotonic(), given.queries, CYCLES[given.generator]
         for number in itertools.count() if given.schema is None else [given.schema]:
             if left == 0 or len(tester.differences) >= DIFFERENCES_MAX:
                 break
             kind = cycle[number % len(cycle)]
             count = min(STATEMENTS_PER_SCHEMA[kind], left)
-            run_schema = tester.short_schema if kind == "short" else tester.analytical_schema
-            run_schema(f"{given.seed}/{number}", count)
+            schemas[kind](f"{given.seed}/{number}", count)
             left -= count
         print_summary(tester, given.seed, time.monotonic() - began)
         return 1 if tester.differences else 0

@@ -7,8 +7,10 @@ all sides keep the same rows.
 
 import collections
 import contextlib
+import itertools
 import re
 
+import features
 import generator
 import short
 from answers import Answer, Statement, are_equal, are_identical, comparable_rows
@@ -76,6 +78,8 @@ class Tester:
         self.differences = []
         # The generated statements by generator: all, those that the light executor ran, and those without a result.
         self.statements, self.light, self.failed = collections.Counter(), collections.Counter(), collections.Counter()
+        # Those that returned or changed a row.
+        self.with_rows = collections.Counter()
         # How often each reason kept a statement from giving a result, or from the light executor.
         self.failures, self.light_refusals = collections.Counter(), collections.Counter()
         # A report's description of the current schema.
@@ -149,6 +153,8 @@ class Tester:
         if not reason and not agree(*self.split(outcomes), statement):
             self.report_sides(statement, outcomes)
             return False
+        if any(isinstance(outcome, Answer) and (outcome.rows or outcome.count) for outcome in outcomes.values()):
+            self.with_rows[kind] += 1
         if reason or errors:
             self.failed[kind] += 1
             self.failures[reason or f"failed on all sides: {without_names(errors[-1])}"] += 1
@@ -205,7 +211,7 @@ class Tester:
 
     def check_sum(self, name, whole, parts):
         """Checks on each executor that the rows of a query are those of the `parts` together."""
-        texts, refusal = [whole, *parts], None
+        texts, refusal, has_rows = [whole, *parts], None, False
         for side in self.main_sides:
             outcomes = [self.ask(side, Statement(text)) for text in texts]
             failed = [text for text, outcome in zip(texts, outcomes, strict=True) if isinstance(outcome, Refused)]
@@ -216,10 +222,33 @@ class Tester:
             if refusals := [outcome for outcome in outcomes if isinstance(outcome, NotLight)]:
                 refusal = refusals[0]
                 continue
+            has_rows = bool(outcomes[0].rows)
             statement = Statement(f"{name} on {side.name}:\n" + "\n".join(texts))
             if not are_equal(outcomes[0], Answer([row for part in outcomes[1:] for row in part.rows]), statement):
                 self.report(statement, [(f"query {at}", outcome) for at, outcome in enumerate(outcomes, 1)])
         self.count("analytical", refusal)
+        self.with_rows["analytical"] += has_rows
+
+    # Types, indexes and routines
+
+    def features_schema(self, seed, count):
+        made = features.Generator(seed)
+        self.context = [f"-- schema {seed}", *(f"{it};" for it in made.setup if not it.target)]
+        self.run_schema(self.main_sides, made.setup, self.feature_statements(made, count), made.teardown())
+
+    def feature_statements(self, made, count):
+        """Yields after each statement. Tables are compared after each write, also one that has failed. If they differ,
+        all get their initial rows again, so that one difference does not cause others."""
+        for kind, statement, checks in itertools.islice(made.steps(), count):
+            is_agreed = self.compare(f"features/{kind}", self.main_sides, statement, known=())
+            for check in checks:
+                outcomes, _ = self.ask_all(self.main_sides, check, is_required=True)
+                if not agree(*self.split(outcomes), check):
+                    if is_agreed:
+                        self.report_sides(check._replace(text=f"{statement};\n{check}"), outcomes)
+                    self.prepare(self.main_sides, made.reload())
+                    break
+            yield
 
     # Short statements
 

@@ -18,6 +18,7 @@ from tester import Tester as Comparison  # noqa: E402
 SEED = 20160
 ANALYTICAL_PER_SCHEMA = 120
 SHORT_PER_SCHEMA = 400
+FEATURES_PER_SCHEMA = 150
 
 
 @pytest.fixture(scope="module")
@@ -49,3 +50,13 @@ def test_random_short_statements_return_the_same_results_everywhere(sides, capsy
     assert not comparison.differences, capsys.readouterr().out
     assert comparison.failed.total() * 6 < comparison.statements.total(), comparison.failures
     assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals
+
+
+@short_and_long("schemas", 1, 20)
+def test_random_statements_on_further_types_and_indexes_have_the_same_effects_everywhere(sides, capsys, schemas):
+    comparison = Comparison(*sides)
+    for number in range(schemas):
+        comparison.features_schema(f"{SEED}/{number}", FEATURES_PER_SCHEMA)
+    assert not comparison.differences, capsys.readouterr().out
+    assert comparison.failed.total() * 10 < comparison.statements.total(), comparison.failures
+    assert comparison.with_rows.total() * 3 > comparison.statements.total() * 2

@@ -4,7 +4,7 @@ use super::catalog::Catalog;
 use super::light::MemoryHost;
 use super::operations::ScriptRows;
 use super::schema::MemorySchema;
-use super::store::Store;
+use super::store::{Store, check_global_unique};
 use super::transactions::Journal;
 use crate::cluster::{
     BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LockRequest, Operation,
@@ -230,6 +230,10 @@ impl Shared {
         }
         self.before_write();
         let mut parts: BTreeMap<usize, Vec<(BucketId, RowChange)>> = BTreeMap::new();
+        // A global unique index is checked against the rows of all replicasets.
+        if !table.constraints.global_unique.is_empty() {
+            parts.extend((0..self.stores.len()).map(|at| (at, Vec::new())));
+        }
         let (mut split, mut insertions) = (Vec::new(), Vec::new());
         for change in changes {
             match change {
@@ -269,6 +273,7 @@ impl Shared {
             }
             staged.push((store, next));
         }
+        check_global_unique(table, &staged.iter().map(|(_, next)| next).collect::<Vec<_>>())?;
         staged.into_iter().for_each(|(mut store, next)| *store = next);
         let mut catalog = lock(&self.catalog);
         let rows = catalog.row_counts.entry(table.id).or_default();
@@ -291,9 +296,9 @@ fn apply(store: &mut Store, table: &Table, bucket: BucketId, change: RowChange) 
             Some(_) => Err(Error::new(Code::Conflict, "a row was inserted while the statement ran")),
             None => store.insert(table, bucket, row).map(|()| (1, 1)),
         },
-        RowChange::InsertOrSkip { row } => match store.get(table, bucket, &key_of(&row)) {
-            Some(_) => Ok((0, 0)),
-            None => store.insert(table, bucket, row).map(|()| (1, 1)),
+        RowChange::InsertOrSkip { row } => match store.insert(table, bucket, row) {
+            Err(error) if error.code == Code::DuplicateKey => Ok((0, 0)),
+            outcome => outcome.map(|()| (1, 1)),
         },
         RowChange::Replace { row } => {
             let old = store.remove(table, bucket, &key_of(&row));

@@ -4,7 +4,7 @@ use crate::cluster::{Bound, ScanRequest, TupleBatch};
 use ::catalog::{ExistingRowsAction, PendingTableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::program::EvalContext;
-use model::{BucketId, Code, ColumnType, Error, Result, Table, TableId, Value};
+use model::{BucketId, Code, ColumnType, Error, Index, Result, Table, TableId, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -93,12 +93,7 @@ impl Store {
     fn check_unique(&self, table: &Table, row: &[Value]) -> Result<()> {
         let rows = self.tables.get(&table.id).map_or(&[][..], Vec::as_slice);
         for index in table.indexes.iter().filter(|index| index.unique) {
-            let has_null = index.columns.iter().any(|at| row[*at].is_null());
-            let is_same = |other: &Stored| index.columns.iter().all(|at| other.row[*at] == row[*at]);
-            if !has_null && rows.iter().any(is_same) {
-                let message = format!("table \"{}\" already has a row with this key of \"{}\"", table.name, index.name);
-                return Err(Error::new(Code::DuplicateKey, message));
-            }
+            check_key_is_free(table, index, rows.iter(), row)?;
         }
         Ok(())
     }
@@ -190,6 +185,33 @@ impl Store {
         hits.truncate(request.rows_max.unwrap_or(usize::MAX));
         hits.chunks(SLICE_ROWS).map(slice).collect()
     }
+}
+
+/// Checks the global unique indexes of a table, given the stores of all replicasets.
+///
+/// Errors: `DuplicateKey`.
+pub(super) fn check_global_unique(table: &Table, stores: &[&Store]) -> Result<()> {
+    let rows = || stores.iter().filter_map(|store| store.tables.get(&table.id)).flatten();
+    for index in table.indexes.iter().filter(|index| table.global_unique(index).is_some()) {
+        for (at, stored) in rows().enumerate() {
+            check_key_is_free(table, index, rows().take(at), &stored.row)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_key_is_free<'s>(
+    table: &Table,
+    index: &Index,
+    mut others: impl Iterator<Item = &'s Stored>,
+    row: &[Value],
+) -> Result<()> {
+    let has_null = index.columns.iter().any(|at| row[*at].is_null());
+    if !has_null && others.any(|other| index.columns.iter().all(|at| other.row[*at] == row[*at])) {
+        let message = format!("table \"{}\" already has a row with this key of \"{}\"", table.name, index.name);
+        return Err(Error::new(Code::DuplicateKey, message));
+    }
+    Ok(())
 }
 
 fn slice(hits: &[(Vec<Value>, &Stored)]) -> TupleBatch {

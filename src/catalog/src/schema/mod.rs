@@ -15,6 +15,7 @@ mod namespaces;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+mod temporary;
 mod triggers;
 pub mod types;
 pub(crate) mod views;
@@ -333,6 +334,7 @@ impl State {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.check_schema_of_new_name(change)?;
+        self.check_temporary_objects(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_row_types(change)?;
         self.schema.check_type_copies(change)?;
@@ -404,6 +406,7 @@ impl State {
             SchemaChange::DropView { view, cascade } => {
                 self.schema.check_view_droppable(view, *cascade).map(|()| (change.clone(), 0))
             }
+            SchemaChange::RenameView { view, to } => self.check_view_rename(view, to).map(|()| (change.clone(), 0)),
             SchemaChange::CreateSequence { name, sequence } => {
                 self.check_new_name(name)?;
                 sequence.validate()?;
@@ -524,6 +527,7 @@ impl State {
             SchemaChange::Sequence(change) => self.change_sequence(change, version),
             SchemaChange::Type(change) => self.change_type(change, version),
             SchemaChange::Namespace(change) => self.change_namespace(change, version),
+            SchemaChange::RenameView { view, to } => self.rename_view(view, to, version),
             change => self.move_owned_sequences(change, version),
         };
         if let SchemaChange::Comment { on, comment } = &pending.change {
@@ -595,6 +599,7 @@ impl State {
             SchemaChange::CreateExtension { .. }
             | SchemaChange::Comment { .. }
             | SchemaChange::Batch { .. }
+            | SchemaChange::RenameView { .. }
             | SchemaChange::Namespace(_)
             | SchemaChange::Type(_)
             | SchemaChange::Sequence(_) => {}

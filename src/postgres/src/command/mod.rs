@@ -48,7 +48,10 @@ pub enum Command {
     Close(Option<String>),
     DiscardAll,
     DiscardSequences,
-    /// UNLISTEN, or DISCARD of something that no session has.
+    DiscardTemporary,
+    /// UNLISTEN, which pools send for every connection. Only a session that has run LISTEN passes it on.
+    Unlisten(SqlStatement),
+    /// DISCARD of something that no session has.
     NothingToDo(&'static str),
 }
 
@@ -97,7 +100,8 @@ impl Command {
     /// Errors: `Syntax` and `Unsupported`, but never for a statement that the SQL engine parses; `LimitExceeded`.
     pub fn parse(text: &str) -> Result<Self> {
         if let Some(tag) = Tag::of_data_statement(text) {
-            return Ok(Self::Sql(SqlStatement::new(text, tag)));
+            let is_schema_change = tag == Tag::SELECT && control::is_select_into(text);
+            return Ok(Self::Sql(SqlStatement { is_schema_change, ..SqlStatement::new(text, tag) }));
         }
         if has_more_tokens_than(text.as_bytes(), TOKENS_MAX) {
             return Err(Error::new(Code::LimitExceeded, format!("a statement has at most {TOKENS_MAX} tokens")));
@@ -124,9 +128,12 @@ impl Command {
             "move" => Self::Fetch(Fetch { is_move: true, ..cursors::parse_fetch(&mut words)? }),
             "close" => Self::Close(name_or_all(&mut words)?),
             "discard" => discard(&mut words)?,
-            "unlisten" if words.take_symbol('*') => Self::NothingToDo("UNLISTEN"),
-            "unlisten" => words.name().map(|_| Self::NothingToDo("UNLISTEN"))?,
-            "listen" | "notify" => return Err(refusals::notification_error()),
+            "unlisten" => {
+                if !words.take_symbol('*') {
+                    words.name()?;
+                }
+                Self::Unlisten(SqlStatement::new(text, Tag::plain("UNLISTEN")))
+            }
             "create" | "alter" | "drop" if words.take_any(&["publication", "subscription"]) => {
                 return Err(refusals::replication_error());
             }
@@ -285,7 +292,7 @@ fn discard(words: &mut Words<'_>) -> Result<Command> {
     } else if words.take("sequences") {
         Ok(Command::DiscardSequences)
     } else if words.take_any(&["temp", "temporary"]) {
-        Ok(Command::NothingToDo("DISCARD TEMP"))
+        Ok(Command::DiscardTemporary)
     } else {
         words.expected("ALL, PLANS, SEQUENCES or TEMP")
     }

@@ -131,7 +131,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn has_plain_names(&self) -> bool {
         self.namespaces().has_only_public()
             && self.path_overrides().setting.is_none()
-            && self.client_session().is_none_or(|client| !client.variables().current().path_omits_public)
+            && self.client_session().is_none_or(|client| client.has_plain_path())
     }
     /// The name of the database that the caller has connected to.
     fn database_name(&self) -> &str {
@@ -158,6 +158,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// Whether all instances know what format 14 adds: see `docs/architecture/catalog.md`.
     fn supports_format_14(&self) -> bool {
         true
+    }
+    /// Whether this is the schema of an expression that the catalog may store, whose results must never change.
+    fn is_for_stored_expression(&self) -> bool {
+        false
     }
     /// Returns the schema as it would be if the caller made this change.
     ///

@@ -17,6 +17,7 @@ use model::index::{IndexMethod, KeyOptions};
 use model::namespace::NamespaceChange;
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::temporary::OnCommit;
 use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
@@ -24,6 +25,7 @@ use model::{
     AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
     ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
 };
+use postgres::notifications::ChannelAction;
 use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -48,6 +50,8 @@ pub enum Statement {
     /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
     LockTables(Vec<Name>),
     SetConstraints(SetConstraints),
+    /// LISTEN, UNLISTEN or NOTIFY.
+    Channel(ChannelAction),
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
@@ -77,12 +81,35 @@ pub struct CopyFrom {
     pub condition: Option<Box<Expr>>,
 }
 
-/// VACUUM or ANALYZE.
+/// A statement that maintains PostgreSQL's storage, and changes no result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Maintenance {
-    pub is_vacuum: bool,
+    pub kind: MaintenanceKind,
     /// The tables that it names, each with its columns.
     pub tables: Vec<(Name, Vec<Name>)>,
+    pub index: Option<Name>,
+    pub schema: Option<Name>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MaintenanceKind {
+    Vacuum,
+    Analyze,
+    Reindex,
+    Cluster,
+    Checkpoint,
+}
+
+impl MaintenanceKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Vacuum => "VACUUM",
+            Self::Analyze => "ANALYZE",
+            Self::Reindex => "REINDEX",
+            Self::Cluster => "CLUSTER",
+            Self::Checkpoint => "CHECKPOINT",
+        }
+    }
 }
 
 /// CALL of a procedure. Named arguments come last.
@@ -227,6 +254,12 @@ pub struct SchemaStatement {
     pub is_one_drop: bool,
     /// The names of the storage parameters that the text sets, and `LOGGED` or `UNLOGGED`. They have no effect.
     pub storage_parameters: Vec<String>,
+    /// The stored names of the new temporary tables that do not keep their rows, each with its ON COMMIT.
+    pub on_commit: Vec<(String, OnCommit)>,
+    /// The stored names of the tables whose definitions LIKE has copied.
+    pub copied_tables: Vec<String>,
+    /// Other things that the client is told once the statement has succeeded.
+    pub notices: Vec<String>,
 }
 
 impl SchemaStatement {
@@ -236,6 +269,9 @@ impl SchemaStatement {
         self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
         self.is_one_drop = false;
         self.storage_parameters.extend(next.storage_parameters);
+        self.on_commit.extend(next.on_commit);
+        self.copied_tables.extend(next.copied_tables);
+        self.notices.extend(next.notices);
     }
 }
 
@@ -301,6 +337,12 @@ pub enum SchemaAction {
         name: Name,
         if_exists: bool,
         cascade: bool,
+    },
+    /// RENAME TO or SET SCHEMA.
+    RenameView {
+        name: Name,
+        to: Name,
+        if_exists: bool,
     },
     CreateSequence {
         name: Name,
@@ -484,6 +526,8 @@ pub(super) struct TableClauses {
     pub distribution: Option<DistributionDraft>,
     pub durability: Option<Durability>,
     pub storage_parameters: Option<Vec<String>>,
+    /// The inner None is PRESERVE ROWS.
+    pub on_commit: Option<Option<OnCommit>>,
     pub waits_globally: bool,
     pub timeout_ms: Option<u64>,
 }
@@ -525,9 +569,9 @@ impl Statement {
             Statement::Compound(compound) if compound.is_merge => "MERGE",
             Statement::Compound(_) => "WITH that changes rows",
             Statement::Copy(_) => "COPY",
-            Statement::Maintenance(Maintenance { is_vacuum: true, .. }) => "VACUUM",
-            Statement::Maintenance(_) => "ANALYZE",
+            Statement::Maintenance(maintenance) => maintenance.kind.name(),
             Statement::LockTables(_) => "LOCK TABLE",
+            Statement::Channel(action) => action.kind(),
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",
@@ -557,6 +601,7 @@ impl SchemaAction {
             },
             SchemaAction::CreateView { .. } => "CREATE VIEW",
             SchemaAction::DropView { .. } => "DROP VIEW",
+            SchemaAction::RenameView { .. } => "ALTER VIEW",
             SchemaAction::CreateSequence { .. } => "CREATE SEQUENCE",
             SchemaAction::AlterSequence { .. } => "ALTER SEQUENCE",
             SchemaAction::RestartSequences { .. } => "TRUNCATE",
@@ -564,7 +609,10 @@ impl SchemaAction {
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
             SchemaAction::AlterRoutine { .. } | SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
-            SchemaAction::Namespace { change: NamespaceChange::Create { .. }, .. } => "CREATE SCHEMA",
+            SchemaAction::Namespace {
+                change: NamespaceChange::Create { .. } | NamespaceChange::CreateTemporary { .. },
+                ..
+            } => "CREATE SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Rename { .. }, .. } => "ALTER SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Drop { .. }, .. } => "DROP SCHEMA",
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",
@@ -578,6 +626,7 @@ impl SchemaAction {
 
 pub(super) const LOGGED: &str = "LOGGED";
 pub(super) const UNLOGGED: &str = "UNLOGGED";
+pub(super) const NOT_VALID: &str = "NOT VALID";
 
 /// The tier of a table that names none.
 pub(super) const DEFAULT_TIER: &str = "default";

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 /// Internal functions that users cannot call: they take special arguments, or types that no column can have.
 const INTERNAL: &str = "
-round_time bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
+assign_array_part round_time bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
 float_subtract input_file_name integer_add integer_multiply integer_subtract interval_divide interval_length
@@ -22,6 +22,7 @@ array_or_empty compare_with_elements expanded_array numbered_rows partition_ance
 untyped add_in_zone convert_in_zone find_setting read_setting session_value exact_numeric
 json_rows jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_distinct_values jsonb_element
 jsonb_element_text jsonb_greatest jsonb_least jsonb_nullif jsonb_scalar_text jsonb_sort_key
+jsonb_path_exists_opr jsonb_path_match_opr jsonb_path_text json_field jsonb_assign_part
 array_order cast_to_marked domain_value inet_compare inet_text sort_key with_sort_key without_sort_key
 bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits slice_dimension
 ";

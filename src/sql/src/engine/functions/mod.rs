@@ -6,6 +6,7 @@
 
 pub mod ages;
 pub mod arithmetic;
+mod array_assignment;
 pub mod array_rows;
 pub mod array_slices;
 pub mod arrays;
@@ -33,6 +34,7 @@ mod json;
 pub mod json_build;
 mod json_rows;
 pub mod jsonb;
+mod jsonpath;
 pub mod local_time;
 mod make_date;
 pub mod markers;
@@ -242,6 +244,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         bytes::functions(),
         digests::functions(),
         arrays::functions(),
+        array_assignment::functions(),
         array_rows::functions(),
         subscripts::functions(),
         quantified::functions(),

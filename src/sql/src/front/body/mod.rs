@@ -20,7 +20,7 @@ use names::{Names, Scope};
 use raise::{Condition, Raise};
 use sqlparser::ast::{DataType, Expr};
 use sqlparser::tokenizer::TokenWithSpan;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A parsed body. Within its SQL, `$1` is the first variable.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ pub struct Body {
     pub new_row: Option<usize>,
     /// The variable that holds SESSION_USER, if the body reads that.
     pub session_user: Option<usize>,
+    /// The cursor variable of each statement with WHERE CURRENT OF, by the id of its fragment.
+    pub positioned: BTreeMap<usize, usize>,
     pub conflict: VariableConflict,
     /// Whether a variable hides a column whose name no definition or alias spells out, such as `key` of `jsonb_each`.
     /// It does in the kinds of routines that existed before format 13, which must keep their meaning.
@@ -59,6 +61,8 @@ pub struct WrittenBody {
     pub shadowed: BTreeSet<String>,
     /// Whether the names in the trees were looked up in a search path.
     pub has_used_path: bool,
+    /// Whether one of the trees creates a temporary table, whose stored name depends on the session.
+    pub creates_temporary: bool,
 }
 
 /// The meaning of a name that both a variable and a column have.
@@ -155,8 +159,8 @@ pub enum Action {
     },
     Assign {
         to: Target,
-        /// The subscript, if an element of an array is assigned.
-        index: Option<Expression>,
+        /// Empty unless an element of an array, or a part of `jsonb`, is assigned.
+        subscripts: Vec<Expression>,
         value: Expression,
     },
     /// IF or CASE.

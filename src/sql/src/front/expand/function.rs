@@ -10,7 +10,7 @@ use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
-use crate::front::expand::views;
+use crate::front::expand::{row_arguments, row_outputs, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
 use crate::functions;
@@ -213,6 +213,9 @@ impl RewritingVisitor for Expansion<'_> {
 
     /// Names the output column of a call after the function.
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        if self.schema.has_routines() {
+            row_outputs::lower(select, self.schema)?;
+        }
         for item in &mut select.projection {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
             let called = WrittenCall::of_expr(call::naming_part(expr), self.schema);
@@ -234,6 +237,7 @@ impl RewritingVisitor for Expansion<'_> {
             return Ok(());
         }
         let (columns, is_row) = match ResultShape::of(&function, self.schema)? {
+            _ if function.has_row_outputs() => return Err(row_outputs::whole_row_error(&function)),
             ResultShape::Void => (Vec::new(), false),
             ResultShape::Scalar(ty) => (vec![(function.sql_name().to_owned(), ty)], false),
             // RETURNS TABLE with one column is a set of its values.
@@ -310,7 +314,7 @@ impl<'a> Expansion<'a> {
         let (written, mut arguments) = (Arguments::of_function(call.arguments)?, Vec::new());
         for (source, input) in written.sources(function)?.iter().zip(function.inputs()) {
             let value = match written.value(source, input)? {
-                Some(value) => value,
+                Some(value) => row_arguments::lower(value, input, self.schema)?,
                 None => self.default_of(function, input)?,
             };
             arguments.push(convert_to_type(value, input.ty)?);
@@ -367,7 +371,7 @@ impl<'a> Expansion<'a> {
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
         // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
         let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
-        if searches_others && !is_same_in_path(&query, function, PUBLIC_SCHEMA, schema)? {
+        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)? {
             return Ok(None);
         }
         // They also lack the overloads created since.

@@ -60,7 +60,7 @@ SENDERS = {
     ],
     "rows": [
         "SELECT pg_notify('c', (n % 3)::text) FROM generate_series(1, 9) s (n)",
-        "SELECT CASE WHEN n = 2 THEN pg_notify('d', n::text) END FROM generate_series(1, 3) s (n)",
+        "SELECT count(CASE WHEN n = 2 THEN pg_notify('d', n::text) END) FROM generate_series(1, 3) s (n)",
         "SELECT pg_notify('c', 'no row') WHERE false",
         "SELECT * FROM pg_notify('c', 'in from')",
         "INSERT INTO jobs VALUES (1, 0) RETURNING pg_notify('c', 'returned ' || id)",
@@ -68,14 +68,30 @@ SENDERS = {
         "WITH j AS (INSERT INTO jobs VALUES (2, 0) RETURNING id) SELECT pg_notify('c', 'with ' || id) FROM j",
         "WITH n AS (SELECT pg_notify('c', 'unread')) SELECT 1",
         "WITH n AS (SELECT pg_notify('c', 'joined')) SELECT 1 FROM n",
+        "WITH n AS (SELECT pg_notify('c', 'beside')) DELETE FROM jobs USING n WHERE id = 2",
+    ],
+    "subqueries": [
+        """WITH j AS (INSERT INTO jobs VALUES (1, 0), (2, 0) RETURNING id, n),
+            told AS (SELECT pg_notify('c', 'once') FROM j WHERE n = 0 LIMIT 1)
+            SELECT id FROM j WHERE (SELECT count(*) FROM told) >= 0 ORDER BY id""",
+        "WITH told AS (SELECT pg_notify('c', 'exists')) SELECT EXISTS (SELECT 1 FROM told)",
+        "SELECT pg_notify('c', 'first ' || id) FROM jobs ORDER BY id DESC LIMIT 1",
+        "SELECT (SELECT count(pg_notify('c', 'correlated ' || id || s.n)) FROM generate_series(1, 1) s (n)) "
+        "FROM jobs WHERE id = 1",
+        "SELECT id FROM jobs, LATERAL (SELECT pg_notify('c', 'lateral ' || id)) s WHERE id = 2",
+        "SELECT id FROM jobs, pg_notify('c', 'function ' || id) WHERE id = 2",
+        "SELECT CASE WHEN id = 0 THEN (SELECT count(pg_notify('c', 'unreached'))) END AS n FROM jobs",
+        "DO $$ BEGIN EXECUTE 'EXPLAIN SELECT pg_notify(''c'', ''explained'') FROM jobs'; END $$",
     ],
     "routines": [
         "INSERT INTO watched VALUES (1), (2)",
         "INSERT INTO watched VALUES (3), (1)",
         "SELECT tell(1), tell_in_sql('a')",
-        "SELECT notify_in_sql()",
+        "SELECT 1 FROM notify_in_sql()",
         "CALL add_job(1)",
         "CALL add_job(1)",
+        "DO $$ BEGIN INSERT INTO jobs VALUES (2, 0); PERFORM pg_notify('', 'invalid'); END $$",
+        "CALL add_job(2)",
         "DO $$ BEGIN NOTIFY c, 'do'; END $$",
         """DO $$ BEGIN NOTIFY c, 'before';
             BEGIN NOTIFY c, 'undone'; PERFORM pg_notify('d', 'undone'); RAISE 'no';
@@ -338,7 +354,7 @@ def test_a_commit_with_an_unknown_outcome_disconnects_the_listeners_of_its_chann
 
 def test_format_13_refuses_notifications(factory):
     db = pg.start(factory.cluster(1, env={"PICODATA_FORMAT": "13"}))[0]
-    expect_error("NOT_READY", db.sql, "SELECT pg_notify('c', '')", timeout=1)
+    expect_error("NOT_READY", db.sql, "SELECT pg_notify('c', '')")
     with pg.connect(db) as connection:
         assert outcome(connection, "LISTEN c") == "57P03"
         connection.execute("UNLISTEN *")

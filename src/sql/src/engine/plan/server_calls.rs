@@ -24,7 +24,7 @@ use crate::engine::functions::interpreted::{callee_of, subject};
 use crate::engine::functions::server::misplaced_call_error;
 use crate::engine::plan::semantics::materialize::reads_work_table;
 use crate::engine::plan::unnest::{columns_read_by_subqueries, outer_columns_of, subquery_of};
-use crate::syntax::server_functions::{BLOCKING_PIDS, effect_of};
+use crate::syntax::server_functions::{BLOCKING_PIDS, Effect, effect_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue};
@@ -49,9 +49,20 @@ pub fn is_interpreted(call: &ScalarFunction) -> bool {
     callee_of(&call.func).is_some()
 }
 
-/// Whether a call is that of a volatile interpreted function.
-pub fn is_volatile_interpreted(call: &ScalarFunction) -> bool {
-    callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
+/// Whether a call is that of `pg_notify`. Its effect belongs to the transaction, like the writes of an interpreted
+/// function, so it may stand wherever such a function may.
+pub fn is_notify(call: &ScalarFunction) -> bool {
+    effect_of(call.name()) == Some(Effect::Notify)
+}
+
+/// Whether a call has an effect that restricts the places where it may stand.
+pub fn is_restricted(call: &ScalarFunction) -> bool {
+    has_effect(call) && !is_notify(call)
+}
+
+/// Whether a call is that of a volatile interpreted function, or of `pg_notify`.
+pub fn may_write(call: &ScalarFunction) -> bool {
+    is_notify(call) || callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
 }
 
 /// Whether a call must be taken out of its plan.
@@ -145,11 +156,11 @@ pub fn with_inputs(node: LogicalPlan, inputs: Vec<LogicalPlan>) -> DfResult<Logi
 pub fn check_call_positions(plan: &LogicalPlan) -> DfResult<()> {
     plan.apply_deep(&mut |node| {
         if let LogicalPlan::Subquery(subquery) = node
-            && let Some(name) = find_call_in_plan(&subquery.subquery, has_effect)?
+            && let Some(name) = find_call_in_plan(&subquery.subquery, is_restricted)?
         {
             return Err(misplaced_call_error(&name, "in a subquery within an expression, or in a lateral one"));
         }
-        let Some(name) = called(node, has_effect)? else { return Ok(TreeNodeRecursion::Continue) };
+        let Some(name) = called(node, is_restricted)? else { return Ok(TreeNodeRecursion::Continue) };
         match node {
             _ if reads_work_table(node)? || !outer_columns_of(node)?.is_empty() => {
                 Err(misplaced_call_error(&name, "in a recursive or correlated query"))
@@ -196,13 +207,13 @@ impl LimitAbove {
     /// Checks a call that `count` rows reach.
     pub fn check_call(self, call: &Expr, count: usize) -> DfResult<()> {
         let Expr::ScalarFunction(call) = call else { return Ok(()) };
-        let is_limited = self.exists && has_effect(call) || self.stops_early && is_volatile_interpreted(call);
+        let is_limited = self.exists && is_restricted(call) || self.stops_early && may_write(call);
         if is_limited && count > 1 { Err(below_limit_error(&name_of(call))) } else { Ok(()) }
     }
 
     /// Checks a plan whose correlated subqueries run for `count` rows.
     pub fn check_subqueries(self, plan: &LogicalPlan, count: usize) -> DfResult<()> {
-        match find_call_in_plan(plan, is_volatile_interpreted)? {
+        match find_call_in_plan(plan, may_write)? {
             Some(name) if self.stops_early && count > 1 => Err(below_limit_error(&name)),
             _ => Ok(()),
         }
@@ -211,7 +222,7 @@ impl LimitAbove {
     /// Checks a node of a correlated subquery. Its rows cannot be counted: the LIMIT is gone when it has become a join.
     pub fn check_correlated(self, node: &LogicalPlan) -> DfResult<()> {
         let has_one_row = node.inputs().into_iter().all(|input| matches!(input, LogicalPlan::EmptyRelation(_)));
-        match called(node, is_volatile_interpreted)? {
+        match called(node, may_write)? {
             Some(name) if self.stops_early && !has_one_row => Err(below_limit_error(&name)),
             _ => Ok(()),
         }

@@ -18,8 +18,8 @@ use crate::engine::plan::server_calls::subqueries::{
     NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::engine::plan::server_calls::{
-    LimitAbove, check_not_recursive, is_interpreted, is_server_call, is_volatile_interpreted, node_has_calls,
-    plan_calls, visible_columns, with_columns, with_inputs,
+    LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, may_write, node_has_calls, plan_calls,
+    visible_columns, with_columns, with_inputs,
 };
 use crate::engine::plan::unnest::lateral_subquery_of;
 use crate::syntax::server_functions::{Effect, SequenceFunction};
@@ -58,7 +58,7 @@ impl Engine {
         maker.make_all(plan).await
     }
 
-    /// Like `run_first_parts`, for EXPLAIN of a plan with interpreted functions. Their calls stay in the plan.
+    /// Like `run_first_parts`, for EXPLAIN of a plan with interpreted functions or `pg_notify`. Their calls stay in the plan.
     pub(super) async fn keep_calls(&self, running: &RunningQuery, plan: LogicalPlan) -> Result<LogicalPlan> {
         let plan = running.prepare_server_calls(plan).await?;
         let plan = self.inline_scalar_subqueries(running, plan).await?;
@@ -80,7 +80,9 @@ impl CallMaker<'_> {
                 plan = self.inline_constants(plan).await?;
             }
             // The numbers of `nextval` follow ORDER BY.
-            if plan_calls(&plan, |call| is_interpreted(call) || call.name() == SequenceFunction::Next.name()) {
+            if plan_calls(&plan, |call| {
+                is_interpreted(call) || is_notify(call) || call.name() == SequenceFunction::Next.name()
+            }) {
                 plan = place_calls(plan).map_err(from_datafusion_error)?;
             }
             self.make_below(plan, LimitAbove::default()).await
@@ -122,7 +124,7 @@ impl CallMaker<'_> {
                 limit.check_correlated(&node).map_err(from_datafusion_error)?;
                 return self.make_in_subqueries(node).await;
             }
-            let is_volatile = plan_calls(&node, is_volatile_interpreted);
+            let is_volatile = plan_calls(&node, may_write);
             let has_calls = plan_calls(&node, is_server_call);
             let replacement = match node {
                 LogicalPlan::Join(join) if has_calls && lateral_subquery_of(&join).is_some() => {

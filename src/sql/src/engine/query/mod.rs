@@ -13,7 +13,7 @@ use super::errors::from_datafusion_error;
 use super::limits::value_size::size_of_scalar;
 use super::limits::{depth, function_memory};
 use super::plan::semantics::materialize;
-use super::plan::server_calls::{is_interpreted, plan_calls};
+use super::plan::server_calls::{is_interpreted, is_notify, plan_calls};
 use super::plan::{scalar_subqueries, unnest};
 use super::resolve::Output;
 use super::run::fragment::FrameStream;
@@ -270,7 +270,7 @@ impl Engine {
             let mut running = self.start(cluster, &input, false);
             let (logical, _) = self.logical_plan(&mut running, &input)?;
             server_calls::check_explainable(&logical)?;
-            let logical = match plan_calls(&logical, is_interpreted) {
+            let logical = match plan_calls(&logical, |call| is_interpreted(call) || is_notify(call)) {
                 true => self.keep_calls(&running, logical).await?,
                 false => self.run_first_parts(&mut running, logical, None).await?,
             };

@@ -152,9 +152,9 @@ fn arguments_of_row(columns: &[ArrayRef], reached: &BooleanArray, row: usize) ->
     Ok(is_called.then_some(arguments))
 }
 
-/// Errors: `Unsupported` if the plan has a call with an effect. EXPLAIN runs parts of a plan, and must make none.
+/// Errors: `Unsupported` if the plan has a call that `keep_calls` cannot leave in it. EXPLAIN runs parts of a plan, and must make none.
 pub(super) fn check_explainable(plan: &LogicalPlan) -> Result<()> {
-    match server_calls::find_call_in_plan(plan, server_calls::has_effect).map_err(from_datafusion_error)? {
+    match server_calls::find_call_in_plan(plan, server_calls::is_restricted).map_err(from_datafusion_error)? {
         Some(name) => {
             Err(Error::new(Code::Unsupported, format!("EXPLAIN of a query that calls {name} is not supported")))
         }

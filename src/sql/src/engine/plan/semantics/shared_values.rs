@@ -16,7 +16,7 @@ use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
 use crate::engine::plan::semantics::evaluation_order::{guard_with_case, may_fail};
 use crate::engine::plan::semantics::materialize::{self, is_self_contained, reads_work_table};
-use crate::engine::plan::server_calls::{is_volatile_interpreted, plan_calls};
+use crate::engine::plan::server_calls::{may_write, plan_calls};
 use crate::engine::plan::unnest::{
     OuterColumn, ShortCircuit, columns_read_by_subqueries, has_subquery, lateral_subquery_of, outer_columns_of,
     subquery_of, with_subquery,
@@ -281,7 +281,7 @@ impl Binder {
             })?;
         }
         let body = self.bind_expr(body, inputs)?;
-        let calls_volatile = |subquery: &Subquery| plan_calls(&subquery.subquery, is_volatile_interpreted);
+        let calls_volatile = |subquery: &Subquery| plan_calls(&subquery.subquery, may_write);
         if contains(&body, &|part| subquery_of(part).is_some_and(calls_volatile)) {
             let body = self.guarded(body, inputs);
             return self.for_each_row(body, inputs);
@@ -461,7 +461,7 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
 /// other expression.
 fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
     let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
-    let is_interpreted = matches!(part, Expr::ScalarFunction(call) if is_volatile_interpreted(call));
+    let is_interpreted = matches!(part, Expr::ScalarFunction(call) if may_write(call));
     (is_interpreted || part.is_volatile_node()).then(|| Expr::Case(Case::new(None, branch(), None)))
 }
 

@@ -13,8 +13,8 @@
 
 use super::unused::drop_unread_calls;
 use super::{
-    columns_read, has_calls, has_effect, is_server_call, is_volatile_interpreted, node_has_calls, plan_calls,
-    with_added_columns, with_columns, with_inputs,
+    columns_read, has_calls, has_effect, is_server_call, may_write, node_has_calls, plan_calls, with_added_columns,
+    with_columns, with_inputs,
 };
 use crate::engine::functions::interpreted::callee_of;
 use crate::engine::plan::distinct_on::SplitDistinctOn;
@@ -245,8 +245,7 @@ fn sort_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         input if !projects_calls(input) || sort.expr.iter().any(|key| has_subquery(&key.expr)) => None,
         LogicalPlan::Projection(list) => with_sort_keys_below(list, sort)?,
         // PostgreSQL computes a volatile subquery for all its rows before the sort.
-        alias => Some(alias.clone())
-            .filter(|alias| !plan_calls(alias, |call| is_volatile_interpreted(call) || has_effect(call))),
+        alias => Some(alias.clone()).filter(|alias| !plan_calls(alias, |call| may_write(call) || has_effect(call))),
     };
     let Some(upper) = upper else { return Ok(Transformed::no(node)) };
     let mut sorted = Vec::new();

@@ -5,10 +5,7 @@
 //! | below `LIMIT 0`, or in the select list of EXISTS    | any                        |
 //! | in a column of a view or subquery that is not read  | not volatile               |
 
-use super::{
-    columns_read, expr_calls, has_calls, is_server_call, is_volatile_interpreted, node_has_calls, plan_calls,
-    with_inputs,
-};
+use super::{columns_read, expr_calls, has_calls, is_server_call, may_write, node_has_calls, plan_calls, with_inputs};
 use crate::engine::functions::{interpreted, server};
 use crate::engine::plan::replace::{replace_in_plan, rewrite_expressions};
 use crate::engine::plan::unnest::{outer_columns_of, with_subquery};
@@ -64,7 +61,7 @@ pub(super) fn drop_unread_calls(plan: LogicalPlan, read: Option<&HashSet<String>
         LogicalPlan::Projection(list) => {
             let (mut exprs, mut live) = (Vec::with_capacity(list.expr.len()), Vec::new());
             for (expr, (table, field)) in list.expr.iter().zip(list.schema.iter()) {
-                let has_effects = expr.is_volatile() || expr_calls(expr, is_volatile_interpreted);
+                let has_effects = expr.is_volatile() || expr_calls(expr, may_write);
                 let is_live = has_effects || read.is_none_or(|read| read.contains(field.name()));
                 if is_live {
                     live.push(expr.clone());

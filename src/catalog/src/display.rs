@@ -126,7 +126,7 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::DropColumn { column } => format!("drop column {column}"),
         Alteration::RenameColumn { from, to, .. } => format!("rename column {from} to {to}"),
         Alteration::RenameTable { to } => format!("rename to {to}"),
-        Alteration::SetDefault { column, default: None, generated: None } => format!("alter {column} drop default"),
+        Alteration::SetDefault { column, default: None, generated: None, .. } => format!("alter {column} drop default"),
         Alteration::SetDefault { column, .. } => format!("alter {column} set default"),
         Alteration::SetNotNull { column } => format!("alter {column} set not null"),
         Alteration::DropNotNull { column } => format!("alter {column} drop not null"),

@@ -295,6 +295,7 @@ impl Op {
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => {
                 FORMAT_WITH_PROGRAMS
             }
+            Op::ChangeAccess { change: AccessChange::SetSessionDefaults(_), .. } => FORMAT_14,
             Op::ChangeAccess { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::ChangeAccess { change: AccessChange::Batch(_), .. } => FORMAT_12,
             Op::ChangeAccess { change: AccessChange::AlterDefaultPrivileges(_), .. } => FORMAT_WITH_POSTGRES,

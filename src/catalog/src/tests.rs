@@ -256,6 +256,8 @@ pub(crate) fn routine(name: String) -> Routine {
         returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
         body: "SELECT n".into(),
         named_in_format: None,
+        aggregate: None,
+        depends_on: Vec::new(),
         as_owner: false,
         is_strict: false,
         needs: Vec::new(),
@@ -279,7 +281,7 @@ fn alteration(c: u8) -> Alteration {
         3 => Alteration::RenameTable { to: format!("t{}", c % 4) },
         4 => {
             let generated = Generated::NextOf { name: format!("s{}", c / 9 % 2), sequence: Sequence::default() };
-            Alteration::SetDefault { column, default: None, generated: Some(generated) }
+            Alteration::SetDefault { column, default: None, generated: Some(generated), text: None }
         }
         5 => Alteration::SetNotNull { column },
         6 => Alteration::DropNotNull { column },

@@ -4,6 +4,7 @@
 
 use crate::default_privileges::DefaultPrivilegesChange;
 use crate::namespace::PUBLIC_SCHEMA;
+use crate::session_defaults::SessionDefaultsChange;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -340,6 +341,8 @@ pub enum AccessChange {
     AlterDefaultPrivileges(DefaultPrivilegesChange),
     /// Grants and revocations that take effect in this order, all or none. From format 12 on.
     Batch(Vec<AccessChange>),
+    /// ALTER ROLE ... SET and ALTER DATABASE ... SET. From format 14 on.
+    SetSessionDefaults(SessionDefaultsChange),
 }
 
 impl AccessChange {
@@ -361,6 +364,7 @@ impl AccessChange {
                 change.creators.iter_mut().chain(&mut change.grantees).collect()
             }
             AccessChange::Batch(changes) => changes.iter_mut().flat_map(AccessChange::names_mut).collect(),
+            AccessChange::SetSessionDefaults(change) => change.role.iter_mut().collect(),
         }
     }
 
@@ -432,6 +436,7 @@ impl AccessChange {
             AccessChange::ReassignOwned { from, to } => format!("what {} owned is {to}'s", from.join(", ")),
             AccessChange::RevokeAll { from } => format!("revoke all from {}", from.join(", ")),
             AccessChange::AlterDefaultPrivileges(change) => change.to_string(),
+            AccessChange::SetSessionDefaults(change) => change.to_string(),
             AccessChange::Batch(changes) => changes.iter().map(Self::describe).collect::<Vec<_>>().join("; "),
         }
     }

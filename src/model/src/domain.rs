@@ -84,6 +84,7 @@ impl Column {
     /// Changes the domain, and the default with it unless the column has its own.
     pub fn set_domain(&mut self, domain: Option<Box<Domain>>) {
         if !self.has_own_default() && self.expression.is_none() {
+            self.default_text = None;
             (self.default, self.generated) =
                 domain.as_ref().map_or((None, None), |new| (new.default.clone(), new.generated.clone()));
         }

@@ -5,6 +5,7 @@
 
 pub mod abort_reason;
 pub mod access;
+pub mod aggregate;
 pub mod array;
 pub mod bits;
 pub mod canonical_text;
@@ -43,6 +44,7 @@ mod schema_formats;
 pub mod seeded;
 pub mod sequence;
 pub mod sequence_change;
+pub mod session_defaults;
 pub mod sqlstate;
 pub mod table;
 pub mod temporal;

@@ -1,6 +1,7 @@
 //! Procedures and functions that SQL calls by name.
 
 use crate::access::RequiredRights;
+use crate::aggregate::Aggregate;
 use crate::error::{Code, Error, Result};
 use crate::format::Format;
 use crate::sqlstate;
@@ -20,7 +21,7 @@ pub const NESTING_DEPTH_MAX: usize = 32;
 /// A routine's id. Never reused.
 pub type RoutineId = u32;
 
-/// A procedure or a function.
+/// A procedure, a function or an aggregate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Routine {
     /// The routine's id, which the catalog assigns, as it does `version`.
@@ -59,6 +60,13 @@ pub struct Routine {
     /// The privileges that the defaults and an inlined query require. Those of any other body are checked when it runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<RequiredRights>,
+    /// The definition of a routine of the kind `Aggregate`, which has no body. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aggregate: Option<Box<Aggregate>>,
+    /// The catalog's names of the functions of an aggregate, or of those that the defaults call. They cannot be dropped
+    /// before this routine. Since format 14.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<String>,
     /// The catalog version that last changed this definition.
     pub version: u64,
 }
@@ -69,6 +77,8 @@ pub enum RoutineKind {
     Procedure,
     /// Used in queries, or by triggers.
     Function,
+    /// Used in queries, for groups of rows. Since format 14.
+    Aggregate,
 }
 
 /// The promise of a function about its effects and the stability of its result.
@@ -203,6 +213,7 @@ impl fmt::Display for RoutineKind {
         f.write_str(match self {
             RoutineKind::Procedure => "procedure",
             RoutineKind::Function => "function",
+            RoutineKind::Aggregate => "aggregate",
         })
     }
 }
@@ -273,6 +284,11 @@ impl Routine {
         self.volatility.is_none_or(|volatility| volatility == Volatility::Volatile)
     }
 
+    /// The size of the body, or of the initial state of an aggregate.
+    pub fn definition_bytes(&self) -> usize {
+        self.body.len() + self.aggregate.as_ref().and_then(|it| it.initial.as_ref()).map_or(0, String::len)
+    }
+
     /// Whether builds before format 13 cannot read or call the routine.
     pub fn needs_format_13(&self) -> bool {
         self.is_interpreted
@@ -293,7 +309,7 @@ impl Routine {
         if self.table_columns().len() > crate::table::COLUMNS_MAX {
             return limit(format!("a {} returns at most {} columns", self.kind, crate::table::COLUMNS_MAX));
         }
-        if self.body.len() > BODY_BYTES_MAX {
+        if self.definition_bytes() > BODY_BYTES_MAX {
             return limit(format!("the body of a {} has at most {} KiB", self.kind, BODY_BYTES_MAX >> 10));
         }
         self.validate_names()?;

@@ -129,6 +129,9 @@ pub enum Alteration {
         column: String,
         default: Option<Value>,
         generated: Option<Generated>,
+        /// See `Column::default_text`. Since format 14.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        text: Option<String>,
     },
     SetNotNull {
         column: String,
@@ -493,8 +496,9 @@ impl Alteration {
                 let at = table.require_column(column)?;
                 table.columns[at].set_domain(domain.clone());
             }
-            Alteration::SetDefault { column, default, generated } => {
+            Alteration::SetDefault { column, default, generated, text } => {
                 let at = table.require_column(column)?;
+                table.columns[at].default_text.clone_from(text);
                 table.columns[at].default.clone_from(default);
                 table.columns[at].generated.clone_from(generated);
             }

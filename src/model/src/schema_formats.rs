@@ -31,8 +31,45 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 14.
     pub fn needs_format_14(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            SchemaChange::CreateRoutine { routine, .. }
+                if routine.aggregate.is_some() || !routine.depends_on.is_empty() =>
+            {
+                true
+            }
+            _ if has_default_text(part) => true,
             _ => false,
         })
+    }
+}
+
+impl SchemaChange {
+    /// The change for a cluster below format 14, whose catalog shows the value of a constant default.
+    pub fn without_default_texts(mut self) -> Self {
+        match &mut self {
+            Self::CreateTable { table } => table.columns.iter_mut().for_each(|column| column.default_text = None),
+            Self::AlterTable { alteration: Alteration::SetDefault { text, .. }, .. } => *text = None,
+            Self::AlterTable {
+                alteration: Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. },
+                ..
+            } => column.default_text = None,
+            Self::Batch { changes, .. } => {
+                *changes = std::mem::take(changes).into_iter().map(Self::without_default_texts).collect();
+            }
+            _ => {}
+        }
+        self
+    }
+}
+
+fn has_default_text(change: &SchemaChange) -> bool {
+    match change {
+        SchemaChange::CreateTable { table } => table.columns.iter().any(|column| column.default_text.is_some()),
+        SchemaChange::AlterTable { alteration: Alteration::SetDefault { text, .. }, .. } => text.is_some(),
+        SchemaChange::AlterTable {
+            alteration: Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. },
+            ..
+        } => column.default_text.is_some(),
+        _ => false,
     }
 }
 

@@ -76,6 +76,9 @@ pub struct Column {
     pub nullable: bool,
     /// The value that INSERT uses when the column is omitted.
     pub default: Option<Value>,
+    /// The SQL text of `default`, if that is the value of an expression such as `3 + 5`. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_text: Option<String>,
     /// The default, if INSERT computes it for each row.
     #[serde(default)]
     pub generated: Option<Generated>,
@@ -126,6 +129,7 @@ impl Column {
             ty,
             nullable,
             default,
+            default_text: None,
             generated,
             hidden: false,
             added: None,

@@ -242,5 +242,8 @@ impl HasTypes for Routine {
             Returns::Value(ty) | Returns::Values(ty) => visit(ty),
             Returns::Rows(columns) => columns.iter_mut().for_each(|(_, ty)| visit(ty)),
         }
+        if let Some(aggregate) = &mut self.aggregate {
+            visit(&mut aggregate.state);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::functions::FUNCTIONS;
 use crate::indexes::access_method;
+use model::aggregate::BUILT_IN_TRANSITIONS;
 use model::index::IndexMethod;
 use model::routine::Language;
 use postgres::types::{TYPES, Type};
@@ -132,7 +133,8 @@ pub static PROCEDURES: LazyLock<Vec<Procedure>> = LazyLock::new(|| {
     let handlers = ["array_subscript_handler", "heap_tableam_handler"].into_iter();
     let handlers = handlers.chain(IndexMethod::ALL.map(|method| access_method(method).1)).map(str::to_owned);
     let referenced = of_types.chain(handlers.map(|name| (name, &[][..], Type::VOID)));
-    let numbered = referenced.chain(callable).zip(PROCEDURE_OID_FIRST..);
+    let transitions = BUILT_IN_TRANSITIONS.iter().map(|function| (function.name.to_owned(), &[][..], Type::VOID));
+    let numbered = referenced.chain(callable).chain(transitions).zip(PROCEDURE_OID_FIRST..);
     numbered.map(|((name, parameters, returns), oid)| Procedure { oid, name, parameters, returns }).collect()
 });
 

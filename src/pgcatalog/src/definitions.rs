@@ -120,6 +120,9 @@ impl Catalog {
         if let Some(program) = column.generation_expression() {
             return Some(self.expression_text(table, program, form));
         }
+        if let Some(text) = column.default_text.as_ref().filter(|_| column.default.is_some()) {
+            return Some(self.sql.print_expression(text, table, form == TextForm::Pretty, self.qualifies_names));
+        }
         match column.generated.as_ref() {
             _ if !objects::has_default(column) => None,
             None => column.default.as_ref().map(|value| self.stored_default_text(value, Type::of_declared(column).0)),

@@ -17,6 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
+/// The name that tools connect to when they are given none. It is an alias of the only database.
+pub const DEFAULT_DATABASE: &str = "postgres";
+
 /// The current time, in microseconds since 1970.
 pub fn now_us() -> i64 {
     i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(i64::MAX)

@@ -146,7 +146,9 @@ impl State {
             PrivilegeTarget::AllSequences => {
                 self.sequences.named.keys().cloned().map(PrivilegeTarget::Sequence).collect()
             }
-            PrivilegeTarget::AllFunctions => routines(Some(RoutineKind::Function)).collect(),
+            PrivilegeTarget::AllFunctions => {
+                routines(Some(RoutineKind::Function)).chain(routines(Some(RoutineKind::Aggregate))).collect()
+            }
             PrivilegeTarget::AllProcedures => routines(Some(RoutineKind::Procedure)).collect(),
             PrivilegeTarget::AllRoutines => {
                 let mut all: Vec<PrivilegeTarget> = routines(None).collect();

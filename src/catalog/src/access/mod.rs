@@ -7,6 +7,7 @@ mod authorize;
 mod default_privileges;
 mod grants;
 mod roles;
+mod session_defaults;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use authorize::AuthorizedTables;
 pub use default_privileges::{DefaultPrivileges, DefaultScope};
 pub use roles::{LOGINS_MAX, ROLES_MAX};
+pub use session_defaults::{SessionDefaults, SessionScope};
 
 /// An object that has an owner and on which privileges are granted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -101,6 +103,9 @@ pub struct Access {
     /// The privileges that new objects get from ALTER DEFAULT PRIVILEGES. From format 11 on.
     #[serde(default, skip_serializing_if = "default_privileges::is_empty")]
     pub defaults: Shared<DefaultPrivileges>,
+    /// The run-time parameters with which sessions begin. From format 14 on.
+    #[serde(default, skip_serializing_if = "session_defaults::is_empty")]
+    pub session_defaults: Shared<SessionDefaults>,
 }
 
 impl Default for Access {
@@ -123,6 +128,7 @@ impl Default for Access {
             id_last: ROLE_ID_FIRST - ROLE_ID_STEP,
             withheld: Rights::NONE,
             defaults: Shared::default(),
+            session_defaults: Shared::default(),
         }
     }
 }
@@ -259,6 +265,8 @@ impl Access {
         }
         let mut in_defaults = self.defaults.iter().flat_map(|(scope, list)| list.keys().chain([&scope.creator]));
         ensure(in_defaults.all(|role| self.roles.contains_key(role)), "a default privilege has an unknown role")?;
+        let mut with_parameters = self.session_defaults.keys().filter_map(|scope| scope.role);
+        ensure(with_parameters.all(|role| self.roles.contains_key(&role)), "a parameter has an unknown role")?;
         ensure(self.owners.values().all(|owner| self.roles.contains_key(owner)), "an object has an unknown owner")
     }
 }
@@ -576,6 +584,7 @@ impl State {
             AccessChange::ReassignOwned { from, to } => self.reassign(access, by, from, to),
             AccessChange::RevokeAll { from } => grants::revoke_all(access, by, from),
             AccessChange::AlterDefaultPrivileges(change) => self.alter_default_privileges(access, by, change),
+            AccessChange::SetSessionDefaults(change) => session_defaults::change(access, by, change),
             AccessChange::Batch(changes) => self.access_after_batch(by.role, changes).map(|after| *access = after),
         }
     }

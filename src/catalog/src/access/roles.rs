@@ -215,6 +215,7 @@ fn drop(access: &mut Access, id: RoleId) {
         access.names.make_mut().remove(&role.name);
     }
     super::default_privileges::remove_role(access, id);
+    super::session_defaults::remove_role(access, id);
     let owners = access.owners.arc();
     for role in access.roles.values_mut() {
         let has_membership = role.member_of.iter().any(|(of, makers)| *of == id || makers.contains_key(&id));

@@ -335,6 +335,7 @@ impl State {
         self.check_schema_of_new_name(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_row_types(change)?;
+        self.schema.check_functions_of_routines(change)?;
         self.schema.check_type_copies(change)?;
         self.schema.check_trigger_dependencies(change)?;
         if self.format >= crate::op::FORMAT_7 {

@@ -49,9 +49,9 @@ impl Schema {
                     Some(known) => return Err(exists(known)),
                     None => self.next_routine_id()?,
                 };
-                let replaced = known.map_or(0, |known| known.body.len());
-                let bodies: usize = self.routines.values().map(|routine| routine.body.len()).sum();
-                if bodies - replaced + routine.body.len() > BODIES_BYTES_MAX {
+                let replaced = known.map_or(0, |known| known.definition_bytes());
+                let bodies: usize = self.routines.values().map(|routine| routine.definition_bytes()).sum();
+                if bodies - replaced + routine.definition_bytes() > BODIES_BYTES_MAX {
                     let mib = BODIES_BYTES_MAX >> 20;
                     let message = format!("the bodies of all procedures and functions have at most {mib} MiB together");
                     return Err(Error::new(Code::LimitExceeded, message));
@@ -131,6 +131,37 @@ impl Schema {
         let Some(view) = caller.filter(|_| self.routines.contains_key(name)) else { return Ok(()) };
         let message = format!("function \"{name}\" can not {what}: view \"{}\" calls it", view.name);
         Err(Error::new(Code::InUse, message).with_hint("drop the view first"))
+    }
+
+    /// Checks that a change does not break an aggregate, or the default of a parameter, that calls the function.
+    ///
+    /// Errors: `InUse`; `NoSuchFunction` for a new routine whose function was dropped.
+    pub(crate) fn check_functions_of_routines(&self, change: &SchemaChange) -> Result<()> {
+        let (name, new, what) = match change {
+            SchemaChange::DropRoutine { name } => (name, None, "be dropped"),
+            SchemaChange::RenameRoutine { name, .. } => (name, None, "be renamed"),
+            SchemaChange::CreateRoutine { routine, replace } => {
+                routine.depends_on.iter().try_for_each(|name| self.routine(name).map(drop))?;
+                if !replace {
+                    return Ok(());
+                }
+                (&routine.name, Some(routine), "change its parameters or its result type")
+            }
+            _ => return Ok(()),
+        };
+        let Some(old) = self.routines.get(name) else { return Ok(()) };
+        // An aggregate passes no defaults.
+        let still_fits = |caller: &Routine| {
+            new.is_some_and(|new| {
+                is_call_compatible(new, old)
+                    && (caller.aggregate.is_none() || new.parameters.len() == old.parameters.len())
+            })
+        };
+        let Some(caller) = self.routines.values().find(|it| it.depends_on.contains(name) && !still_fits(it)) else {
+            return Ok(());
+        };
+        let message = format!("function \"{name}\" can not {what}: {} {} calls it", caller.kind, caller.signature());
+        Err(Error::new(Code::InUse, message).with_hint(format!("drop the {} first", caller.kind)))
     }
 
     /// Returns the id for a new routine, after checking the limit on their number.

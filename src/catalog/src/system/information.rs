@@ -113,6 +113,7 @@ pub const TABLES: &[SystemTable] = &[
                 let kind = match routine.kind {
                     RoutineKind::Procedure => "PROCEDURE",
                     RoutineKind::Function => "FUNCTION",
+                    RoutineKind::Aggregate => "AGGREGATE",
                 };
                 let (schema, name) = state.schema.namespaces.split_name(routine.sql_name());
                 let values = [

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use model::access::ADMIN;
 use model::{Code, Result, RoleId, sqlstate};
 use pgserver::login::{LoginBackend, NewSession, OpenedSession};
+use postgres::session::Severity;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use wire::verifier::ScramVerifier;
@@ -73,6 +74,13 @@ fn open_session(new: NewSession) -> Result<OpenedSession> {
     let audited = audit::is_open().then(|| Client::new(&user, &peer.to_string()));
     let registration = activity::register(role, user, database, peer, port)?;
     let (client, secret) = (Arc::clone(&registration.client), registration.secret);
+    for (scope, (name, value)) in node::get()?.state().access.session_defaults_of(role) {
+        // A value that is no longer valid, such as a time zone that this machine lacks, must not lock the user out.
+        let applied = client.variables().set_stored_default(name, value, scope.source());
+        if let Err(error) = applied {
+            client.report(Severity::Warning, error);
+        }
+    }
     client.variables().log_in(is_admin, &parameters)?;
     let id = FIRST_SESSION + u64::from(client.identity.pid.unsigned_abs());
     let origin = SessionOrigin { id, client: audited, function_caller: None };

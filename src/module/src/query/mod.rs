@@ -73,6 +73,8 @@ use std::time::Duration;
 /// Limits of the statement cache on the tx thread: the number of statements, and the total size of their SQL text.
 const STATEMENTS_MAX: usize = 4_096;
 const STATEMENT_BYTES_MAX: usize = 8 << 20;
+/// The longest timeout that storages accept.
+const STORED_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 /// Memory of all queries of this instance together.
 const POOL_BYTES: usize = 2 << 30;
 
@@ -324,11 +326,20 @@ pub fn value_source() -> impl sql::cluster::DataWriter {
 
 /// The deadline of a statement that begins now.
 fn deadline_of(session: &Session) -> Deadline {
-    Deadline::after(session.settings().timeout.unwrap_or_else(|| {
+    Deadline::after(session.settings().timeout.or_else(|| stored_timeout(session)).unwrap_or_else(|| {
         let seconds =
             schema::current().map_or(60, |schema| schema.state.settings.integer_as_usize(Setting::SqlTimeoutS) as u64);
         Duration::from_secs(seconds)
     }))
+}
+
+/// The `statement_timeout` of ALTER ROLE or ALTER DATABASE. A PostgreSQL client has got it at login instead.
+fn stored_timeout(session: &Session) -> Option<Duration> {
+    let schema = schema::current().filter(|it| !it.state.access.session_defaults.is_empty())?;
+    let settings = schema.state.access.session_defaults_of(session.user()).map(|(_, setting)| setting);
+    let (name, value) = settings.filter(|(name, _)| name == "statement_timeout").last()?;
+    let timeout = postgres::variables::parse_timeout(name, value).filter(|_| session.client_session().is_none())?;
+    Some(timeout.min(STORED_TIMEOUT_MAX))
 }
 
 /// Runs the statement on this fiber if it is a point statement; returns None if it is not.

@@ -91,8 +91,10 @@ pub fn expression_definition(call: &Call<'_>) -> Result<Value> {
     let (catalog, text, is_pretty) = (call.catalog, call.text(0)?, call.flag(2)?);
     let table = table_of(catalog.class(call.oid(1)?)).filter(|_| is_pretty && text.contains('('));
     let pretty = table.and_then(|table| {
-        let mut computed =
-            table.columns.iter().filter(|column| matches!(column.generated, Some(Generated::Computed(_))));
+        let mut computed = table
+            .columns
+            .iter()
+            .filter(|column| column.default_text.is_some() || matches!(column.generated, Some(Generated::Computed(_))));
         match computed.find(|column| catalog.default_text(table, column, TextForm::Plain).as_deref() == Some(text)) {
             Some(column) => catalog.default_text(table, column, TextForm::Pretty),
             None => {
@@ -168,6 +170,10 @@ pub fn routine_result(call: &Call<'_>) -> Result<Value> {
 /// Errors: `AccessDenied`, because only those who may call a routine see its body.
 pub fn routine_definition(call: &Call<'_>) -> Result<Value> {
     let Some(routine) = call.catalog.objects().routines.get(&call.oid(0)?) else { return Ok(Value::Null) };
+    if routine.aggregate.is_some() {
+        let message = format!("\"{}\" is an aggregate", routine.sql_name());
+        return Err(Error::precise(Code::InvalidStatement, model::sqlstate::WRONG_OBJECT_TYPE, message));
+    }
     if !call.catalog.may_execute(routine) {
         let message = format!(
             "the body of {} \"{}\" is shown only with the right to {}",

@@ -157,6 +157,10 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         }
     }
     objects.routines.iter().for_each(|(oid, routine)| add((pg_proc, *oid, 0), schema_of(&routine.name), NORMAL));
+    for (oid, routine) in &objects.routines {
+        let called = routine.depends_on.iter().filter_map(|name| catalog.state.schema.routines.get(name));
+        called.for_each(|called| add((pg_proc, *oid, 0), (pg_proc, oids::of_routine(called.id), 0), NORMAL));
+    }
     for (oid, routine) in objects.routines.iter().filter(|(_, routine)| routine.row_type_table().is_some()) {
         add((pg_proc, *oid, 0), (pg_type, crate::definitions::result_type(catalog, routine).0, 0), NORMAL);
     }

@@ -300,7 +300,10 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
             security_type: if routine.as_owner { "DEFINER" } else { "INVOKER" },
             is_deterministic: yes(routine.volatility == Some(Volatility::Immutable)),
         );
-        if routine.kind == RoutineKind::Function {
+        if routine.kind == RoutineKind::Aggregate {
+            set!(rows, routine_type: None::<String>, routine_body: "EXTERNAL", external_language: "INTERNAL");
+        }
+        if routine.kind != RoutineKind::Procedure {
             let ty = definitions::result_type(catalog, routine);
             set!(rows,
                 data_type: data_type(ty), type_udt_catalog: catalog.database(), type_udt_schema: PG_CATALOG,

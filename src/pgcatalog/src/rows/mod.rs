@@ -14,6 +14,7 @@ macro_rules! set {
     };
 }
 
+mod aggregates;
 mod classes;
 mod constraints;
 mod default_privileges;
@@ -51,16 +52,18 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_proc" => return (routines::fill_pg_proc, CacheScope::Role),
         "pg_sequences" => return (classes::fill_pg_sequences, CacheScope::Statement),
         "pg_timezone_names" => return (time_zones::fill_pg_timezone_names, CacheScope::Statement),
+        "pg_aggregate" => aggregates::fill_pg_aggregate,
         "pg_am" => fixed::fill_pg_am,
         "pg_attrdef" => classes::fill_pg_attrdef,
         "pg_attribute" => classes::fill_pg_attribute,
         "pg_auth_members" => roles::fill_pg_auth_members,
-        "pg_authid" | "pg_roles" => roles::fill_pg_roles,
+        "pg_authid" => roles::fill_pg_authid,
         "pg_available_extensions" => extensions::fill_pg_available_extensions,
         "pg_class" => classes::fill_pg_class,
         "pg_collation" => fixed::fill_pg_collation,
         "pg_constraint" => constraints::fill_pg_constraint,
         "pg_database" => fixed::fill_pg_database,
+        "pg_db_role_setting" => roles::fill_pg_db_role_setting,
         "pg_default_acl" => default_privileges::fill_pg_default_acl,
         "pg_depend" => constraints::fill_pg_depend,
         "pg_description" => classes::fill_pg_description,
@@ -75,6 +78,7 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_opclass" => fixed::fill_pg_opclass,
         "pg_opfamily" => fixed::fill_pg_opfamily,
         "pg_rewrite" => classes::fill_pg_rewrite,
+        "pg_roles" => roles::fill_pg_roles,
         "pg_sequence" => classes::fill_pg_sequence,
         "pg_stat_user_tables" => classes::fill_pg_stat_tables,
         "pg_statio_all_tables" | "pg_statio_user_tables" => classes::fill_pg_statio_tables,

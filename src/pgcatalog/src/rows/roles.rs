@@ -2,14 +2,42 @@
 
 use super::Rows;
 use crate::snapshot::Catalog;
+use catalog::access::{Role, SessionScope};
 use postgres::oids;
+
+pub fn fill_pg_authid(catalog: &Catalog, rows: &mut Rows) {
+    catalog.roles().for_each(|role| add_role(catalog, role, rows));
+}
 
 pub fn fill_pg_roles(catalog: &Catalog, rows: &mut Rows) {
     for role in catalog.roles() {
-        let is_superuser = catalog.is_superuser(role.id);
+        add_role(catalog, role, rows);
+        set!(rows, rolconfig: own_parameters(catalog, role));
+    }
+}
+
+fn add_role(catalog: &Catalog, role: &Role, rows: &mut Rows) {
+    let is_superuser = catalog.is_superuser(role.id);
+    row!(rows,
+        oid: oids::of_role(role.id), rolname: &role.name, rolcanlogin: role.can_log_in, rolsuper: is_superuser,
+        rolcreaterole: is_superuser, rolcreatedb: is_superuser, rolbypassrls: is_superuser,
+    );
+}
+
+fn own_parameters(catalog: &Catalog, role: &Role) -> Option<Vec<String>> {
+    let scope = SessionScope { role: Some(role.id), is_in_database: false };
+    catalog.state.access.session_defaults.get(&scope).map(|list| assignments(list))
+}
+
+fn assignments(list: &[(String, String)]) -> Vec<String> {
+    list.iter().map(|(name, value)| format!("{name}={value}")).collect()
+}
+
+pub fn fill_pg_db_role_setting(catalog: &Catalog, rows: &mut Rows) {
+    for (scope, list) in catalog.state.access.session_defaults.iter() {
         row!(rows,
-            oid: oids::of_role(role.id), rolname: &role.name, rolcanlogin: role.can_log_in, rolsuper: is_superuser,
-            rolcreaterole: is_superuser, rolcreatedb: is_superuser, rolbypassrls: is_superuser,
+            setdatabase: if scope.is_in_database { oids::DATABASE } else { 0 },
+            setrole: scope.role.map_or(0, oids::of_role), setconfig: assignments(list),
         );
     }
 }
@@ -19,7 +47,7 @@ pub fn fill_pg_user(catalog: &Catalog, rows: &mut Rows) {
         let is_superuser = catalog.is_superuser(role.id);
         row!(rows,
             usename: &role.name, usesysid: oids::of_role(role.id), usesuper: is_superuser, usecreatedb: is_superuser,
-            usebypassrls: is_superuser,
+            usebypassrls: is_superuser, useconfig: own_parameters(catalog, role),
         );
     }
 }

@@ -40,6 +40,9 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
             pronargdefaults: defaults.len(), proargdefaults: (!defaults.is_empty()).then(|| defaults.join(", ")),
             prosrc: catalog.may_execute(routine).then_some(&routine.body),
         );
+        if routine.kind == RoutineKind::Aggregate {
+            set!(rows, prokind: 'a', prolang: builtins::INTERNAL_LANGUAGE, procost: 1.0, prosrc: "aggregate_dummy");
+        }
         if routine.returns.is_set() {
             set!(rows, proretset: true, prorows: 1000.0);
         }

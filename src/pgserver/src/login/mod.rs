@@ -23,7 +23,7 @@ use model::access::ADMIN;
 use model::{Code, Error, Result, sqlstate};
 use pgwire::messages::startup::{Authentication, BackendKeyData, SecretKey};
 use postgres::errors::ErrorSeverity;
-use postgres::session::Port;
+use postgres::session::{DEFAULT_DATABASE, Port};
 use scram::{ScramExchange, VerifiedProof};
 use startup::{OpeningRequest, Startup};
 use std::net::SocketAddr;
@@ -34,8 +34,6 @@ use tokio::time::{Instant, timeout_at};
 
 /// The time from connecting to the proof of the password. A delay after wrong passwords does not count.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The name that tools connect to when they are given none.
-const DEFAULT_DATABASE: &str = "postgres";
 
 pub(crate) struct LoginContext {
     pub backend: Arc<dyn LoginBackend>,

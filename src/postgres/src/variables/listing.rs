@@ -44,7 +44,9 @@ impl Variables {
         let source = match (self.states.current.texts.get(definition.name), self.initial.texts.get(definition.name)) {
             (None, _) => "default",
             (Some(_), _) if matches!(definition.policy, AllowedValues::Fixed) => "configuration file",
-            (Some(current), Some(initial)) if Arc::ptr_eq(current, initial) => "client",
+            (Some(current), Some(initial)) if Arc::ptr_eq(current, initial) => {
+                self.sources.get(&definition.name.to_ascii_lowercase()).copied().unwrap_or("client")
+            }
             (Some(_), _) => "session",
         };
         let (min_val, max_val) = range.unzip();

@@ -32,6 +32,7 @@ use model::{Result, TransactionModes};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The most parameters with names like `app.user` that a session can define.
 const CUSTOM_NAMES_MAX: usize = 1_000;
@@ -91,7 +92,15 @@ pub struct Variables {
     reported: Option<Arc<State>>,
     /// A custom parameter stays defined, with an empty value, after RESET and ROLLBACK.
     custom_names: BTreeSet<String>,
+    /// For `pg_settings`: the origin of each value after login that the client has not given, by its lower-case name.
+    sources: BTreeMap<String, &'static str>,
     transaction: Transaction,
+}
+
+/// Reads a value of a parameter such as `statement_timeout`. Returns None for 0, and for an invalid value.
+pub fn parse_timeout(name: &str, value: &str) -> Option<Duration> {
+    let ms = syntax::canonical_value(definitions::find(name)?, value, "").ok()?.parse().ok()?;
+    Some(Duration::from_millis(ms)).filter(|timeout| !timeout.is_zero())
 }
 
 impl State {
@@ -134,7 +143,8 @@ impl Variables {
         let mut initial = Arc::<State>::default();
         initial.put("session_authorization".into(), Some(user.into()));
         let states = States { current: initial.clone(), session: initial.clone() };
-        Self { states, initial, reported: None, custom_names: BTreeSet::new(), transaction: Transaction::default() }
+        let (custom_names, sources) = (BTreeSet::new(), BTreeMap::new());
+        Self { states, initial, reported: None, custom_names, sources, transaction: Transaction::default() }
     }
 
     /// Sets the parameters that describe the server's port.
@@ -150,12 +160,22 @@ impl Variables {
         self
     }
 
+    /// Applies a value of ALTER ROLE ... SET or ALTER DATABASE ... SET, before `log_in`.
+    ///
+    /// Errors: those of `set`.
+    pub fn set_stored_default(&mut self, name: &str, value: &str, source: &'static str) -> Result<()> {
+        self.set(name, Some(value), false)?;
+        self.sources.insert(name.to_ascii_lowercase(), source);
+        Ok(())
+    }
+
     /// Applies the parameters of a startup message, and makes the result the state to which RESET returns.
     ///
     /// Errors: those of `set`; `Syntax` for a malformed `options`.
     pub fn log_in(&mut self, is_superuser: bool, parameters: &[(String, String)]) -> Result<()> {
         for (name, value) in startup::assignments(parameters)? {
             self.set(&name, Some(&value), false)?;
+            self.sources.remove(&name.to_ascii_lowercase());
         }
         self.states.session.put("is_superuser".into(), is_superuser.then(|| "on".into()));
         self.commit();

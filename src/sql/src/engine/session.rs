@@ -184,9 +184,10 @@ impl Session {
         ]
     }
 
-    /// Resolves the names of a query in place.
+    /// Resolves the names of a query in place. The calls of users' aggregates need not be expanded yet.
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
-        resolve(query, schema, &|name| self.is_aggregate(name), false)
+        let is_of_user = |name: &str| schema.routines_named(name).iter().any(|routine| routine.aggregate.is_some());
+        resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), false)
     }
 
     pub fn is_aggregate(&self, name: &str) -> bool {

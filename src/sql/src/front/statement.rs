@@ -186,11 +186,23 @@ pub struct AccessStatement {
     pub routines: Vec<RoutineName>,
     /// The privileges that the statement lists beside others, and that cannot be granted.
     pub ignored_privileges: Vec<String>,
+    /// The names by which it calls the database.
+    pub databases: Vec<String>,
+    /// SET ... FROM CURRENT: `change` lacks the value, which is that of the session.
+    pub takes_current_value: bool,
 }
 
 impl From<AccessChange> for AccessStatement {
     fn from(change: AccessChange) -> Self {
-        Self { change, password: None, drops_owned: None, routines: Vec::new(), ignored_privileges: Vec::new() }
+        Self {
+            change,
+            password: None,
+            drops_owned: None,
+            routines: Vec::new(),
+            ignored_privileges: Vec::new(),
+            databases: Vec::new(),
+            takes_current_value: false,
+        }
     }
 }
 
@@ -460,6 +472,8 @@ pub(super) struct ColumnDraft {
     /// None when neither NULL nor NOT NULL was written.
     pub nullable: Option<bool>,
     pub default: Option<DefaultDraft>,
+    /// See `Column::default_text`.
+    pub default_text: Option<String>,
     /// The text of the expression of a generated column.
     pub expression: Option<String>,
     /// `Some` if the column is the primary key, with the constraint's optional name.

@@ -6,7 +6,7 @@ use crate::engine::functions::interpreted::{ReturnedRows, result_field, results_
 use crate::engine::functions::values::value_of;
 use crate::engine::plan::server_calls::rounds::{AddedColumn, Call};
 use crate::syntax::interpreted::Callee;
-use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::scalar::ScalarValue;
@@ -80,7 +80,7 @@ impl<'r> CallResults<'r> {
 
     fn arguments(&self, batch: &RecordBatch, row: usize) -> Result<Vec<Value>> {
         let argument = |column: &ArrayRef| -> Result<Value> {
-            value_of(ScalarValue::try_from_array(column, row).map_err(from_datafusion_error)?).ok_or_else(|| {
+            argument_of(ScalarValue::try_from_array(column, row).map_err(from_datafusion_error)?).ok_or_else(|| {
                 Error::new(Code::WrongType, format!("{} does not take values of these types", subject(self.callee)))
             })
         };
@@ -90,6 +90,20 @@ impl<'r> CallResults<'r> {
     fn into_column(self) -> AddedColumn {
         AddedColumn { field: result_field(self.callee).with_name(&self.call.result), arrays: self.arrays }
     }
+}
+
+/// Like `value_of`. The rows that an aggregate has collected become arrays of their fields.
+fn argument_of(scalar: ScalarValue) -> Option<Value> {
+    let items = match &scalar {
+        ScalarValue::List(list) if !scalar.is_null() => list.value(0),
+        _ => return value_of(scalar),
+    };
+    let Some(rows) = items.as_struct_opt() else { return value_of(scalar) };
+    let row = |at: usize| {
+        let fields = rows.columns().iter().map(|column| value_of(ScalarValue::try_from_array(column, at).ok()?));
+        fields.collect::<Option<_>>().map(Value::Array)
+    };
+    (0..rows.len()).map(row).collect::<Option<_>>().map(Value::Array)
 }
 
 /// An upper bound on the memory of a value, also when it has become part of a column.

@@ -107,7 +107,7 @@ fn default(column: &Column, ty: ColumnType, spelling: Option<TypeSpelling>) -> R
         return Err(unfit());
     }
     let has_one = default.is_some() || generated.is_some();
-    Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated }))
+    Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated, text: None }))
 }
 
 /// Compiles the condition of a constraint against a table definition.

@@ -1,5 +1,6 @@
 //! Turns parsed DDL into changes of the catalog, by resolving its names in one version of the schema.
 
+pub(super) mod aggregates;
 mod comments;
 mod constraint_names;
 pub(super) mod constraints;

@@ -2,6 +2,7 @@
 
 use crate::cluster::Schema;
 use crate::front::ddl::constraints::version_checked_batch;
+use crate::front::ddl::routines::with_dependent_routines;
 use crate::front::ddl::triggers::drop_triggers;
 use crate::front::ddl::{extensions, user_types};
 use crate::front::parse::tokens::current_user::CURRENT_USER;
@@ -105,16 +106,20 @@ fn names_in(namespace: &str, mut names: Vec<String>, schema: &dyn Schema) -> Vec
     names
 }
 
-/// The objects of a schema, and the views of other schemas that call its functions.
+/// The objects of a schema, and the views and routines of other schemas that depend on its functions.
 fn contents(namespace: &str, schema: &dyn Schema) -> Vec<Content> {
-    let is_inside = |name: &String| schema.split_name(name).0 == namespace;
-    let views = schema.views().into_iter().filter(|view| is_inside(&view.name) || view.calls.iter().any(is_inside));
+    let routines = with_dependent_routines(names_in(namespace, schema.routine_names(), schema), schema);
+    let mut views = schema.views();
+    views.retain(|view| {
+        schema.split_name(&view.name).0 == namespace || view.calls.iter().any(|it| routines.contains(it))
+    });
     let own = |names: Vec<String>| names_in(namespace, names, schema).into_iter();
     let extensions = Extension::ALL.into_iter().filter(|it| namespace == PUBLIC_SCHEMA && it.schema() == namespace);
     views
+        .into_iter()
         .map(|view| Content::View(view.name.clone()))
         .chain(own(schema.table_names()).map(Content::Table))
-        .chain(own(schema.routine_names()).map(Content::Routine))
+        .chain(routines.into_iter().map(Content::Routine))
         .chain(own(schema.sequence_names()).map(Content::Sequence))
         .chain(own(schema.user_type_names()).map(Content::Type))
         .chain(extensions.map(Content::Extension))

@@ -38,7 +38,12 @@ pub(super) fn with_computed_default(
         let default = inputs.values(&after, 0, 1)?.pop().filter(|value| !value.is_null());
         return Ok(vec![
             Alteration::AddColumn { column: Column { default, generated: None, ..column.clone() } },
-            Alteration::SetDefault { column: column.name.clone(), default: None, generated: column.generated.clone() },
+            Alteration::SetDefault {
+                column: column.name.clone(),
+                default: None,
+                generated: column.generated.clone(),
+                text: None,
+            },
         ]);
     }
     if !zone.is_utc() && program.steps.contains(&Step::Now) {

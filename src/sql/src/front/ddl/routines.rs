@@ -4,9 +4,11 @@
 //! `fee(integer,text)`, and keeps it, so that views and privileges go on naming the same routine.
 
 use crate::cluster::Schema;
+use crate::front::ddl::aggregates;
 use crate::front::ddl::constraints::version_checked_batch;
 use crate::front::ddl::triggers::drop_triggers_calling;
 use crate::front::names::NameResolver;
+use crate::front::rights::usage_of_schema;
 use crate::front::statement::RoutineName;
 use crate::front::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
 use model::routine::{Routine, RoutineKind};
@@ -41,10 +43,11 @@ pub(in crate::front) fn complete_definition(
         check_row_type(table, schema)?;
     }
     change_settings(&mut routine, &deferred.settings, schema)?;
+    aggregates::complete(&mut routine, schema)?;
     routine.validate()?;
     let named = schema.routines_named(&parsed.name);
     // Programs that do not speak PostgreSQL's protocol rely on OR REPLACE to change the parameters of a routine.
-    let replaces_only = replace && named.len() == 1 && schema.client_session().is_none();
+    let replaces_only = replace && routine.aggregate.is_none() && named.len() == 1 && schema.client_session().is_none();
     let inputs = routine.input_types();
     match named.iter().find(|known| replaces_only || known.input_types() == inputs) {
         Some(known) => (routine.name, routine.overloads) = (known.name.clone(), known.overloads.clone()),
@@ -54,6 +57,7 @@ pub(in crate::front) fn complete_definition(
 }
 
 fn check_row_type(name: &str, schema: &dyn Schema) -> Result<()> {
+    schema.authorize(&[usage_of_schema(name, schema)])?;
     if schema.view(name).is_some() {
         let error = Error::new(Code::Unsupported, format!("the row type of view \"{name}\" is not supported"));
         return Err(error.with_hint("write RETURNS TABLE with its columns"));
@@ -67,6 +71,7 @@ fn check_row_type(name: &str, schema: &dyn Schema) -> Result<()> {
 ///
 /// Errors: `AccessDenied` if a routine of another owner has the name.
 fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Result<()> {
+    aggregates::check_name(routine, sql_name, schema)?;
     // A closer overload would take over the calls of the others, and run with the privileges of their callers.
     for known in schema.routines_named(sql_name) {
         schema
@@ -130,6 +135,11 @@ pub(super) fn alter(
     names: NameResolver<'_>,
 ) -> Result<SchemaChange> {
     let mut routine = Routine::clone(&*find(name, names)?);
+    if routine.kind == RoutineKind::Aggregate {
+        let message = format!("\"{}\" is an aggregate, which has no attributes", routine.sql_name());
+        let error = Error::precise(Code::InvalidStatement, sqlstate::WRONG_OBJECT_TYPE, message);
+        return Err(error.with_hint("alter its functions"));
+    }
     if routine.kind == RoutineKind::Procedure && (attributes.volatility.is_some() || attributes.is_strict.is_some()) {
         let message = "a procedure cannot be STRICT, or have a volatility";
         return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_FUNCTION_DEFINITION, message));
@@ -160,15 +170,35 @@ pub(super) fn rename(name: &RoutineName, to: &str, names: NameResolver<'_>) -> R
     Ok(version_checked_batch(vec![renamed, SchemaChange::CreateRoutine { routine, replace: true }], names.schema))
 }
 
-/// Builds the change that drops a routine, with the views and the triggers that call it.
+/// Builds the change that drops a routine, with the views, the triggers and the routines that depend on it.
 pub(super) fn drop_with_callers(name: String, schema: &dyn Schema) -> SchemaChange {
-    let mut changes = drop_callers(std::slice::from_ref(&name), schema);
-    let dropped = SchemaChange::DropRoutine { name };
-    if changes.is_empty() {
-        return dropped;
+    let changes = drop_with_dependents(vec![name.clone()], schema);
+    if changes.len() == 1 { SchemaChange::DropRoutine { name } } else { version_checked_batch(changes, schema) }
+}
+
+/// Adds the routines that depend on these, also through others. Each comes before those that it depends on.
+pub(in crate::front) fn with_dependent_routines(mut names: Vec<String>, schema: &dyn Schema) -> Vec<String> {
+    let mut dependents: Vec<Arc<Routine>> = schema.routine_names().iter().filter_map(|it| schema.routine(it)).collect();
+    dependents.retain(|routine| !routine.depends_on.is_empty());
+    let mut level = names.clone();
+    // A routine that is reached again moves further to the front. No chain is longer than the number of dependents.
+    for _ in 0..dependents.len() {
+        let next = dependents.iter().filter(|it| it.depends_on.iter().any(|called| level.contains(called)));
+        level = next.map(|routine| routine.name.clone()).collect();
+        if level.is_empty() {
+            break;
+        }
+        names.retain(|name| !level.contains(name));
+        names.splice(..0, level.iter().cloned());
     }
-    changes.push(dropped);
-    version_checked_batch(changes, schema)
+    names
+}
+
+fn drop_with_dependents(routines: Vec<String>, schema: &dyn Schema) -> Vec<SchemaChange> {
+    let routines = with_dependent_routines(routines, schema);
+    let mut changes = drop_callers(&routines, schema);
+    changes.extend(routines.into_iter().map(|name| SchemaChange::DropRoutine { name }));
+    changes
 }
 
 /// Builds the change of DROP TABLE ... CASCADE, which also drops the functions that return the table's row type.
@@ -179,8 +209,7 @@ pub(super) fn drop_table_with_functions(table: String, schema: &dyn Schema) -> S
     if functions.is_empty() {
         return dropped;
     }
-    let mut changes = drop_callers(&functions, schema);
-    changes.extend(functions.into_iter().map(|name| SchemaChange::DropRoutine { name }));
+    let mut changes = drop_with_dependents(functions, schema);
     changes.push(dropped);
     version_checked_batch(changes, schema)
 }

@@ -10,7 +10,7 @@ use crate::front::ddl::{
     namespaces, new_column, older_formats, routines, sequences, user_types,
 };
 use crate::front::names::NameResolver;
-use crate::front::parse::ddl::column::compile_default;
+use crate::front::parse::ddl::column::{compile_default, text_of_computation};
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
@@ -56,6 +56,7 @@ pub(in crate::front) async fn run(
         Err(error) if if_exists::is_skipped(action, error.code, &*schema) => return Ok(None),
         checked => checked?,
     };
+    let change = if schema.supports_format_14() { change } else { change.without_default_texts() };
     match cluster.change_schema(change.clone(), deadline).await {
         Err(error) if if_exists::is_skipped_after_refusal(action, &change, error.code, &*schema) => Ok(None),
         result => result.map(|()| Some(change)),
@@ -287,12 +288,14 @@ fn set_default(column: &Column, value: Option<&Expr>, form: AllowedSteps) -> Res
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error
     })?;
+    let folded = value.filter(|_| matches!(draft, Some(DefaultDraft::Constant(_))));
+    let text = folded.map(text_of_computation).transpose()?.flatten();
     let (default, generated) = match draft {
         None => column.domain.as_ref().map_or((None, None), |it| (it.default.clone(), it.generated.clone())),
         Some(DefaultDraft::Constant(value)) => (Some(value).filter(|value| !value.is_null()), None),
         Some(DefaultDraft::Generated(generated)) => (None, Some(generated)),
     };
-    Ok(Alteration::SetDefault { column: column.name.clone(), default, generated })
+    Ok(Alteration::SetDefault { column: column.name.clone(), default, generated, text })
 }
 
 fn is_constraint(table: &Table, name: &str) -> bool {

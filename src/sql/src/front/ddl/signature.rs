@@ -5,6 +5,7 @@
 
 use crate::front::expand::overloads::known_signatures;
 use crate::front::names::NameResolver;
+use crate::front::rights::usage_of_schema;
 use crate::front::statement::RoutineName;
 use crate::front::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
 use crate::syntax::position::error_at;
@@ -57,7 +58,12 @@ impl RoutineName {
         match found[..] {
             [only] => Ok(only.name.clone()),
             [] => {
-                let message = format!("\"{}\" is a {other_kind}, not a {}", self.text, self.kind.unwrap_or(other_kind));
+                let message = format!(
+                    "\"{}\" is {}, not {}",
+                    self.text,
+                    with_article(other_kind),
+                    with_article(self.kind.unwrap_or(other_kind))
+                );
                 let hint = format!("write {} or ROUTINE", other_kind.to_string().to_uppercase());
                 Err(Error::precise(Code::InvalidStatement, sqlstate::WRONG_OBJECT_TYPE, message).with_hint(hint))
             }
@@ -76,6 +82,7 @@ impl ColumnReference {
     /// Errors: `NoSuchTable`, `NoSuchColumn`; `Unsupported` for a column of a domain.
     pub(super) fn column_type(&self, names: NameResolver<'_>) -> Result<ColumnType> {
         let table = names.table(&self.table)?;
+        names.schema.authorize(&[usage_of_schema(&table.name, names.schema)])?;
         let column = &table.columns[names.column(&table, &self.column)?];
         if column.domain.is_some() {
             let message = "a domain in the signature of a routine is not supported";
@@ -83,6 +90,10 @@ impl ColumnReference {
         }
         Ok(column.ty)
     }
+}
+
+fn with_article(kind: RoutineKind) -> String {
+    format!("{} {kind}", if kind == RoutineKind::Aggregate { "an" } else { "a" })
 }
 
 fn with_known_column_type(parameter: &WrittenParameter, names: NameResolver<'_>) -> Result<WrittenParameter> {

@@ -1,7 +1,8 @@
 //! Executes changes of users, roles and privileges on a worker thread.
 
 use crate::cluster::Schema;
-use crate::front::exec::Execution;
+use crate::front::ddl::routines::with_dependent_routines;
+use crate::front::exec::{Execution, session_defaults};
 use crate::front::names::NameResolver;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::statement::{AccessStatement, Password, RoutineName, SchemaAction};
@@ -31,6 +32,14 @@ impl Execution<'_> {
             }
         }
         let schema = self.cluster.schema();
+        let warning = match &mut change {
+            AccessChange::SetSessionDefaults(defaults) => session_defaults::complete(defaults, statement, &*schema)?,
+            // Earlier releases took any name for the database, and setup scripts rely on that.
+            _ => session_defaults::unknown_database(statement, &*schema).map(|name| {
+                let only = schema.database_name();
+                format!("database \"{name}\" does not exist: the statement applies to the only database, \"{only}\"")
+            }),
+        };
         resolve_sequences(&mut change, &*schema);
         resolve_routines(
             &mut change,
@@ -44,7 +53,7 @@ impl Execution<'_> {
         }
         self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
-        Ok(self.with_ignored_privileges(StatementResult::Count(0), &statement.ignored_privileges))
+        Ok(self.result_of_access_change(&statement.ignored_privileges, warning))
     }
 
     /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
@@ -123,7 +132,7 @@ fn resolve_routines(
 /// Returns DROP actions for everything that these roles own, with dependent objects first.
 fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
     let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
-    let mut schemas = Vec::new();
+    let (mut schemas, mut routines) = (Vec::new(), Vec::new());
     let name = |text: String| Name { text, at: None };
     for target in roles.iter().collect::<BTreeSet<_>>().into_iter().flat_map(|role| schema.owned_by(role)) {
         match target {
@@ -134,18 +143,19 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
             PrivilegeTarget::Sequence(text) => {
                 others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
             }
-            PrivilegeTarget::Routine(text) => {
-                let Some(routine) = schema.routine(&text) else { continue };
-                let dropped = SchemaAction::DropRoutine { name: RoutineName::of(&routine), if_exists: true, cascade };
-                // A function depends on the table whose row type it returns.
-                if routine.row_type_table().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
-            }
+            PrivilegeTarget::Routine(text) => routines.push(text),
             PrivilegeTarget::NamedSchema(name) => {
                 let change = NamespaceChange::Drop { name };
                 schemas.push(SchemaAction::Namespace { change, is_conditional: true, cascade });
             }
             _ => {}
         }
+    }
+    let in_order = with_dependent_routines(routines.clone(), schema);
+    for routine in in_order.iter().filter(|name| routines.contains(name)).filter_map(|name| schema.routine(name)) {
+        let dropped = SchemaAction::DropRoutine { name: RoutineName::of(&routine), if_exists: true, cascade };
+        // A function depends on the table whose row type it returns.
+        if routine.row_type_table().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
     }
     let mut drops = Vec::new();
     // Views have no cyclic dependencies, so each round removes at least one.

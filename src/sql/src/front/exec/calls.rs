@@ -17,6 +17,9 @@ impl FunctionCaller for Execution<'_> {
         let missing = || Error::new(Code::NoSuchFunction, format!("function \"{function}\" does not exist"));
         let routine = self.cluster.schema().routine(function).ok_or_else(missing)?;
         self.context.call.effects.before_call(&**self.cluster);
+        if let Some(aggregate) = &routine.aggregate {
+            return Ok(vec![vec![Box::pin(self.fold(&routine, aggregate, arguments, columns)).await?]]);
+        }
         self.call_function(&routine, arguments, columns).await
     }
 

@@ -16,7 +16,8 @@ mod routine;
 mod row_arrays;
 pub(crate) mod schema;
 mod search_path;
-pub(crate) mod slots;
+pub(crate) mod session_defaults;
+mod slots;
 pub(crate) mod submit;
 mod table_locks;
 #[cfg(test)]

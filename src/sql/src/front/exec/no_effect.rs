@@ -37,9 +37,16 @@ impl Execution<'_> {
         self.with_notices(result, schema.storage_parameters.iter().map(notice).chain(unbuilt).collect())
     }
 
-    pub(super) fn with_ignored_privileges(&self, result: StatementResult, names: &[String]) -> StatementResult {
+    pub(super) fn result_of_access_change(&self, ignored: &[String], warning: Option<String>) -> StatementResult {
         let notice = |name: &String| format!("the privilege {name} has no effect: only a table's owner has it");
-        self.with_notices(result, names.iter().map(notice).collect())
+        let mut messages: Vec<String> = ignored.iter().map(notice).collect();
+        match (warning, self.cluster.client_session()) {
+            (Some(message), Some(client)) => {
+                client.notify(Notice { severity: Severity::Warning, sqlstate: sqlstate::WARNING, message });
+            }
+            (warning, _) => messages.extend(warning),
+        }
+        self.with_notices(StatementResult::Count(0), messages)
     }
 
     /// Sends notices to a PostgreSQL client. Other clients get them as the result's warnings, unless it counts rows.

@@ -32,7 +32,14 @@ pub(super) struct WrittenCall<'a> {
 impl<'a> WrittenCall<'a> {
     pub fn of_expr(expr: &'a Expr, schema: &dyn Schema) -> Option<Self> {
         let (name, arguments) = call_in(expr)?;
-        Self::new(name, arguments, schema)
+        let mut call = Self::new(name, arguments, schema)?;
+        if !call.is_aggregate() {
+            return (!has_clauses(expr)).then_some(call);
+        }
+        if let [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] = arguments {
+            call.arguments = &[];
+        }
+        Some(call)
     }
 
     pub fn of_table(factor: &'a TableFactor, schema: &dyn Schema) -> Option<Self> {
@@ -48,9 +55,14 @@ impl<'a> WrittenCall<'a> {
             return (!functions.is_empty()).then_some(Self { functions, is_chosen: false, arguments });
         }
         let mut functions = schema.routines_named(&sql_name(name)?);
-        functions.retain(|routine| routine.kind == RoutineKind::Function);
+        functions.retain(|routine| routine.kind != RoutineKind::Procedure);
         let is_chosen = functions.len() == 1 && functions.iter().all(|function| function.overloads.is_none());
         (!functions.is_empty()).then_some(Self { functions, is_chosen, arguments })
+    }
+
+    /// The routines of a name are either all aggregates, or none.
+    pub fn is_aggregate(&self) -> bool {
+        self.functions.iter().any(|function| function.kind == RoutineKind::Aggregate)
     }
 
     pub fn sql_name(&self) -> &str {
@@ -62,14 +74,20 @@ impl<'a> WrittenCall<'a> {
 fn call_in(expr: &Expr) -> Option<(&ObjectName, &[FunctionArg])> {
     let Expr::Function(call) = expr else { return None };
     let FunctionArguments::List(list) = &call.args else { return None };
-    let has_clauses = !list.clauses.is_empty()
+    // The parser qualifies every call that may be user-defined. So an unqualified one means the engine's function, even
+    // if a user-defined function has the same name.
+    (call.name.0.len() > 1).then_some((&call.name, &list.args[..]))
+}
+
+/// Whether a call has a clause that only aggregates and window functions take.
+fn has_clauses(expr: &Expr) -> bool {
+    let Expr::Function(call) = expr else { return false };
+    let FunctionArguments::List(list) = &call.args else { return false };
+    !list.clauses.is_empty()
         || list.duplicate_treatment.is_some()
         || call.over.is_some()
         || call.filter.is_some()
-        || !call.within_group.is_empty();
-    // The parser qualifies every call that may be user-defined. So an unqualified one means the engine's function, even
-    // if a user-defined function has the same name.
-    (!has_clauses && call.name.0.len() > 1).then_some((&call.name, &list.args[..]))
+        || !call.within_group.is_empty()
 }
 
 /// Like `call_in`, for an item of FROM.

@@ -5,6 +5,7 @@
 //! `syntax::call`. Calls of the functions of extensions are lowered here too.
 
 use crate::cluster::Schema;
+use crate::front::expand::aggregates;
 use crate::front::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
@@ -227,6 +228,14 @@ impl RewritingVisitor for Expansion<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(call) = WrittenCall::of_expr(expr, self.schema) else { return self.lower_or_check_name(expr) };
         let (function, arguments) = self.bind(call)?;
+        if let (Some(_), Returns::Value(ty), Expr::Function(written)) = (&function.aggregate, &function.returns, &*expr)
+        {
+            let arguments = aggregates::fold_arguments(written, &function, arguments)?;
+            let call = self.interpreted(&function, arguments, vec![(function.sql_name().to_owned(), *ty)]);
+            *expr =
+                InterpretedCall { is_volatile: aggregates::is_volatile(&function, self.schema), ..call }.into_expr()?;
+            return Ok(());
+        }
         if let Returns::Value(ty) = function.returns
             && let Some(body) = self.inlined_body(&function)?
         {
@@ -251,6 +260,10 @@ impl RewritingVisitor for Expansion<'_> {
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some(call) = WrittenCall::of_table(factor, self.schema) else { return Ok(()) };
+        if call.is_aggregate() {
+            let message = format!("aggregate \"{}\" cannot be called in FROM", call.sql_name());
+            return Err(Error::precise(Code::InvalidStatement, model::sqlstate::GROUPING_ERROR, message));
+        }
         let (function, arguments) = self.bind(call)?;
         let Some(table) = TableCall::of(factor) else { return Ok(()) };
         let has_ordinality = table.has_ordinality;
@@ -410,7 +423,7 @@ impl<'a> Expansion<'a> {
 }
 
 /// The type that holds the values of a declared one, whatever its length and scale.
-fn without_modifiers(ty: ColumnType) -> ColumnType {
+pub(in crate::front) fn without_modifiers(ty: ColumnType) -> ColumnType {
     match ty {
         ColumnType::Varchar { .. } => ColumnType::Text,
         ColumnType::Decimal { precision, scale } => {

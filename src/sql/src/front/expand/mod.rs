@@ -1,6 +1,7 @@
 //! Rewrites a syntax tree before it is planned: replaces the names of views, user-defined functions, variables and
 //! sequences with what they stand for. Views and functions can use each other, so each expands the other.
 
+pub(super) mod aggregates;
 pub(super) mod arguments;
 mod best_match;
 pub(super) mod calls;

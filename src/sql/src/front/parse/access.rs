@@ -4,10 +4,10 @@
 use crate::front::parse::ddl::routine::ROUTINE_KEYWORDS;
 use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
-use crate::front::parse::{StatementParser, default_privileges};
+use crate::front::parse::{StatementParser, default_privileges, session_defaults};
 use crate::front::statement::{AccessStatement, Password, RoutineName};
 use crate::syntax::Name;
-use crate::syntax::position::{Position, syntax_error};
+use crate::syntax::position::syntax_error;
 use model::access::SchemaContents;
 use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};
 use sqlparser::keywords::Keyword;
@@ -24,11 +24,11 @@ pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result
     let word = |at: usize, spelled: &str| source.is_word_at(at, spelled);
     let is_role = KINDS.iter().any(|kind| word(1, kind));
     let gives_owner = || word(index_after_name(source), "OWNER") && word(index_after_name(source) + 1, "TO");
-    let (mut routines, mut ignored_privileges) = (Vec::new(), Vec::new());
+    let (mut named, mut ignored_privileges) = (NamedObjects::default(), Vec::new());
     let statement = if word(0, "GRANT") {
-        grant(source, &mut routines, &mut ignored_privileges)?.into()
+        grant(source, &mut named, &mut ignored_privileges)?.into()
     } else if word(0, "REVOKE") {
-        revoke(source, &mut routines, &mut ignored_privileges)?.into()
+        revoke(source, &mut named, &mut ignored_privileges)?.into()
     } else if word(0, "REASSIGN") {
         reassign(source)?.into()
     } else if word(1, "USER") && word(2, "MAPPING") && (word(3, "FOR") || word(3, "IF")) {
@@ -43,12 +43,22 @@ pub(in crate::front) fn access_statement(source: &mut StatementParser) -> Result
         drop_owned(source)?
     } else if word(0, "ALTER") && word(1, "DEFAULT") && word(2, "PRIVILEGES") {
         default_privileges::parse(source, &mut ignored_privileges)?.into()
+    } else if word(0, "ALTER") && word(1, "DATABASE") {
+        session_defaults::alter_database(source)?
     } else if word(0, "ALTER") && gives_owner() {
-        set_owner(source, &mut routines)?.into()
+        set_owner(source, &mut named.routines)?.into()
     } else {
         return Ok(None);
     };
-    Ok(Some(AccessStatement { routines, ignored_privileges, ..statement }))
+    let databases = [named.databases, statement.databases].concat();
+    Ok(Some(AccessStatement { routines: named.routines, databases, ignored_privileges, ..statement }))
+}
+
+/// The names in a GRANT or REVOKE that are checked when it runs.
+#[derive(Default)]
+struct NamedObjects {
+    routines: Vec<RoutineName>,
+    databases: Vec<String>,
 }
 
 /// Joins a GRANT or REVOKE with those that follow it in the text.
@@ -67,6 +77,7 @@ pub(super) fn join_following_grants(source: &mut StatementParser, first: &mut Ac
         }
         changes.push(next.change);
         first.routines.extend(next.routines);
+        first.databases.extend(next.databases);
         first.ignored_privileges.extend(next.ignored_privileges);
     }
     if changes.len() > 1 {
@@ -139,16 +150,12 @@ enum Granted {
     Roles(Vec<String>),
 }
 
-fn granted(
-    source: &mut StatementParser,
-    routines: &mut Vec<RoutineName>,
-    ignored: &mut Vec<String>,
-) -> Result<Granted> {
+fn granted(source: &mut StatementParser, named: &mut NamedObjects, ignored: &mut Vec<String>) -> Result<Granted> {
     let names = parse_granted_names(source)?;
     if !source.take_word("ON") {
         return Ok(Granted::Roles(names.into_iter().map(|name| name.text).collect()));
     }
-    Ok(Granted::Rights(rights_of(source, names, ignored)?, targets(source, routines)?))
+    Ok(Granted::Rights(rights_of(source, names, ignored)?, targets(source, named)?))
 }
 
 /// Parses a list of privileges or roles.
@@ -186,7 +193,7 @@ pub(super) fn rights_of(source: &StatementParser, mut names: Vec<Name>, ignored:
     names.iter().map(right).try_fold(Rights::NONE, |all, right| right.map(|right| all.with(right)))
 }
 
-fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Vec<PrivilegeTarget>> {
+fn targets(source: &mut StatementParser, named: &mut NamedObjects) -> Result<Vec<PrivilegeTarget>> {
     let at = source.position();
     if source.take_word("ALL") {
         let contents = match take_any(source, &["TABLES", "SEQUENCES", "PROCEDURES", "FUNCTIONS", "ROUTINES"]) {
@@ -209,13 +216,16 @@ fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Res
     }
     if source.take_word("DATABASE") {
         // A cluster is one database, whatever a tool calls it.
-        parse_list(source, |source| source.name())?;
+        named.databases.extend(parse_list(source, |source| source.name().map(|name| name.text))?);
         return Ok(vec![PrivilegeTarget::Database]);
     }
-    if is_kind(source, &ROUTINE_KEYWORDS) {
+    // An aggregate is a FUNCTION here, so a table can be called `aggregate`.
+    if is_kind(source, &ROUTINE_KEYWORDS) && !source.is_word("AGGREGATE") {
         source.parser.next_token();
         // Accept either kind of routine: FUNCTION may name a procedure here, such as a task handler.
-        return parse_list(source, |source| routine(source, "ROUTINE", routines).map(PrivilegeTarget::Routine));
+        return parse_list(source, |source| {
+            routine(source, "ROUTINE", &mut named.routines).map(PrivilegeTarget::Routine)
+        });
     }
     const OTHERS: [&str; 6] = ["LANGUAGE", "TYPE", "DOMAIN", "TABLESPACE", "FOREIGN", "PARAMETER"];
     if let Some(kind) = OTHERS.iter().find(|kind| is_kind(source, &[kind])) {
@@ -255,13 +265,9 @@ fn refuse_granted_by(source: &StatementParser) -> Result<()> {
     source.reject_if(source.is_word("GRANTED"), "GRANTED BY")
 }
 
-fn grant(
-    source: &mut StatementParser,
-    routines: &mut Vec<RoutineName>,
-    ignored: &mut Vec<String>,
-) -> Result<AccessChange> {
+fn grant(source: &mut StatementParser, named: &mut NamedObjects, ignored: &mut Vec<String>) -> Result<AccessChange> {
     source.expect_word("GRANT")?;
-    let granted = granted(source, routines, ignored)?;
+    let granted = granted(source, named, ignored)?;
     source.expect_word("TO")?;
     let to = parse_roles(source)?;
     Ok(match granted {
@@ -277,11 +283,7 @@ pub(super) fn parse_cascade(source: &mut StatementParser) -> Result<bool> {
     Ok(take_any(source, &["CASCADE", "RESTRICT"]) == Some("CASCADE"))
 }
 
-fn revoke(
-    source: &mut StatementParser,
-    routines: &mut Vec<RoutineName>,
-    ignored: &mut Vec<String>,
-) -> Result<AccessChange> {
+fn revoke(source: &mut StatementParser, named: &mut NamedObjects, ignored: &mut Vec<String>) -> Result<AccessChange> {
     source.expect_word("REVOKE")?;
     let option_only = (source.is_word("GRANT") || source.is_word("ADMIN")) && source.is_word_at(1, "OPTION");
     if option_only {
@@ -289,7 +291,7 @@ fn revoke(
         source.parser.next_token();
         source.expect_word("FOR")?;
     }
-    let granted = granted(source, routines, ignored)?;
+    let granted = granted(source, named, ignored)?;
     source.expect_word("FROM")?;
     let (from, cascade) = (parse_roles(source)?, parse_cascade(source)?);
     Ok(match granted {
@@ -326,7 +328,7 @@ fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> R
         return Ok(AccessChange::SetOwner { of, to: parse_role(source)? });
     }
     let at = source.position();
-    let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
+    let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE", "AGGREGATE"]);
     let kind = kind.ok_or_else(|| source.unsupported("OWNER TO for this kind of object", at))?;
     source.reject_if(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
     let name = if ROUTINE_KEYWORDS.contains(&kind) { routine(source, kind, routines)? } else { object(source)? };
@@ -449,14 +451,22 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
 fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
     source.expect_word("ALTER")?;
     take_any(source, &KINDS);
+    let sets = |source: &StatementParser, at| ["IN", "SET", "RESET"].iter().any(|word| source.is_word_at(at, word));
+    if sets(source, 1) && !source.is_word_at(2, "audit") && source.take_word("ALL") {
+        return session_defaults::alter_role(source, None);
+    }
     let name = parse_role(source)?;
     if source.take_word("RENAME") {
         source.expect_word("TO")?;
         return Ok(AccessChange::RenameRole { name, to: source.name()?.text }.into());
     }
-    let at = source.position();
-    if source.take_word("SET") || source.take_word("RESET") {
-        return set_audit(source, name, at).map(Into::into);
+    if sets(source, 0) {
+        let is_audit = source.is_word_at(1, "audit") && source.parser.peek_nth_token_ref(2).token != Token::Period;
+        return if is_audit {
+            set_audit(source, name).map(Into::into)
+        } else {
+            session_defaults::alter_role(source, Some(name))
+        };
     }
     let Options { can_log_in, password } = options(source)?;
     if can_log_in.is_none() && password.is_none() {
@@ -467,11 +477,10 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
     Ok(AccessStatement { password: password.flatten(), ..change.into() })
 }
 
-/// Parses `audit = 'read,write'` after SET, and `audit` after RESET.
-fn set_audit(source: &mut StatementParser, name: String, at: Option<Position>) -> Result<AccessChange> {
-    if !source.take_word("audit") {
-        return Err(source.unsupported("ALTER USER ... SET of anything but audit", at));
-    }
+/// Parses `SET audit = 'read,write'` and `RESET audit`.
+fn set_audit(source: &mut StatementParser, name: String) -> Result<AccessChange> {
+    take_any(source, &["SET", "RESET"]);
+    source.expect_word("audit")?;
     if !source.parser.consume_token(&Token::Eq) && !source.take_word("TO") {
         return Ok(AccessChange::SetAudit { name, audited: AuditScope::default() });
     }

@@ -19,6 +19,7 @@ mod query_names;
 pub mod redact;
 pub mod scan;
 pub mod secrets;
+mod session_defaults;
 mod set_constraints;
 pub(super) mod shadowing;
 pub(crate) mod syntax_errors;

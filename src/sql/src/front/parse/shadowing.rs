@@ -44,7 +44,7 @@ pub(in crate::front) fn shadowed_in_statement(text: &str, schema: &dyn Schema) -
 /// In the statements that follow this one in a batch of schema changes.
 pub(in crate::front) fn shadowed_after(statement: &SchemaStatement) -> impl Iterator<Item = String> {
     statement.actions.iter().filter_map(|action| match action {
-        SchemaAction::CreateRoutine { routine, .. } if routine.kind == RoutineKind::Function => {
+        SchemaAction::CreateRoutine { routine, .. } if routine.kind != RoutineKind::Procedure => {
             is_callable_by_users(&routine.name).then(|| routine.name.clone())
         }
         _ => None,
@@ -61,7 +61,7 @@ pub(in crate::front) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema)
         RoutineKind::Function if !routine.is_interpreted => {
             names.retain(|name| functions_named(name, schema).any(|it| routine.needs.contains(&execution_of(&it))))
         }
-        RoutineKind::Function | RoutineKind::Procedure => {
+        RoutineKind::Function | RoutineKind::Procedure | RoutineKind::Aggregate => {
             let owner = schema.owner_of_routine(&routine.name);
             names.retain(|name| functions_named(name, schema).any(|it| is_trusted(&it, &owner, schema)))
         }
@@ -72,7 +72,7 @@ pub(in crate::front) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema)
 }
 
 fn functions_named(name: &str, schema: &dyn Schema) -> impl Iterator<Item = Arc<Routine>> + use<> {
-    schema.routines_named(name).into_iter().filter(|routine| routine.kind == RoutineKind::Function)
+    schema.routines_named(name).into_iter().filter(|routine| routine.kind != RoutineKind::Procedure)
 }
 
 /// A function from before format 12 has had the calls of all users, and programs rely on that.

@@ -9,12 +9,13 @@ use crate::front::body::datum::{Datum, Record, RowType, Scalar, plain_type, row_
 use crate::front::body::{Body, Expression, Fragment, VariableType};
 use crate::front::expand::variables::{Binder, Computation, Environment, Expected, Reads};
 use crate::front::parse::body::search_path::{CurrentNames, current_path};
+use crate::front::rights::usage_of_schema;
 use crate::front::statement::{DeclaredType, Statement};
 use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::types::{column_type, column_type_among, dimensions_and_element, user_type_name};
 use model::namespace::SearchPath;
 use model::user_type::UserType;
-use model::{Code, ColumnType, Error, Result, Table, Value};
+use model::{Code, ColumnType, Error, RequiredRights, Result, Table, Value};
 use sqlparser::ast::DataType;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -80,6 +81,8 @@ pub(in crate::front) struct CompiledBody {
     pub kind: BodyKind,
     /// One for each variable.
     pub types: Vec<StoredType>,
+    /// The privileges that the types need. Callers share a compiled body, so each call checks them.
+    pub needs_of_types: Vec<RequiredRights>,
     /// The table of the trigger that the body is compiled for, and its row type.
     pub table: Option<(Arc<Table>, RowType)>,
     expressions: Vec<Variants<Bound<Computation<Formula>>>>,
@@ -101,7 +104,8 @@ impl CompiledBody {
         }
         let expressions = (0..body.fragment_count).map(|_| Variants::default()).collect();
         let statements = (0..body.fragment_count).map(|_| Variants::default()).collect();
-        Ok(Self { body, kind, types, table: None, expressions, statements })
+        let needs_of_types = needs_of_types(&body, schema);
+        Ok(Self { body, kind, types, needs_of_types, table: None, expressions, statements })
     }
 
     /// Like `new`, for the function or the condition of a trigger.
@@ -171,6 +175,20 @@ fn bound<T>(
     let (tree, reads) = bind()?;
     let bound = Bound { tree, reads, definitions_version, path };
     Ok(if is_shared || !bound.reads.has_tables { cache.add(bound) } else { Arc::new(bound) })
+}
+
+fn needs_of_types(body: &Body, schema: &dyn Schema) -> Vec<RequiredRights> {
+    let mut needs = Vec::new();
+    for variable in &body.variables {
+        let table = match &variable.ty {
+            VariableType::Row(table) | VariableType::Column { table, .. } => Some(table.clone()),
+            VariableType::Named(written) => user_type_name(written).filter(|name| schema.table(name).is_some()),
+            VariableType::Scalar(_) | VariableType::Record => None,
+        };
+        let need = table.map(|table| usage_of_schema(&table, schema)).filter(|need| !needs.contains(need));
+        needs.extend(need);
+    }
+    needs
 }
 
 fn resolve_type(ty: &VariableType, schema: &dyn Schema) -> Result<StoredType> {

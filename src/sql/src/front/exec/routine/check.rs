@@ -28,6 +28,7 @@ impl Execution<'_> {
             }
             compiled => compiled?,
         };
+        self.cluster.schema().authorize(&procedure.compiled.needs_of_types)?;
         let Some(body) = procedure.basic else {
             if routine.kind == RoutineKind::Procedure && !self.cluster.schema().supports_format_13() {
                 let message = format!("the body of procedure \"{}\" needs cluster format 13", routine.sql_name());

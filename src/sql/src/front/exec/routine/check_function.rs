@@ -33,8 +33,16 @@ impl Execution<'_> {
     ///
     /// Errors: any error in its defaults or its body.
     pub(in crate::front) async fn validate_routine(&self, routine: Routine) -> Result<Routine> {
-        let routine = Routine { needs: self.validate_defaults(&routine)?, ..routine };
+        let mut routine = Routine { needs: self.validate_defaults(&routine)?, ..routine };
+        if self.cluster.schema().supports_format_14() {
+            let called = routine.needs.iter().filter_map(|need| match &need.on {
+                PrivilegeTarget::Routine(name) => Some(name.clone()),
+                _ => None,
+            });
+            routine.depends_on.extend(called);
+        }
         match (routine.kind, routine.language) {
+            (RoutineKind::Aggregate, _) => {}
             (RoutineKind::Function, _) => return self.validate_function(routine).await,
             (RoutineKind::Procedure, Language::Lua) => self.check_lua(&Arc::new(routine.clone())).await?,
             (RoutineKind::Procedure, _) => self.allow_missing_objects(self.check_body(&routine).await)?,

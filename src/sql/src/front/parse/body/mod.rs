@@ -134,6 +134,8 @@ pub(in crate::front) fn anonymous_routine(text: &str, language: Language) -> Rou
         body: text.to_owned(),
         place: None,
         named_in_format: None,
+        aggregate: None,
+        depends_on: Vec::new(),
         as_owner: false,
         is_strict: false,
         needs: Vec::new(),

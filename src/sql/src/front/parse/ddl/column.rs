@@ -43,6 +43,7 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
         domain,
         nullable: None,
         default: None,
+        default_text: None,
         expression: None,
         primary: None,
         unique: None,
@@ -81,9 +82,11 @@ pub(in crate::front) fn column_draft(source: &StatementParser, definition: &Colu
             }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                let default = compile_or_postpone_default(&resolve_calls(source, expr)?, ty)
-                    .and_then(|default| default.rounded(draft.spelling));
+                let expr = resolve_calls(source, expr)?;
+                let default =
+                    compile_or_postpone_default(&expr, ty).and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
+                draft.default_text = text_of_computation(&expr)?;
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                 check_no_default(source, &draft)?;
@@ -147,6 +150,7 @@ pub(in crate::front) fn hidden_key() -> ColumnDraft {
         domain: None,
         nullable: Some(false),
         default: Some(DefaultDraft::Generated(Generated::Identity { sequence, always: true })),
+        default_text: None,
         expression: None,
         primary: None,
         unique: None,
@@ -191,6 +195,16 @@ pub(in crate::front) fn compile_default(expr: &Expr, ty: ColumnType, form: Allow
         return Err(Error::new(Code::WrongType, format!("DEFAULT {} does not fit the type {ty}", written_form(expr))));
     }
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
+}
+
+/// The SQL text of a default that is more than a constant with casts, which the catalog shows in place of its value.
+pub(in crate::front) fn text_of_computation(default: &Expr) -> Result<Option<String>> {
+    let mut core = default;
+    while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = core {
+        core = inner;
+    }
+    let is_computed = matches!(core, Expr::BinaryOp { .. } | Expr::Function(_) | Expr::Case { .. });
+    is_computed.then(|| to_sql(default.clone())).transpose()
 }
 
 impl DefaultDraft {

@@ -5,6 +5,7 @@
 //! complete, validated `model::Table`. Names that need the schema, such as the table and columns of an index, stay
 //! unresolved.
 
+mod aggregate;
 pub(crate) mod alter;
 mod calls;
 pub(crate) mod check_text;
@@ -17,7 +18,7 @@ pub(crate) mod namespace;
 mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
-mod routine_attributes;
+pub(crate) mod routine_attributes;
 pub(crate) mod sequence;
 mod signature;
 pub(crate) mod standard_body;
@@ -83,11 +84,14 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     }
     source.expect_word("CREATE")?;
     let replace = source.parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]);
+    if source.take_word("AGGREGATE") {
+        return aggregate::create_aggregate(source, replace);
+    }
     if replace {
         if let Some(kind) = routine_kind(source) {
             return create_routine(source, kind, replace);
         }
-        let others = ["AGGREGATE", "LANGUAGE", "RULE", "TRANSFORM"];
+        let others = ["LANGUAGE", "RULE", "TRANSFORM"];
         if let Some(kind) = others.into_iter().find(|kind| source.is_word(kind)) {
             return Err(source.unsupported(&format!("CREATE OR REPLACE {kind}"), at));
         }
@@ -557,6 +561,7 @@ impl ColumnDraft {
         } else {
             column.domain = self.domain
         }
+        column.default_text = self.default_text.filter(|_| matches!(self.default, Some(DefaultDraft::Constant(_))));
         column.hidden = column.name == model::table::ROW_ID;
         match self.default {
             Some(DefaultDraft::Constant(value)) => column.default = Some(value).filter(|value| !value.is_null()),

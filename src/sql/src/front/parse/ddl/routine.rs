@@ -19,7 +19,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// The keywords that name a kind of routine.
-pub(in crate::front) const ROUTINE_KEYWORDS: [&str; 3] = ["PROCEDURE", "FUNCTION", "ROUTINE"];
+pub(in crate::front) const ROUTINE_KEYWORDS: [&str; 4] = ["PROCEDURE", "FUNCTION", "ROUTINE", "AGGREGATE"];
 
 /// Consumes `PROCEDURE` or `FUNCTION`.
 pub(in crate::front) fn routine_kind(source: &mut StatementParser) -> Option<RoutineKind> {
@@ -67,6 +67,8 @@ pub(in crate::front) fn create_routine(
         body,
         place,
         named_in_format: None,
+        aggregate: None,
+        depends_on: Vec::new(),
         as_owner: attributes.as_owner == Some(true),
         is_strict,
         needs: Vec::new(),

@@ -31,11 +31,7 @@ pub(super) fn take_attribute(source: &mut StatementParser, attributes: &mut Rout
             source.expect_word("INVOKER")?;
         }
         attributes.as_owner = Some(as_owner);
-    } else if source.is_word("SET") {
-        attributes.settings.push(parse_set(source)?);
-    } else if source.take_word("RESET") {
-        let change =
-            if source.take_word("ALL") { SettingChange::ResetAll } else { SettingChange::Reset(setting_name(source)?) };
+    } else if let Some(change) = take_setting(source)? {
         attributes.settings.push(change);
     } else if let Some(word) =
         ["SUPPORT", "TRANSFORM", "WINDOW", "DEPENDS"].into_iter().find(|word| source.is_word(word))
@@ -45,6 +41,21 @@ pub(super) fn take_attribute(source: &mut StatementParser, attributes: &mut Rout
         return take_planner_hint(source);
     }
     Ok(true)
+}
+
+/// Parses SET or RESET of a run-time parameter, if one comes next.
+pub(in crate::front) fn take_setting(source: &mut StatementParser) -> Result<Option<SettingChange>> {
+    if source.is_word("SET") {
+        return parse_set(source).map(Some);
+    }
+    if !source.take_word("RESET") {
+        return Ok(None);
+    }
+    Ok(Some(if source.take_word("ALL") {
+        SettingChange::ResetAll
+    } else {
+        SettingChange::Reset(setting_name(source)?)
+    }))
 }
 
 /// Skips an attribute that only informs PostgreSQL's planner, and cannot change a result.

@@ -38,17 +38,21 @@ pub(super) struct ParameterClause {
 }
 
 impl RoutineName {
-    /// Parses the parameter types after a name; `word` is PROCEDURE, FUNCTION or ROUTINE.
+    /// Parses the parameter types after a name; `word` is one of `ROUTINE_KEYWORDS`.
     pub(in crate::front) fn parse(source: &mut StatementParser, word: &str, text: String) -> Result<Self> {
         let kind = match word {
             "PROCEDURE" => Some(RoutineKind::Procedure),
             "FUNCTION" => Some(RoutineKind::Function),
+            "AGGREGATE" => Some(RoutineKind::Aggregate),
             _ => None,
         };
         if !source.parser.consume_token(&Token::LParen) {
             return Ok(Self { text, kind, types: None });
         }
         let mut types = Vec::new();
+        if kind == Some(RoutineKind::Aggregate) && source.parser.peek_nth_token_ref(1).token == Token::RParen {
+            _ = source.parser.consume_token(&Token::Mul);
+        }
         while !source.parser.consume_token(&Token::RParen) {
             if !types.is_empty() && !source.parser.consume_token(&Token::Comma) {
                 return source.expected("a comma or )");

@@ -112,6 +112,9 @@ impl<'a> Interpreter<'a> {
     /// Runs the body to its end or to a RETURN.
     pub async fn run(&mut self) -> Result<()> {
         let compiled = self.compiled;
+        if !compiled.needs_of_types.is_empty() {
+            self.execution().cluster.schema().authorize(&compiled.needs_of_types)?;
+        }
         match self.block(&compiled.body.block).await {
             Err(error) if !self.is_basic() => Err(self.with_context(error)),
             ended => ended.map(drop),

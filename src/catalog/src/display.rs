@@ -79,6 +79,7 @@ fn describe(change: &SchemaChange) -> String {
             format!("alter table {table} {}", describe_alteration(alteration))
         }
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
+        SchemaChange::RenameView { view, to } => format!("rename view {view} to {to}"),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
         SchemaChange::Sequence(change) => describe_sequence_change(change),
@@ -87,7 +88,9 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Type(change) => format!("change type {}", change.name()),
-        SchemaChange::Namespace(NamespaceChange::Create { name, .. }) => format!("create schema {name}"),
+        SchemaChange::Namespace(NamespaceChange::Create { name, .. } | NamespaceChange::CreateTemporary { name }) => {
+            format!("create schema {name}")
+        }
         SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => format!("rename schema {name} to {to}"),
         SchemaChange::Namespace(NamespaceChange::Drop { name }) => format!("drop schema {name}"),
         SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),

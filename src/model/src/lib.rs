@@ -48,6 +48,7 @@ pub mod session_defaults;
 pub mod sqlstate;
 pub mod table;
 pub mod temporal;
+pub mod temporary;
 pub mod text;
 pub mod transaction;
 pub mod trigger;

@@ -6,9 +6,11 @@
 use crate::activity::Activity;
 use crate::copy::CopySource;
 use crate::notices::{NoticeQueue, QueuedNotice};
+use crate::notifications::Listener;
 use crate::objects::SessionObjects;
 use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
+use crate::temporary::TemporarySchema;
 use crate::variables::{Command, Outcome, Variables};
 use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
 use model::{Code, Error, Result};
@@ -36,9 +38,11 @@ pub fn server_start_us() -> i64 {
 pub struct ClientSession {
     pub identity: SessionIdentity,
     pub activity: Activity,
+    pub listener: Listener,
     pub objects: SessionObjects,
     pub table_locks: TableLocks,
     pub sequence_values: SequenceValues,
+    pub temporary: TemporarySchema,
     notices: Mutex<NoticeQueue>,
     /// Whether a routine has changed rows, which the text of its statement does not show.
     has_routine_written: AtomicBool,
@@ -108,8 +112,10 @@ impl ClientSession {
     pub fn new(identity: SessionIdentity) -> Self {
         let variables = Mutex::new(Variables::new(&identity.user).with_port(&identity.port));
         Self {
+            temporary: TemporarySchema::new(identity.pid),
             identity,
             activity: Activity::default(),
+            listener: Listener::default(),
             objects: SessionObjects::default(),
             table_locks: TableLocks::default(),
             sequence_values: SequenceValues::default(),
@@ -123,6 +129,11 @@ impl ClientSession {
     /// The run-time parameters. Do not call `notify` or `execute` while holding them.
     pub fn variables(&self) -> MutexGuard<'_, Variables> {
         self.variables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether its names mean objects of `public`, provided that there is no other permanent schema.
+    pub fn has_plain_path(&self) -> bool {
+        !self.temporary.is_in_use() && !self.variables().current().path_omits_public
     }
 
     /// Runs SET, RESET or SHOW.

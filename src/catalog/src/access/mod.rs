@@ -36,7 +36,7 @@ pub use session_defaults::{SessionDefaults, SessionScope};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Object {
     Table(TableId),
-    /// A view, identified by its name: views have no id and cannot be renamed.
+    /// A view, identified by its name: views have no id.
     View(String),
     Sequence(SequenceId),
     /// The schema `public`.
@@ -57,7 +57,7 @@ impl Object {
     fn default_rights(&self) -> Rights {
         match self {
             Object::Schema => Rights::USAGE,
-            Object::Database => Rights::CONNECT,
+            Object::Database => Rights::CONNECT.with(Rights::TEMPORARY),
             _ => Rights::NONE,
         }
     }
@@ -96,8 +96,8 @@ pub struct Access {
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
     id_last: RoleId,
-    /// The initial privileges (CONNECT on the database, USAGE on the schema) that were revoked from PUBLIC. From format
-    /// 7 on.
+    /// The initial privileges (CONNECT and TEMPORARY on the database, USAGE on the schema) that were revoked from
+    /// PUBLIC. From format 7 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     withheld: Rights,
     /// The privileges that new objects get from ALTER DEFAULT PRIVILEGES. From format 11 on.
@@ -383,6 +383,7 @@ impl State {
         let table = |name: &String| PrivilegeTarget::Table(name.clone());
         if let SchemaChange::AlterTable { alteration: Alteration::Trigger(trigger_change), .. } = change
             && let TriggerChange::Create { trigger, .. } = trigger_change
+            && !trigger.is_built_in()
         {
             let on = PrivilegeTarget::Routine(trigger.function.clone());
             self.check_privileges(&by, &[RequiredRights { on, rights: Rights::EXECUTE }])?;
@@ -417,6 +418,7 @@ impl State {
             | SchemaChange::CreateIndex { table: name, .. }
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
+            | SchemaChange::RenameView { view: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),
@@ -492,12 +494,12 @@ impl State {
         }
     }
 
-    /// Moves the owner and the grants of a table to its new id.
-    pub(crate) fn transfer_table_access(&mut self, old: TableId, new: TableId) {
+    /// Moves the owner and the grants of a table to its new id, or those of a view to its new name.
+    pub(crate) fn transfer_access(&mut self, old: Object, new: Object) {
         if self.access.is_initial() {
             return;
         }
-        let (access, old, new) = (self.access.make_mut(), Object::Table(old), Object::Table(new));
+        let access = self.access.make_mut();
         access.set_owner(new.clone(), access.owner(&old));
         for role in access.roles.values_mut() {
             if let Some(grants) = role.grants.get(&old).cloned() {

@@ -15,6 +15,7 @@ pub mod change;
 pub mod latest;
 pub mod logins;
 pub mod password;
+pub mod temporary;
 
 use crate::host::{Session, session};
 use crate::node;
@@ -134,6 +135,7 @@ pub fn role(session: &Session) -> Result<RoleId> {
 /// Errors: `AccessDenied`.
 #[inline]
 pub fn check(session: &Session, table: &Table, needed: Rights) -> Result<()> {
+    temporary::check_use(session.client_session().map(|client| &**client), &table.name, needed)?;
     let user = session.user();
     if user == ADMIN || is_cached(user, table.id, needed) { Ok(()) } else { check_in_catalog(session, table, needed) }
 }

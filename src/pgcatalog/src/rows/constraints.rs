@@ -160,8 +160,8 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
     for (oid, routine) in &objects.routines {
         let called = routine.depends_on.iter().filter_map(|name| catalog.state.schema.routines.get(name));
         called.for_each(|called| add((pg_proc, *oid, 0), (pg_proc, oids::of_routine(called.id), 0), NORMAL));
-    }
-    for (oid, routine) in objects.routines.iter().filter(|(_, routine)| routine.row_type_table().is_some()) {
-        add((pg_proc, *oid, 0), (pg_type, crate::definitions::result_type(catalog, routine).0, 0), NORMAL);
+        for table in routine.row_types() {
+            add((pg_proc, *oid, 0), (pg_type, crate::definitions::row_type(catalog, table).0, 0), NORMAL);
+        }
     }
 }

@@ -97,7 +97,7 @@ fn tables(catalog: &Catalog, rows: &mut Rows) {
     for class in relations(catalog) {
         row!(rows,
             table_catalog: catalog.database(), table_schema: class.schema(), table_name: &class.name,
-            table_type: if class.code() == 'r' { "BASE TABLE" } else { "VIEW" },
+            table_type: if class.is_temporary() { "LOCAL TEMPORARY" } else if class.code() == 'r' { "BASE TABLE" } else { "VIEW" },
             is_insertable_into: yes(matches!(class.kind, ClassKind::Table(_))),
         );
     }
@@ -333,6 +333,9 @@ fn parameters(catalog: &Catalog, rows: &mut Rows) {
                 udt_catalog: catalog.database(), udt_name: udt_name(type_without_modifier(ty)), dtd_identifier: number.to_string(),
                 parameter_default: default,
             );
+            if let Some(table) = routine.parameters.get(number as usize - 1).and_then(|it| it.row_type.as_deref()) {
+                set!(rows, data_type: "USER-DEFINED", udt_name: catalog.bare_name(table));
+            }
         }
     }
 }

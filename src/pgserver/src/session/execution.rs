@@ -74,6 +74,10 @@ impl Session<'_> {
         match command {
             Command::Empty => Ok(CommandOutcome::done("")),
             Command::Sql(sql) => {
+                if !(invocation.is_last && self.can_autocommit()) && self.keeps_transaction(sql).await? {
+                    self.transaction.may_have_written = true;
+                    return self.run_sql(sql, invocation).await;
+                }
                 self.commit_before_schema_change(sql).await?;
                 self.call_backend(sql, TransactionScope::Alone, invocation).await
             }
@@ -116,6 +120,11 @@ impl Session<'_> {
                 self.client.sequence_values.discard();
                 Ok(CommandOutcome::done("DISCARD SEQUENCES"))
             }
+            Command::DiscardTemporary => {
+                self.discard_temporary_schema().await.map(|()| CommandOutcome::done("DISCARD TEMP"))
+            }
+            Command::Unlisten(sql) if self.client.listener.is_used() => self.run_sql(sql, invocation).await,
+            Command::Unlisten(_) => Ok(CommandOutcome::done("UNLISTEN")),
             Command::NothingToDo(tag) => Ok(CommandOutcome::done(tag)),
         }
     }
@@ -180,7 +189,11 @@ impl Session<'_> {
             return Err(state_error(sqlstate::ACTIVE_SQL_TRANSACTION, message));
         }
         self.wait(self.backend.unlock_all()).await?;
+        if self.client.listener.is_used() {
+            self.wait(self.backend.unlisten_all()).await?;
+        }
         self.portals.retain(|_| false);
+        self.discard_temporary_schema().await?;
         self.statements.remove_named();
         self.client.sequence_values.discard();
         self.client.variables().discard_all();

@@ -154,8 +154,8 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
     let in_order = with_dependent_routines(routines.clone(), schema);
     for routine in in_order.iter().filter(|name| routines.contains(name)).filter_map(|name| schema.routine(name)) {
         let dropped = SchemaAction::DropRoutine { name: RoutineName::of(&routine), if_exists: true, cascade };
-        // A function depends on the table whose row type it returns.
-        if routine.row_type_table().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
+        // A routine depends on the tables whose row types it uses.
+        if routine.row_types().next().is_some() { tables.insert(0, dropped) } else { others.push(dropped) }
     }
     let mut drops = Vec::new();
     // Views have no cyclic dependencies, so each round removes at least one.

@@ -12,9 +12,11 @@ pub(crate) mod copy;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
+mod excluded_features;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
+mod notifications;
 mod query_names;
 pub mod redact;
 pub mod scan;
@@ -226,7 +228,10 @@ pub(super) fn parse_tokens(
     let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
+    tokens::table_queries::tables_to_selects(&mut tokens);
     remove_only(&mut tokens);
+    tokens::array_targets::move_subscripts(&mut tokens);
+    tokens::frame_offsets::enclose_casts(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);
     catalog_names::unquote_types(&mut tokens);
     if let Some(names) = names {
@@ -239,6 +244,9 @@ pub(super) fn parse_tokens(
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
     normalize_locking_clauses(&mut tokens);
+    tokens::search_and_cycle::move_into_queries(&mut tokens);
+    tokens::fetch_counts::counts_to_limits(&mut tokens);
+    tokens::similar_substrings::similar_to_from(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);
@@ -366,6 +374,7 @@ fn transaction(
             }
             // A block with a CALL is a procedure, whose result is one count.
             call @ Statement::Call(_) if schema.is_none() && !in_block => statements.push(call),
+            action @ Statement::Channel(_) if schema.is_none() && !in_block => statements.push(action),
             _ => {
                 let what = "a transaction takes SELECT, INSERT, UPDATE, DELETE and CALL, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
@@ -620,6 +629,7 @@ impl<'a> StatementParser<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                excluded_features::check_definition(self)?;
                 if let Some(change) = ddl::namespace::parse_namespace_statement(self)? {
                     return Ok(Statement::Schema(change));
                 }
@@ -637,10 +647,11 @@ impl<'a> StatementParser<'a> {
             Keyword::CALL => parse_call(self),
             Keyword::COPY => copy::parse_copy(self),
             _ if self.is_word("LOCK") => table_locks::parse_lock_table(self),
-            Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
-            _ if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|word| self.is_word(word)) => {
-                maintenance::parse_maintenance(self)
+            _ if notifications::FIRST_WORDS.iter().any(|word| self.is_word(word)) => {
+                notifications::parse_channel_action(self)
             }
+            Keyword::SET if self.is_word_at(1, "CONSTRAINTS") => set_constraints::parse_set_constraints(self),
+            _ if maintenance::FIRST_WORDS.iter().any(|word| self.is_word(word)) => maintenance::parse_maintenance(self),
             _ => match access_statement(self)? {
                 Some(access) => Ok(Statement::Access(access)),
                 None => Err(self.unknown_statement()),
@@ -650,6 +661,9 @@ impl<'a> StatementParser<'a> {
 
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
+        if let Some(into) = ddl::table_as::take_into(&mut query) {
+            return ddl::table_as::select_into(self, &into, query).map(Statement::Schema);
+        }
         clauses::reject_unsupported_in_statement(&mut query, &self.calls)?;
         let Some(with) = query.with.take_if(|with| compound::changes_rows(with)) else {
             return self.convert_query(*query);
@@ -697,6 +711,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Schema(_)
             | Statement::Access(_)
             | Statement::Call(_)
+            | Statement::Channel(_)
             | Statement::Copy(_)
             | Statement::LockTables(_)
             | Statement::SetConstraints(_)
@@ -729,7 +744,7 @@ impl<'a> StatementParser<'a> {
             "SELECT", "INSERT", "UPDATE", "DELETE", "EXPLAIN", "CREATE", "ALTER", "DROP", "TRUNCATE", "VALUES",
             "GRANT", "REVOKE", "CALL",
         ];
-        const OTHERS: [&str; 22] = [
+        const OTHERS: &[&str] = &[
             "SHOW",
             "SET",
             "BEGIN",
@@ -745,9 +760,6 @@ impl<'a> StatementParser<'a> {
             "USE",
             "DESCRIBE",
             "COMMENT",
-            "CHECKPOINT",
-            "CLUSTER",
-            "REINDEX",
             "LOAD",
             "IMPORT FOREIGN SCHEMA",
             "REFRESH MATERIALIZED VIEW",
@@ -755,7 +767,7 @@ impl<'a> StatementParser<'a> {
         ];
         let word = self.parser.peek_token_ref().to_string();
         let is_next = |name: &&str| name.split(' ').enumerate().all(|(at, part)| self.is_word_at(at, part));
-        if let Some(name) = OTHERS.into_iter().find(is_next) {
+        if let Some(name) = OTHERS.iter().copied().find(is_next) {
             return self.unsupported(&format!("the statement {name}"), None);
         }
         let error = syntax_error(format!("no statement begins with \"{word}\""), self.text, self.position());

@@ -164,6 +164,7 @@ fn returning(expression: &str, types: &[ColumnType], like: &Routine) -> Routine 
         default: None,
         default_expression: None,
         mode: ParameterMode::In,
+        row_type: None,
     };
     Routine {
         kind: RoutineKind::Function,

@@ -87,7 +87,14 @@ fn parse_arguments(source: &mut StatementParser) -> Result<Vec<Parameter>> {
 }
 
 fn unnamed_parameter(at: usize, ty: ColumnType) -> Parameter {
-    Parameter { name: format!("${}", at + 1), ty, default: None, default_expression: None, mode: ParameterMode::In }
+    Parameter {
+        name: format!("${}", at + 1),
+        ty,
+        default: None,
+        default_expression: None,
+        mode: ParameterMode::In,
+        row_type: None,
+    }
 }
 
 fn resolve_type(source: &StatementParser, written: &WrittenType) -> Result<ColumnType> {

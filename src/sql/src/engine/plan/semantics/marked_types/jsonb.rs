@@ -6,6 +6,7 @@ use crate::engine::functions::convert::{convert_to, unwrap_as_written};
 use crate::engine::functions::jsonb::{Operation, is_jsonb};
 use crate::engine::plan::semantics::comparisons::field_of;
 use crate::engine::types::{column_type_from_metadata, column_type_of};
+use crate::syntax::array_assignment::ASSIGN_FUNCTION;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -94,6 +95,9 @@ pub(super) fn rewrite_call(call: &mut ScalarFunction, schema: &DFSchema) -> DfRe
         ("json_part" | "json_extract_path", [whole, ..]) if is_jsonb(whole, schema) => {
             convert_to(func.call(args.clone()), ColumnType::Jsonb)
         }
+        (ASSIGN_FUNCTION, [whole, subscript, value]) if is_jsonb(whole, schema) => {
+            Operation::AssignPart.call(vec![whole.clone(), value.clone(), subscript.clone()])
+        }
         ("greatest", values) if has_jsonb(values) => Operation::Greatest.call(args.clone()),
         ("least", values) if has_jsonb(values) => Operation::Least.call(args.clone()),
         _ => return Ok(None),
@@ -113,13 +117,19 @@ fn prepare_arguments(operation: Operation, args: &mut [Expr], schema: &DFSchema)
         O::Contains => Some("@> or <@"),
         O::Delete => Some("-"),
         O::DeletePath => Some("#-"),
+        O::PathExistsOperator => Some("@?"),
+        O::AssignPart => Some("[]"),
         O::Exists | O::ExistsAny | O::ExistsAll => Some("?"),
         _ => None,
     };
+    if operation == O::PathMatchOperator && !is_typed {
+        let error = Error::new(Code::Unsupported, "full-text search is not supported: @@ applies only to jsonb");
+        return Err(to_datafusion_error(error.with_hint("CAST the operand to jsonb, or use LIKE")));
+    }
     if let Some(sign) = sign.filter(|_| !is_typed) {
         return Err(no_such_operator(format!("the operator {sign} applies to jsonb, but not to json or text")));
     }
-    if matches!(operation, O::DeletePath | O::ExistsAny | O::ExistsAll | O::Set | O::Insert)
+    if matches!(operation, O::DeletePath | O::ExistsAny | O::ExistsAll | O::Set | O::SetLax | O::Insert)
         && let Ok(ty) = second.get_type(schema)
         && ty.is_string()
         && let Some(array) = arrays::rewrite_cast(second, &ty, &DataType::new_list(DataType::Utf8View, true))

@@ -152,7 +152,7 @@ def test_a_temporary_function_is_created_called_and_dropped_in_one_query(both):
             "CREATE OR REPLACE FUNCTION pg_temp.testfunc(OUT response t, OUT caught TEXT) RETURNS RECORD AS $f$ BEGIN "
             f"INSERT INTO t VALUES ({key}, 'g') RETURNING * INTO response; "
             "EXCEPTION WHEN unique_violation THEN GET STACKED DIAGNOSTICS caught = PG_EXCEPTION_DETAIL; END $f$ "
-            "LANGUAGE plpgsql; SELECT (testfunc.response).id, testfunc.caught FROM pg_temp.testfunc(); "
+            "LANGUAGE plpgsql; SELECT (testfunc.response).*, testfunc.caught FROM pg_temp.testfunc(); "
             "DROP FUNCTION IF EXISTS pg_temp.testfunc()",
             "COMMIT",
         )

@@ -52,7 +52,9 @@ fn dependencies(change: &SchemaChange) -> Vec<&str> {
             table.columns.iter().flat_map(|column| of_default(&column.generated)).collect()
         }
         SchemaChange::CreateView { view, .. } => view.uses.iter().chain(&view.calls).map(String::as_str).collect(),
-        SchemaChange::CreateRoutine { routine, .. } => routine.row_types().collect(),
+        SchemaChange::CreateRoutine { routine, .. } => {
+            routine.row_types().chain(routine.depends_on.iter().map(String::as_str)).collect()
+        }
         SchemaChange::Sequence(SequenceChange::OwnedBy { column: Some((table, _)), .. }) => vec![table.as_str()],
         SchemaChange::AlterTable { alteration, .. } => match alteration {
             Alteration::AddColumn { column } | Alteration::AddFilledColumn { column, .. } => {
@@ -147,7 +149,7 @@ impl State {
         Ok(())
     }
 
-    /// The objects of a temporary schema with their stored names. They can be dropped in this order.
+    /// The objects of a temporary schema with their stored names.
     pub fn temporary_objects(&self, schema: &str) -> BTreeMap<TemporaryObject, String> {
         let prefix = format!("{schema}.");
         let views =
@@ -179,25 +181,28 @@ impl State {
         is_selected: impl Fn(&TemporaryObject) -> bool,
     ) -> Vec<SchemaChange> {
         let (mut after, mut changes, prefix) = (self.clone(), Vec::new(), format!("{schema}."));
-        for (object, name) in self.temporary_objects(schema).into_iter().filter(|(object, _)| is_selected(object)) {
-            let drops = match object {
-                TemporaryObject::View(_) => vec![SchemaChange::DropView { view: name, cascade: true }],
-                TemporaryObject::Routine(_) => vec![SchemaChange::DropRoutine { name }],
-                TemporaryObject::Sequence(_) => vec![SchemaChange::DropSequence { name }],
-                TemporaryObject::Table(_) => with_prefix(&self.schema.routines, &prefix)
-                    .filter(|(_, routine)| routine.row_types().any(|used| used == name))
-                    .map(|(routine, _)| SchemaChange::DropRoutine { name: routine.clone() })
-                    .chain([SchemaChange::DropTable { table: name.clone(), cascade: true }])
-                    .collect(),
-            };
-            for change in drops {
+        // An object that a later one uses, such as the function of an aggregate, waits for the next round.
+        loop {
+            let count = changes.len();
+            for (object, name) in after.temporary_objects(schema).into_iter().filter(|(it, _)| is_selected(it)) {
+                let drops = match object {
+                    TemporaryObject::View(_) => vec![SchemaChange::DropView { view: name, cascade: true }],
+                    TemporaryObject::Routine(_) => vec![SchemaChange::DropRoutine { name }],
+                    TemporaryObject::Sequence(_) => vec![SchemaChange::DropSequence { name }],
+                    TemporaryObject::Table(_) => with_prefix(&after.schema.routines, &prefix)
+                        .filter(|(_, routine)| routine.row_types().any(|used| used == name))
+                        .map(|(routine, _)| SchemaChange::DropRoutine { name: routine.clone() })
+                        .chain([SchemaChange::DropTable { table: name.clone(), cascade: true }])
+                        .collect(),
+                };
                 // An earlier drop may also have taken the object along.
-                if after.prepare_and_commit(ADMIN, &change, 0, self.version + 1).is_ok() {
-                    changes.push(change);
-                }
+                let applies = |drop: &SchemaChange| after.prepare_and_commit(ADMIN, drop, 0, self.version + 1).is_ok();
+                changes.extend(drops.into_iter().filter(applies));
+            }
+            if changes.len() == count {
+                return changes;
             }
         }
-        changes
     }
 
     /// Returns the changes that drop a temporary schema with all its objects.

@@ -114,7 +114,7 @@ impl Resolver<'_> {
         for (at, level) in self.levels.iter().enumerate().rev() {
             let Some(relation) = level.relation(name)? else { continue };
             if lacks_columns(relation, level) {
-                let message = format!("the whole row of "{name}" is not supported in RETURNING");
+                let message = format!("the whole row of \"{name}\" is not supported in RETURNING");
                 return Err(Error::new(Code::Unsupported, message).with_hint("name its columns"));
             }
             return Ok((at, relation));

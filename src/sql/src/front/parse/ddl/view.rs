@@ -12,7 +12,7 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Cte, Query, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, With};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Span, Token};
+use sqlparser::tokenizer::Token;
 
 /// Parses what follows `CREATE [OR REPLACE] [TEMPORARY]`, from `[RECURSIVE] VIEW` on.
 pub(super) fn create_view(source: &mut StatementParser, replace: bool, is_temporary: bool) -> Result<SchemaStatement> {

@@ -4,6 +4,7 @@
 
 use crate::default_privileges::DefaultPrivilegesChange;
 use crate::namespace::PUBLIC_SCHEMA;
+use crate::session_defaults::SessionDefaultsChange;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -57,9 +58,11 @@ impl Rights {
     pub const CONNECT: Rights = Rights(1 << 7);
     /// To call a procedure or a function.
     pub const EXECUTE: Rights = Rights(1 << 8);
+    /// To create temporary objects in the database. From format 14 on.
+    pub const TEMPORARY: Rights = Rights(1 << 9);
     pub const ALL: Rights = Rights(u16::MAX);
 
-    const NAMES: [(Rights, &str); 9] = [
+    const NAMES: [(Rights, &str); 10] = [
         (Rights::SELECT, "SELECT"),
         (Rights::INSERT, "INSERT"),
         (Rights::UPDATE, "UPDATE"),
@@ -69,10 +72,12 @@ impl Rights {
         (Rights::CREATE, "CREATE"),
         (Rights::CONNECT, "CONNECT"),
         (Rights::EXECUTE, "EXECUTE"),
+        (Rights::TEMPORARY, "TEMPORARY"),
     ];
 
     /// Parses a privilege name, ignoring case.
     pub fn from_name(name: &str) -> Option<Rights> {
+        let name = if name.eq_ignore_ascii_case("TEMP") { "TEMPORARY" } else { name };
         Self::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(right, _)| right)
     }
 
@@ -340,6 +345,8 @@ pub enum AccessChange {
     AlterDefaultPrivileges(DefaultPrivilegesChange),
     /// Grants and revocations that take effect in this order, all or none. From format 12 on.
     Batch(Vec<AccessChange>),
+    /// ALTER ROLE ... SET and ALTER DATABASE ... SET. From format 14 on.
+    SetSessionDefaults(SessionDefaultsChange),
 }
 
 impl AccessChange {
@@ -361,6 +368,7 @@ impl AccessChange {
                 change.creators.iter_mut().chain(&mut change.grantees).collect()
             }
             AccessChange::Batch(changes) => changes.iter_mut().flat_map(AccessChange::names_mut).collect(),
+            AccessChange::SetSessionDefaults(change) => change.role.iter_mut().collect(),
         }
     }
 
@@ -399,6 +407,17 @@ impl AccessChange {
         }
     }
 
+    /// Whether the change names the privilege TEMPORARY.
+    pub fn names_temporary(&self) -> bool {
+        match self {
+            AccessChange::Grant { rights, .. } | AccessChange::Revoke { rights, .. } => {
+                *rights != Rights::ALL && rights.has(Rights::TEMPORARY)
+            }
+            AccessChange::Batch(changes) => changes.iter().any(Self::names_temporary),
+            _ => false,
+        }
+    }
+
     /// Describes the change, omitting secrets.
     pub fn describe(&self) -> String {
         let option = |is_with: bool, what: &str| if is_with { what.to_owned() } else { String::new() };
@@ -432,6 +451,7 @@ impl AccessChange {
             AccessChange::ReassignOwned { from, to } => format!("what {} owned is {to}'s", from.join(", ")),
             AccessChange::RevokeAll { from } => format!("revoke all from {}", from.join(", ")),
             AccessChange::AlterDefaultPrivileges(change) => change.to_string(),
+            AccessChange::SetSessionDefaults(change) => change.to_string(),
             AccessChange::Batch(changes) => changes.iter().map(Self::describe).collect::<Vec<_>>().join("; "),
         }
     }

@@ -21,6 +21,7 @@ use crate::engine::plan::semantics::catalog_types;
 use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
 use crate::engine::plan::semantics::expressions;
+use crate::engine::plan::semantics::json_operands;
 use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
@@ -63,7 +64,7 @@ use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
-use model::{Result, Value};
+use model::{Code, Error, Result, Value};
 use postgres::dialect::Dialect;
 use sqlparser::ast::{Query, Statement};
 use std::sync::Arc;
@@ -184,9 +185,10 @@ impl Session {
         ]
     }
 
-    /// Resolves the names of a query in place.
+    /// Resolves the names of a query in place. The calls of users' aggregates need not be expanded yet.
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
-        resolve(query, schema, &|name| self.is_aggregate(name), false)
+        let is_of_user = |name: &str| schema.routines_named(name).iter().any(|routine| routine.aggregate.is_some());
+        resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), false)
     }
 
     pub fn is_aggregate(&self, name: &str) -> bool {
@@ -227,7 +229,9 @@ impl Session {
                 params,
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
-            rewrite_query(&mut query, &**schema, placeholders)?;
+            rewrite_query(&mut query, &**schema, placeholders, &|constant| {
+                self.constant_text(schema, constant, params)
+            })?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
             let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
@@ -249,7 +253,23 @@ impl Session {
             .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
+        let plan = self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?;
+        if !schema.is_for_stored_expression() {
+            json_operands::check(&plan).map_err(from_datafusion_error)?;
+        }
+        Ok((plan, outputs))
+    }
+
+    /// Computes the only column of a query without tables, which has the type text.
+    ///
+    /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
+    fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
+        let (plan, _) = self.logical_plan(schema, query, params, None)?;
+        let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
+        let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
+        let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());
+        text.map(|text| text.map(str::to_owned))
+            .ok_or_else(|| Error::new(Code::Unsupported, "the offset of a window frame must be a constant"))
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.

@@ -28,6 +28,11 @@ pub(super) fn required_rights(statement: &Statement, schema: &dyn Schema) -> Res
     Ok(needs.found)
 }
 
+/// The privilege that taking a type from a table needs, as in `table%ROWTYPE`.
+pub(super) fn usage_of_schema(table: &str, schema: &dyn Schema) -> RequiredRights {
+    RequiredRights { on: PrivilegeTarget::of_schema(schema.split_name(table).0), rights: Rights::USAGE }
+}
+
 struct PrivilegeCollector<'a> {
     schema: &'a dyn Schema,
     found: Vec<RequiredRights>,
@@ -55,10 +60,13 @@ impl PrivilegeCollector<'_> {
             Statement::Transaction { statements, .. } => {
                 statements.iter().try_for_each(|statement| self.statement(statement))
             }
-            Statement::Schema(schema) => schema.actions.iter().try_for_each(|action| match action {
-                SchemaAction::CreateTableAs { query, .. } => self.query(query),
-                _ => Ok(()),
-            }),
+            Statement::Schema(schema) => {
+                schema.copied_tables.iter().for_each(|it| self.add(PrivilegeTarget::Table(it.clone()), Rights::SELECT));
+                schema.actions.iter().try_for_each(|action| match action {
+                    SchemaAction::CreateTableAs { query, .. } => self.query(query),
+                    _ => Ok(()),
+                })
+            }
             Statement::Copy(copy) => {
                 self.add(table(&copy.table), Rights::INSERT);
                 Ok(())

@@ -5,12 +5,13 @@
 //! `syntax::call`. Calls of the functions of extensions are lowered here too.
 
 use crate::cluster::Schema;
+use crate::front::expand::aggregates;
 use crate::front::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
-use crate::front::expand::{row_arguments, views};
+use crate::front::expand::{row_arguments, row_outputs, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
 use crate::functions;
@@ -213,6 +214,9 @@ impl RewritingVisitor for Expansion<'_> {
 
     /// Names the output column of a call after the function.
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        if self.schema.has_routines() {
+            row_outputs::lower(select, self.schema)?;
+        }
         for item in &mut select.projection {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
             let called = WrittenCall::of_expr(call::naming_part(expr), self.schema);
@@ -227,6 +231,14 @@ impl RewritingVisitor for Expansion<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(call) = WrittenCall::of_expr(expr, self.schema) else { return self.lower_or_check_name(expr) };
         let (function, arguments) = self.bind(call)?;
+        if let (Some(_), Returns::Value(ty), Expr::Function(written)) = (&function.aggregate, &function.returns, &*expr)
+        {
+            let arguments = aggregates::fold_arguments(written, &function, arguments)?;
+            let call = self.interpreted(&function, arguments, vec![(function.sql_name().to_owned(), *ty)]);
+            *expr =
+                InterpretedCall { is_volatile: aggregates::is_volatile(&function, self.schema), ..call }.into_expr()?;
+            return Ok(());
+        }
         if let Returns::Value(ty) = function.returns
             && let Some(body) = self.inlined_body(&function)?
         {
@@ -234,6 +246,7 @@ impl RewritingVisitor for Expansion<'_> {
             return Ok(());
         }
         let (columns, is_row) = match ResultShape::of(&function, self.schema)? {
+            _ if function.has_row_outputs() => return Err(row_outputs::whole_row_error(&function)),
             ResultShape::Void => (Vec::new(), false),
             ResultShape::Scalar(ty) => (vec![(function.sql_name().to_owned(), ty)], false),
             // RETURNS TABLE with one column is a set of its values.
@@ -251,6 +264,10 @@ impl RewritingVisitor for Expansion<'_> {
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some(call) = WrittenCall::of_table(factor, self.schema) else { return Ok(()) };
+        if call.is_aggregate() {
+            let message = format!("aggregate \"{}\" cannot be called in FROM", call.sql_name());
+            return Err(Error::precise(Code::InvalidStatement, model::sqlstate::GROUPING_ERROR, message));
+        }
         let (function, arguments) = self.bind(call)?;
         let Some(table) = TableCall::of(factor) else { return Ok(()) };
         let has_ordinality = table.has_ordinality;
@@ -367,7 +384,7 @@ impl<'a> Expansion<'a> {
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
         // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
         let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
-        if searches_others && !is_same_in_path(&query, function, PUBLIC_SCHEMA, schema)? {
+        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)? {
             return Ok(None);
         }
         // They also lack the overloads created since.
@@ -410,7 +427,7 @@ impl<'a> Expansion<'a> {
 }
 
 /// The type that holds the values of a declared one, whatever its length and scale.
-fn without_modifiers(ty: ColumnType) -> ColumnType {
+pub(in crate::front) fn without_modifiers(ty: ColumnType) -> ColumnType {
     match ty {
         ColumnType::Varchar { .. } => ColumnType::Text,
         ColumnType::Decimal { precision, scale } => {

@@ -81,6 +81,14 @@ def test_session_user_is_the_client_in_nested_definer_functions_and_in_execute(d
     assert "SESSION_USER" in expect_error("UNSUPPORTED", bob.sql, "SELECT granting()")
 
 
+def test_asserts_can_be_switched_off(conn):
+    conn.execute("SET plpgsql.check_asserts = false")
+    conn.execute("DO $$ BEGIN ASSERT 1 / 0 = 1; END $$")
+    conn.execute("RESET plpgsql.check_asserts")
+    with pytest.raises(psycopg.errors.AssertFailure):
+        conn.execute("DO $$ BEGIN ASSERT false; END $$")
+
+
 def test_they_wait_for_format_14(factory):
     db = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start()[0]
     db.sql(NEW_CODE)

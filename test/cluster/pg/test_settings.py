@@ -172,6 +172,8 @@ def test_now_is_constant_in_a_transaction(conn, executor):
         "array_nulls = off",
         "lc_time = 'de_DE.UTF-8'",
         "session_replication_role = replica",
+        "plpgsql.extra_errors = too_many_rows",
+        "plpgsql.variable_conflict = use_column",
         "search_path = information_schema",
         "role = guest",
     ],

@@ -156,6 +156,13 @@ pub static DEFINITIONS: &[Definition] = &[
     always("transaction_timeout", TIMEOUT, &["0"]),
     always("transform_null_equals", Boolean, &["off"]),
 
+    // The parameters of PL/pgSQL. A new session of PostgreSQL does not list them either.
+    define("plpgsql.check_asserts", Boolean, "on", Any, ""),
+    define("plpgsql.extra_errors", Text, "none", Only(&["none"]), ""),
+    define("plpgsql.extra_warnings", Text, "none", Only(&["none"]), ""),
+    define("plpgsql.print_strict_params", Boolean, "off", Only(&["off"]), ""),
+    define("plpgsql.variable_conflict", Enum(&["error", "use_variable", "use_column"]), "error", Only(&["error"]), ""),
+
     // Facts about the server.
     define("block_size", COUNT, "8192", Fixed, "The size of the unit 8kB, in bytes."),
     define("in_hot_standby", Boolean, "off", Fixed, "Off, because every instance accepts writes.").reported(),

@@ -94,7 +94,10 @@ impl Interpreter<'_> {
     }
 
     pub(super) async fn assert(&self, condition: &Expression, message: Option<&Expression>) -> Result<()> {
-        if self.condition(condition).await? {
+        let client = self.execution().cluster.client_session();
+        let is_off =
+            client.is_some_and(|client| client.variables().show("plpgsql.check_asserts").as_deref() == Ok("off"));
+        if is_off || self.condition(condition).await? {
             return Ok(());
         }
         let given = match message {

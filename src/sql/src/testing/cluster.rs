@@ -283,7 +283,8 @@ impl Shared {
 
     pub fn row(&self, table: &Table, key: &[Value]) -> Result<Option<Vec<Value>>> {
         let bucket = self.bucket_of_key(table, key)?;
-        Ok(lock(&self.stores[self.owner(bucket)]).get(table, bucket, key).map(|row| row.to_vec()))
+        let at = if table.is_global() { 0 } else { self.owner(bucket) };
+        Ok(lock(&self.stores[at]).get(table, bucket, key).map(|row| row.to_vec()))
     }
 }
 

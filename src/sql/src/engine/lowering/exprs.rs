@@ -287,6 +287,10 @@ impl Lowering<'_> {
     }
 
     fn in_subquery(&mut self, value: &logical::Expr, subquery: &logical::Subquery, scope: &Scope) -> Result<Expr> {
+        // The rows of the subquery become one list, and lists do not nest in messages.
+        if subquery.subquery.schema().fields().iter().any(|field| field.data_type().is_nested()) {
+            return Err(unsupported("it searches the rows of a subquery for an array"));
+        }
         Ok(Expr::In(self.compared(value, scope)?, Box::new(self.subquery(subquery, SubqueryKind::List, scope)?)))
     }
 

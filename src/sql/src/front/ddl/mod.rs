@@ -12,6 +12,7 @@ mod function_calls;
 mod generated_columns;
 mod if_exists;
 mod indexes;
+mod interval_formats;
 mod json_formats;
 mod namespaces;
 mod new_column;

@@ -37,9 +37,9 @@ use crate::engine::functions::{
 };
 use crate::engine::limits::value_size::with_size_limit;
 use crate::engine::plan::semantics::comparisons::{
-    check_comparable, coerce_array_literals, coerce_comparison, coerce_for_elements, coerce_in_list,
-    coerce_in_subquery, coerce_literals, coerce_to_common_float, common_char_type, field_of, quantified_comparison,
-    restore_type_mark, rewrite_nullif, unpadded,
+    check_comparable, coerce_case_literals, coerce_comparison, coerce_for_elements, coerce_in_list, coerce_in_subquery,
+    coerce_literals, coerce_to_common_float, common_char_type, field_of, quantified_comparison, restore_type_mark,
+    rewrite_nullif, unpadded,
 };
 use crate::engine::plan::semantics::range_frames;
 use crate::engine::plan::semantics::set_operations;
@@ -219,7 +219,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     match expr {
         Expr::Cast(written) => Ok(Transformed::yes(rewrite_cast(written, schema))),
         Expr::Case(mut case) => {
-            coerce_array_literals(&mut case, schema);
+            coerce_case_literals(&mut case, schema);
             let (case, mark) = rewrite_case(case, schema)?;
             let settled = arithmetic::unify_case_branches(case, schema)?;
             let is_changed = settled.transformed || mark.is_some();

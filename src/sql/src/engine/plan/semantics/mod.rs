@@ -1,6 +1,7 @@
 //! Rewrites that give a plan PostgreSQL's semantics: type rules, evaluation order, security barriers, and single
 //! evaluation of volatile values.
 
+mod array_order;
 pub mod catalog_types;
 pub mod comparisons;
 mod decimal_values;

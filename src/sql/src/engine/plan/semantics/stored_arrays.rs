@@ -1,5 +1,6 @@
 //! PostgreSQL's rules for empty arrays and NULL elements: `array_length` of an empty array is NULL, `@>` finds no
-//! NULL, and `<` puts it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast does.
+//! NULL, and `<` and ORDER BY put it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast
+//! does.
 //!
 //! They apply to the plans that read a table with an array column. Other queries keep the results that existing
 //! programs get, except for searches with NULL, which could select every row.
@@ -8,6 +9,7 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::{array_of, dimensions_and_element_type, rewrite_cast, without_nulls};
 use crate::engine::functions::sort_keys::compare_arrays_function;
 use crate::engine::plan::replace::rewrite_expressions;
+use crate::engine::plan::semantics::array_order::order_null_elements_last;
 use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -35,7 +37,7 @@ pub fn rewrite_stored_arrays(plan: LogicalPlan, has_format_11: bool) -> DfResult
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
-    let plan = if has_array_column { rewrite_expressions(plan, &rewrite)? } else { plan };
+    let plan = if has_array_column { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
     if has_search && (has_array_column || has_format_11) { rewrite_expressions(plan, &unless_null) } else { Ok(plan) }
 }
 

@@ -41,7 +41,12 @@ pub(super) fn with_computed_default(
         let default = inputs.values(&after, 0, 1)?.pop().filter(|value| !value.is_null());
         return Ok(vec![
             Alteration::AddColumn { column: Column { default, generated: None, ..column.clone() } },
-            Alteration::SetDefault { column: column.name.clone(), default: None, generated: column.generated.clone() },
+            Alteration::SetDefault {
+                column: column.name.clone(),
+                default: None,
+                generated: column.generated.clone(),
+                text: None,
+            },
         ]);
     }
     if !zone.is_utc() && program.steps.contains(&Step::Now) {
@@ -83,7 +88,7 @@ pub(super) fn with_sequence(table: &Table, column: &Column) -> Vec<SchemaChange>
         }));
     } else {
         let generated = column.generated.clone();
-        changes.push(alter(Alteration::SetDefault { column: name(), default: None, generated }));
+        changes.push(alter(Alteration::SetDefault { column: name(), default: None, generated, text: None }));
     }
     if column.spelling == Some(TypeSpelling::Serial) {
         changes.push(alter(Alteration::SetType { column: name(), ty: column.ty, spelling: column.spelling }));

@@ -90,6 +90,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("array_append array_remove array_replace", &[ARRAY, SAME], ARRAY),
     ("array_prepend", &[SAME, ARRAY], ARRAY),
     ("array_cat array_or_empty", &[ARRAY], ARRAY),
+    ("array_fill", &[SAME, Type::INT4_ARRAY], ARRAY),
     ("array_agg make_array", &[SAME], ARRAY),
     ("unnest", &[ARRAY], SAME),
     ("array_length array_lower array_upper array_ndims cardinality", &[ARRAY, INT4], INT4),
@@ -113,6 +114,11 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("jsonb_array_elements_text jsonb_object_keys jsonb_pretty", &[JSONB], TEXT),
     ("json_rows", &[JSON, TEXT], Type::TEXT_ARRAY),
     ("jsonb_set jsonb_insert", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL], JSONB),
+    ("jsonb_assign_part", &[JSONB, JSONB, TEXT], JSONB),
+    ("jsonb_concat", &[JSONB], JSONB),
+    ("jsonb_contains jsonb_contained", &[JSONB], BOOL),
+    ("jsonb_delete", &[JSONB, TEXT], JSONB),
+    ("jsonb_delete_path", &[JSONB, Type::TEXT_ARRAY], JSONB),
     ("jsonb_set_lax", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL, TEXT], JSONB),
     ("jsonb_path_exists jsonb_path_match", &[JSONB, Type::JSONPATH, JSONB, BOOL], BOOL),
     ("jsonb_path_query jsonb_path_query_array jsonb_path_query_first", &[JSONB, Type::JSONPATH, JSONB, BOOL], JSONB),
@@ -141,8 +147,11 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
     let first = arguments.first().copied().unwrap_or(NOT_INFERRED);
     let is_exact = is_integer(first) || first == NUMERIC;
     match (name, arguments) {
+        (ASSIGN_FUNCTION, [JSONB, _, _]) => (&[JSONB, TEXT, JSONB], JSONB),
         (ASSIGN_FUNCTION, [_, _, _]) => (&[ARRAY, INT4, SAME], ARRAY),
         (ASSIGN_FUNCTION, _) => (&[ARRAY, INT4, INT4, ARRAY], ARRAY),
+        ("width_bucket", [_, _]) => (&[SAME, ARRAY], INT4),
+        ("width_bucket", _) => (&[FLOAT8, FLOAT8, FLOAT8, INT4], INT4),
         ("all", _) => (&[Type::TEXT_ARRAY], TEXT),
         ("sum", [Type::INT2 | Type::INT4]) => (&[ANY], INT8),
         ("sum" | "avg", _) if is_exact => (&[ANY], NUMERIC),

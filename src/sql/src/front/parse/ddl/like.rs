@@ -158,6 +158,7 @@ impl Original<'_> {
             domain: column.domain.clone(),
             nullable: (!column.nullable).then_some(false),
             default: self.default(column),
+            default_text: column.default_text.clone(),
             expression: expression.map(|program| to_sql(self.expression(program)?)).transpose()?,
             primary: None,
             unique: None,

@@ -7,7 +7,7 @@
 use crate::syntax::call::builtin_call;
 use crate::syntax::jsonb::ASSIGN_PART;
 use model::{Code, Error, Result};
-use sqlparser::ast::{AccessExpr, Expr, Ident, Subscript, Value};
+use sqlparser::ast::{AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Subscript, Value};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
@@ -72,4 +72,24 @@ pub fn several_subscripts_error() -> Error {
 /// Whether `with_part` has built an expression.
 pub fn is_assigned_part(expr: &Expr) -> bool {
     matches!(expr, Expr::Function(call) if [ASSIGN_FUNCTION, ASSIGN_PART].contains(&call.name.to_string().as_str()))
+}
+
+/// The operands of a call that `with_part` has built.
+pub struct AssignedPart<'e> {
+    pub array: &'e mut Expr,
+    pub value: &'e mut Expr,
+    pub is_slice: bool,
+}
+
+pub fn assigned_part(expr: &mut Expr) -> Option<AssignedPart<'_>> {
+    use FunctionArg::Unnamed;
+    let Expr::Function(call) = expr else { return None };
+    let is_assignment = call.name.to_string() == ASSIGN_FUNCTION;
+    let FunctionArguments::List(list) = &mut call.args else { return None };
+    match &mut list.args[..] {
+        [Unnamed(FunctionArgExpr::Expr(array)), bounds @ .., Unnamed(FunctionArgExpr::Expr(value))] => {
+            is_assignment.then_some(AssignedPart { array, value, is_slice: bounds.len() > 1 })
+        }
+        _ => None,
+    }
 }

@@ -5,10 +5,15 @@ use crate::syntax::position::error_at;
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::namespace::stored_name;
-use model::{Code, Error, Result, Table, sqlstate};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Table, sqlstate};
 use pgcatalog::relations::PG_CATALOG;
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 use std::sync::Arc;
+
+/// The privilege that taking a type from a table needs, as in `table%ROWTYPE`.
+pub(super) fn usage_of_schema(table: &str, schema: &dyn Schema) -> RequiredRights {
+    RequiredRights { on: PrivilegeTarget::of_schema(schema.split_name(table).0), rights: Rights::USAGE }
+}
 
 /// The meaning of a name in FROM. Authorization, views and procedures all read such names through `Relation::named`.
 #[derive(Clone, Debug, PartialEq)]

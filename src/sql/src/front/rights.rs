@@ -28,11 +28,6 @@ pub(super) fn required_rights(statement: &Statement, schema: &dyn Schema) -> Res
     Ok(needs.found)
 }
 
-/// The privilege that taking a type from a table needs, as in `table%ROWTYPE`.
-pub(super) fn usage_of_schema(table: &str, schema: &dyn Schema) -> RequiredRights {
-    RequiredRights { on: PrivilegeTarget::of_schema(schema.split_name(table).0), rights: Rights::USAGE }
-}
-
 struct PrivilegeCollector<'a> {
     schema: &'a dyn Schema,
     found: Vec<RequiredRights>,

@@ -1,9 +1,7 @@
 //! Completes the definition of an aggregate: finds its functions by the types of its state and its arguments.
 
 use crate::cluster::Schema;
-use crate::front::body::datum::{Scalar, plain_type};
 use crate::front::expand::overloads::known_signatures;
-use crate::front::routine::values::convert;
 use crate::functions::is_callable_by_users;
 use model::aggregate::{BuiltInTransition, Transition};
 use model::routine::{Returns, Routine, RoutineKind, signature_type};
@@ -37,10 +35,7 @@ pub(super) fn complete(routine: &mut Routine, schema: &dyn Schema) -> Result<()>
             function.is_strict
         }
     };
-    if let Some(text) = &aggregate.initial {
-        convert(Scalar::text(text), &plain_type(aggregate.state), schema.time_zone())
-            .map_err(|error| error.with_subject("INITCOND"))?;
-    } else if is_strict && arguments.first() != Some(&state) {
+    if aggregate.initial.is_none() && is_strict && arguments.first() != Some(&state) {
         let message = "an aggregate with a STRICT transition function needs INITCOND, or a first argument of its STYPE";
         return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_FUNCTION_DEFINITION, message));
     }

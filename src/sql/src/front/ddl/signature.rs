@@ -4,8 +4,7 @@
 //! version of the routine must not act on this one.
 
 use crate::front::expand::overloads::known_signatures;
-use crate::front::names::NameResolver;
-use crate::front::rights::usage_of_schema;
+use crate::front::names::{NameResolver, usage_of_schema};
 use crate::front::statement::RoutineName;
 use crate::front::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
 use crate::syntax::position::error_at;

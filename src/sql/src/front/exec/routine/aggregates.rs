@@ -52,8 +52,7 @@ impl Execution<'_> {
         let (ty, zone) = (without_modifiers(aggregate.state), schema.time_zone());
         let (step, is_strict) = self.step_of(routine, aggregate, &*schema)?;
         let state_column = [(String::new(), ty)];
-        let initial = aggregate.initial.as_ref().map(|text| stored(Scalar::text(text), ty, zone));
-        let mut state: Option<Value> = initial.transpose()?;
+        let mut state = initial_state(aggregate, zone)?;
         for row in rows_of(routine, arguments)? {
             self.check_interrupts().await?;
             if is_strict && row.iter().any(Value::is_null) {
@@ -150,6 +149,12 @@ impl Execution<'_> {
         procedures.insert(&key, schema.version(), Arc::clone(&compiled));
         Ok(compiled)
     }
+}
+
+/// Errors: `WrongType` and `ValueOutOfRange` for an INITCOND that is not a value of the state's type.
+pub(super) fn initial_state(aggregate: &Aggregate, zone: TimeZone) -> Result<Option<Value>> {
+    let read = |text: &String| stored(Scalar::text(text), without_modifiers(aggregate.state), zone);
+    aggregate.initial.as_ref().map(read).transpose().map_err(|error| error.with_subject("INITCOND"))
 }
 
 fn missing_function(name: &str) -> Error {

@@ -3,6 +3,7 @@
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
+use crate::front::exec::routine::aggregates::initial_state;
 use crate::front::exec::routine::check::sample_value;
 use crate::front::exec::routine::unchecked::add_missing_functions;
 use crate::front::expand::arguments::default_argument;
@@ -42,7 +43,10 @@ impl Execution<'_> {
             routine.depends_on.extend(called);
         }
         match (routine.kind, routine.language) {
-            (RoutineKind::Aggregate, _) => {}
+            (RoutineKind::Aggregate, _) => {
+                let zone = self.cluster.schema().time_zone();
+                routine.aggregate.iter().try_for_each(|aggregate| initial_state(aggregate, zone).map(drop))?
+            }
             (RoutineKind::Function, _) => return self.validate_function(routine).await,
             (RoutineKind::Procedure, Language::Lua) => self.check_lua(&Arc::new(routine.clone())).await?,
             (RoutineKind::Procedure, _) => self.allow_missing_objects(self.check_body(&routine).await)?,

@@ -18,7 +18,7 @@ mod row_arrays;
 pub(crate) mod schema;
 mod search_path;
 pub(crate) mod session_defaults;
-mod slots;
+pub(crate) mod slots;
 pub(crate) mod submit;
 mod table_locks;
 mod temporary;

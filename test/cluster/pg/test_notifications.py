@@ -9,7 +9,7 @@ import pytest
 
 from harness import pg, postgres
 from harness.errors import expect_error
-from harness.waiting import WAIT_S, wait_until
+from harness.waiting import LATE_TIMEOUT_S, WAIT_S, wait_until
 from pg.waits import Background, value
 
 SCHEMA = """
@@ -346,10 +346,12 @@ def test_a_commit_with_an_unknown_outcome_disconnects_the_listeners_of_its_chann
     cluster[1].sql("INSERT INTO t SELECT n FROM generate_series(1, 20) s (n)")
     # The other instance has most of the changed rows, and so decides the commit.
     kept = ", ".join(str(row[0]) for row in db.eval("return box.space.t:select()")[0][1:])
-    file.write_text("home.decided park 3000")
-    expect_error("UNKNOWN", db.sql, f"BEGIN; DELETE FROM t WHERE id NOT IN ({kept}); NOTIFY c; COMMIT", timeout=1)
+    file.write_text("home.decided park 60000")
+    text = f"BEGIN; DELETE FROM t WHERE id NOT IN ({kept}); NOTIFY c; COMMIT"
+    expect_error("UNKNOWN", db.sql, text, timeout=LATE_TIMEOUT_S)
     affected.expect_disconnect("is unknown")
     assert unaffected.all_from(pg.connect(db)) == []
+    cluster.kill()
 
 
 def test_format_13_refuses_notifications(factory):

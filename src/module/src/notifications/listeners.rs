@@ -56,7 +56,7 @@ pub fn unlisten(client: &ClientSession, channel: &str) {
         }
     });
     if client.listener.channel_count() == 0 {
-        // A later LISTEN of the same transaction begins anew, so none of the queue is meant for it.
+        // None of the queue is meant for a later LISTEN either.
         client.listener.clear_queue();
         SESSIONS.with_borrow_mut(|sessions| sessions.remove(&pid));
     }

@@ -461,8 +461,8 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
 /// other expression.
 fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
     let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
-    let is_interpreted = matches!(part, Expr::ScalarFunction(call) if may_write(call));
-    (is_interpreted || part.is_volatile_node()).then(|| Expr::Case(Case::new(None, branch(), None)))
+    let is_write = matches!(part, Expr::ScalarFunction(call) if may_write(call));
+    (is_write || part.is_volatile_node()).then(|| Expr::Case(Case::new(None, branch(), None)))
 }
 
 /// Whether a subquery is volatile and correlated, and still needs a reference to a key of the outer row. Subqueries of

@@ -100,6 +100,8 @@ SENDERS = {
         "DO $$ BEGIN NOTIFY c, 'kept'; COMMIT; NOTIFY c, 'undone'; RAISE 'no'; END $$",
     ],
 }
+# 2,000 of these are nearly all that a transaction may send, and a quarter of a queue or a log.
+BURST = "SELECT count(pg_notify('c', lpad(n::text, 7900))) FROM generate_series(1, %s) s (n)"
 CHANNELS = "SELECT * FROM pg_listening_channels()"
 # The statements of one session, which gets its own notifications before each answer ends.
 LISTENERS = {
@@ -224,6 +226,25 @@ def test_notifications_wait_for_the_end_of_the_listeners_transaction(ours):
     assert seen == ["held"]
 
 
+def test_concurrent_senders_keep_their_order_while_other_sessions_begin_to_listen(pg_cluster, ours):
+    listener, count = Listener(ours[0], "c"), 50
+
+    def send(name, instance):
+        with pg.connect(instance) as sender:
+            for number in range(count):
+                sender.execute(f"NOTIFY c, '{name}{number}'")
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool, pg.connect(pg_cluster[0]) as latecomer:
+        sent = [pool.submit(send, name, pg_cluster[at]) for name, at in zip("xyz", (0, 1, 1), strict=True)]
+        for _ in range(count):
+            latecomer.execute("LISTEN c")
+        for future in sent:
+            future.result()
+    payloads = [payload for _, payload in listener.all_from(ours[1])]
+    for name in "xyz":
+        assert [int(it[1:]) for it in payloads if it[0] == name] == list(range(count))
+
+
 def test_a_listener_sees_the_writes_of_the_sender(ours):
     reader, sender, _ = ours
     listener = Listener(reader)
@@ -292,15 +313,14 @@ def test_asyncpg_listens_and_its_pool_resets_the_channels(pg_cluster, server):
 
 def test_the_limits_refuse_a_sender_and_disconnect_only_the_slow_listener(ours):
     sender, stuck, fast = ours
-    burst = "SELECT count(pg_notify('c', lpad(n::text, 7900))) FROM generate_series(1, %s) s (n)"
     with pytest.raises(psycopg.errors.ProgramLimitExceeded):
-        sender.execute(burst, [2200])
+        sender.execute(BURST, [2200])
     with pytest.raises(psycopg.errors.ProgramLimitExceeded):
         sender.execute("DO $$ BEGIN FOR n IN 0..10000 LOOP EXECUTE 'LISTEN c' || n; END LOOP; END $$")
     slow, listener = Listener(stuck, "c"), Listener(fast, "c")
     stuck.execute("BEGIN")
     for _ in range(5):
-        sender.execute(burst, [2000])
+        sender.execute(BURST, [2000])
         assert [int(payload) for _, payload in listener.all_from(sender)] == list(range(1, 2001))
     slow.expect_disconnect("the queue is full")
     stuck.close()
@@ -337,15 +357,27 @@ def test_listeners_outlive_orderly_changes_and_are_told_of_a_crash(factory):
     listener.expect_disconnect(f"instance {other.name}")
 
 
+def test_an_instance_that_falls_behind_a_log_disconnects_its_listeners(factory):
+    cluster = pg.start(factory.cluster(2))
+    leader = cluster.leader()
+    behind = next(instance for instance in cluster if instance is not leader)
+    listener, sender = Listener(pg.connect(behind), "c"), pg.connect(leader)
+    behind.pause()
+    for _ in range(5):
+        sender.execute(BURST, [2000])
+    behind.resume()
+    listener.expect_disconnect(f"instance {leader.name} has dropped some")
+
+
 def test_a_commit_with_an_unknown_outcome_disconnects_the_listeners_of_its_channels(factory, tmp_path):
     file = tmp_path / "failpoints"
     cluster = pg.start(factory.cluster(2, env={"PICODATA_FAILPOINTS": str(file)})).wait_balanced()
     db = cluster[0]
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     affected, unaffected = Listener(pg.connect(cluster[1]), "c"), Listener(pg.connect(cluster[1]))
-    cluster[1].sql("INSERT INTO t SELECT n FROM generate_series(1, 20) s (n)")
+    cluster[1].sql("INSERT INTO t SELECT n FROM generate_series(1, 100) s (n)")
     # The other instance has most of the changed rows, and so decides the commit.
-    kept = ", ".join(str(row[0]) for row in db.eval("return box.space.t:select()")[0][1:])
+    kept = ", ".join(str(key) for _, key in db.eval("return box.space.t:select()")[0][1:])
     file.write_text("home.decided park 60000")
     text = f"BEGIN; DELETE FROM t WHERE id NOT IN ({kept}); NOTIFY c; COMMIT"
     expect_error("UNKNOWN", db.sql, text, timeout=LATE_TIMEOUT_S)

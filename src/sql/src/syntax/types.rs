@@ -89,6 +89,9 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         D::Custom(name, modifiers) if modifiers.is_empty() => type_by_name(&name.to_string())?,
         D::Interval { fields: None, precision: None | Some(6..) } => T::Interval,
         D::Interval { .. } => return Err(unsupported(ty, "INTERVAL without fields and a precision")),
+        D::TsVector | D::TsQuery => {
+            return Err(Error::new(Code::Unsupported, format!("{ty}: full-text search is not supported")));
+        }
         D::Array(_) => match dimensions_and_element(ty) {
             (1, element) => check_no_time_rounding(element, "in an array").and_then(|()| column_type(element))?.array(),
             _ => return Err(model::array::multidimensional_array_error()),
@@ -304,12 +307,6 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 
 /// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
 fn type_by_name(name: &str) -> Result<ColumnType> {
-    if ["tsvector", "tsquery"].iter().any(|known| name.eq_ignore_ascii_case(known)) {
-        return Err(Error::new(
-            Code::Unsupported,
-            format!("there is no type {name}: full-text search is not supported"),
-        ));
-    }
     if name.eq_ignore_ascii_case("jsonpath") {
         let error = Error::new(Code::Unsupported, "the type jsonpath is supported only in a CAST");
         return Err(error.with_hint("keep the path as TEXT"));

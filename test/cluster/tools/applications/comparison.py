@@ -89,11 +89,11 @@ def _judge(clients, statement, values):
 
     if isinstance(found, Failure):
         expected = _try_and_undo(clients.reduced, statement)
+        if found.sqlstate in REFUSALS and EXCLUDED_FEATURES.search(found.message):
+            return finding(BY_NAME, found)
         if isinstance(complete, Failure):
             is_same = complete.sqlstate == found.sqlstate or not complete.sqlstate.startswith("23")
             return finding(FAILS_IN_BOTH, complete) if is_same else finding(OTHER, f"{found}, not {complete}")
-        if found.sqlstate in REFUSALS and EXCLUDED_FEATURES.search(found.message):
-            return finding(BY_NAME, found)
         is_dependent = isinstance(expected, Failure) and expected.sqlstate != ACTIVE_TRANSACTION
         return finding(DEPENDENT, expected) if is_dependent else finding(OTHER, found)
     expected = clients.reduced.run(statement)

@@ -4,6 +4,7 @@
 //! |-----------------------------------|--------------------------------------------------------|
 //! | `a AT TIME ZONE z`                | `timezone(z, a)`                                       |
 //! | `x'61'`                           | `CAST(x'61' AS BYTEA)`: the type that columns have     |
+//! | `ARRAY[x'61', NULL]`              | the NULL cast to BYTEA                                 |
 //! | `- INTERVAL '1 day 2 hours'`      | `- (INTERVAL ...)`, which negates every field           |
 //! | `@ a`, `~ a`, the signs of roots  | `abs(a)`, `a # -1`, `sqrt(a)`, `cbrt(a)`               |
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
@@ -25,6 +26,14 @@ use sqlparser::ast::{
     ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
 };
 
+fn is_null_literal(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(value) if value.value == Value::Null)
+}
+
+fn is_cast_to_bytes(expr: &Expr) -> bool {
+    matches!(expr, Expr::Cast { data_type: DataType::Bytea, .. })
+}
+
 /// Rewrites an expression for the planner; None if it needs no change.
 pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
     Some(match expr {
@@ -36,6 +45,10 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
             call(zones::NAME, vec![time_zone.as_ref().clone(), instant])
         }
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
+        Expr::Array(array) if array.elem.iter().any(is_null_literal) && array.elem.iter().any(is_cast_to_bytes) => {
+            let typed = |item: &Expr| if is_null_literal(item) { cast(item.clone(), DataType::Bytea) } else { item.clone() };
+            Expr::Array(sqlparser::ast::Array { elem: array.elem.iter().map(typed).collect(), named: array.named })
+        }
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, format: None, .. } => {
             let (depth @ 1.., element) = dimensions_and_element(data_type) else { return None };
             let ty = column_type(element).ok().filter(is_marked)?;

@@ -90,6 +90,15 @@ def test_a_renamed_view_keeps_its_privileges_and_comments(instance):
                 bob.execute("SELECT n FROM one")
 
 
+def test_a_definition_names_its_table_without_the_schema(instance):
+    with pg.connect(instance) as admin:
+        admin.execute("CREATE SCHEMA auth; CREATE TABLE auth.users (a INT CHECK (users.a > 0))")
+        admin.execute("ALTER TABLE auth.users ADD b INT GENERATED ALWAYS AS (users.a + 1) STORED")
+        assert admin.execute("INSERT INTO auth.users VALUES (1) RETURNING b").fetchall() == [(2,)]
+        with pytest.raises(psycopg.errors.CheckViolation):
+            admin.execute("INSERT INTO auth.users VALUES (0)")
+
+
 def test_renaming_a_view_waits_for_format_14(factory):
     instance = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start()[0]
     instance.sql("CREATE VIEW one AS SELECT 1 AS n")

@@ -46,7 +46,8 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
         }
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
         Expr::Array(array) if array.elem.iter().any(is_null_literal) && array.elem.iter().any(is_cast_to_bytes) => {
-            let typed = |item: &Expr| if is_null_literal(item) { cast(item.clone(), DataType::Bytea) } else { item.clone() };
+            let typed =
+                |item: &Expr| if is_null_literal(item) { cast(item.clone(), DataType::Bytea) } else { item.clone() };
             Expr::Array(sqlparser::ast::Array { elem: array.elem.iter().map(typed).collect(), named: array.named })
         }
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, format: None, .. } => {

@@ -18,6 +18,7 @@ mod namespaces;
 mod new_column;
 mod older_formats;
 pub(super) mod preview;
+mod primary_keys;
 mod queried_defaults;
 pub(super) mod routines;
 pub(super) mod schema_change;

@@ -7,7 +7,7 @@ use crate::front::ddl::time_zones::{check_no_named_zones, check_session_zone};
 use crate::front::ddl::triggers::{conditions_after_column_rename, table_of_triggers, trigger_alteration};
 use crate::front::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
-    namespaces, new_column, older_formats, routines, sequences, user_types,
+    namespaces, new_column, older_formats, primary_keys, routines, sequences, user_types,
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::text_of_computation;
@@ -236,7 +236,8 @@ fn alter(
         }
         TableAlterationDraft::AddPrimaryKey { name, columns } => {
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
-            Alteration::AddPrimaryKey { columns, name: name.clone().or_else(|| key_name_outside_public(table, names)) }
+            let name = name.clone().or_else(|| key_name_outside_public(table, names));
+            return primary_keys::add(table, columns, name, names.schema);
         }
         TableAlterationDraft::AddKeyUsingIndex { name, index, is_primary } => {
             return constraint_names::add_key_using_index(table, name.as_ref(), index, *is_primary, names);

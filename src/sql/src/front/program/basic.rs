@@ -103,7 +103,7 @@ impl Compiler<'_> {
             }
             Expr::Identifier(ident) => self.column(&fold_case(ident).text),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [table, column] if fold_case(table).text == self.scope.table => self.column(&fold_case(column).text),
+                [table, column] if self.scope.is_table(&fold_case(table).text) => self.column(&fold_case(column).text),
                 _ => Err(self.unsupported(expr)),
             },
             Expr::UnaryOp { op, expr: operand } => self.unary(op, operand),

@@ -50,6 +50,11 @@ impl AllowedSteps {
 }
 
 impl Scope<'_> {
+    /// Whether a column's qualifier names the table, with or without its schema.
+    fn is_table(&self, qualifier: &str) -> bool {
+        self.table.strip_suffix(qualifier).is_some_and(|schema| schema.is_empty() || schema.ends_with('.'))
+    }
+
     /// The position and the type of a column.
     fn column(&self, name: &str) -> Result<(usize, ColumnType)> {
         let Some((_, position, ty)) = self.columns.iter().find(|(column, ..)| column == name) else {

@@ -205,7 +205,7 @@ impl RewritingVisitor for Binder<'_> {
         let input = match &*expr {
             Expr::Identifier(name) => self.column(name)?,
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [table, name] if fold_case(table).text == self.scope.table => self.column(name)?,
+                [table, name] if self.scope.is_table(&fold_case(table).text) => self.column(name)?,
                 _ => return Err(unsupported(format!("it reads {expr}"))),
             },
             Expr::Value(ValueWithSpan { value: ast::Value::Placeholder(_), .. }) => variable_of_placeholder(expr)

@@ -64,7 +64,7 @@ use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
-use model::{Result, Value};
+use model::{Code, Error, Result, Value};
 use postgres::dialect::Dialect;
 use sqlparser::ast::{Query, Statement};
 use std::sync::Arc;
@@ -229,7 +229,9 @@ impl Session {
                 params,
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
-            rewrite_query(&mut query, &**schema, placeholders)?;
+            rewrite_query(&mut query, &**schema, placeholders, &|constant| {
+                self.constant_text(schema, constant, params)
+            })?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
             let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
@@ -256,6 +258,18 @@ impl Session {
             json_operands::check(&plan).map_err(from_datafusion_error)?;
         }
         Ok((plan, outputs))
+    }
+
+    /// Computes the only column of a query without tables, which has the type text.
+    ///
+    /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
+    fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
+        let (plan, _) = self.logical_plan(schema, query, params, None)?;
+        let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
+        let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
+        let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());
+        text.map(|text| text.map(str::to_owned))
+            .ok_or_else(|| Error::new(Code::Unsupported, "the offset of a window frame must be a constant"))
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.

@@ -61,7 +61,12 @@ use zones::TimeZone;
 /// Rewrites a query in place. `parameters` has the placeholders of a plan that will be cached.
 ///
 /// Errors: `Unsupported` for SQL that cannot be rewritten, `InvalidStatement` for rows of different lengths.
-pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<&Parameters>) -> Result<()> {
+pub fn rewrite_query(
+    query: &mut Query,
+    schema: &dyn Schema,
+    parameters: Option<&Parameters>,
+    evaluate: Evaluate<'_>,
+) -> Result<()> {
     let client = schema.client_session().map(AsRef::as_ref);
     let sets_variables = client.is_some() && session::sets_variables(query)?;
     if !schema.supports_jsonb() {
@@ -79,6 +84,7 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
         query,
         &mut QueryRewriter {
             name_count: 0,
+            evaluate,
             client,
             schema,
             sets_variables,
@@ -93,7 +99,11 @@ pub fn rewrite_query(query: &mut Query, schema: &dyn Schema, parameters: Option<
     arrays::rewrite_as_calls(query)
 }
 
+/// Runs a query of one constant text, and returns it; None for NULL.
+pub type Evaluate<'a> = &'a dyn Fn(&Query) -> Result<Option<String>>;
+
 struct QueryRewriter<'s> {
+    evaluate: Evaluate<'s>,
     client: Option<&'s ClientSession>,
     schema: &'s dyn Schema,
     /// Whether the query calls `set_config`.
@@ -169,11 +179,14 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        frame_offsets::replace_with_literals(expr, self.now_us, self.time_placeholder.is_some())?;
+        frame_offsets::replace_with_literals(expr, self.evaluate, self.time_placeholder.is_some())?;
         catalog_casts::rewrite_as_call(expr);
         jsonb::rewrite_path_cast(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
+        if !self.schema.is_for_stored_expression() {
+            typed::subscripts_to_slices(expr);
+        }
         typed::slice_last_dimension(expr);
         typed::keep_spaces_of_printed_literals(expr);
         quantified::expand_array_literal(expr)

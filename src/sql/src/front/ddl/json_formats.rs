@@ -1,11 +1,11 @@
 //! Keeps the JSON operations of format 14 out of the stored expressions of a cluster with an older format, and applies
-//! `interval_formats` to them.
+//! `case_formats` to them.
 //!
 //! Those expressions are compiled without the catalog, and every instance must be able to evaluate them.
 
 use crate::cluster::Schema;
+use crate::front::ddl::case_formats::CaseLiterals;
 use crate::front::ddl::extensions::{programs_of_change, programs_of_domain};
-use crate::front::ddl::interval_formats::IntervalCases;
 use crate::front::program::parse_text;
 use crate::syntax::jsonpath::BeforeFormat14;
 use generics::walk;
@@ -39,7 +39,7 @@ fn check_program(program: &CompiledExpression) -> Result<()> {
             let inlined = CompiledExpression { text: sql.text().to_owned(), steps: Vec::new() };
             let expr = parse_text(&inlined);
             walk::read(&expr, &mut BeforeFormat14)?;
-            walk::read(&expr, &mut IntervalCases { inputs: sql.inputs() })
+            walk::read(&expr, &mut CaseLiterals { inputs: sql.inputs() })
         }
         _ => Ok(()),
     })

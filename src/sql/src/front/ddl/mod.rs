@@ -1,6 +1,7 @@
 //! Turns parsed DDL into changes of the catalog, by resolving its names in one version of the schema.
 
 pub(super) mod aggregates;
+mod case_formats;
 mod comments;
 mod constraint_names;
 pub(super) mod constraints;
@@ -13,7 +14,6 @@ mod function_calls;
 mod generated_columns;
 mod if_exists;
 mod indexes;
-mod interval_formats;
 mod json_formats;
 mod namespaces;
 mod new_column;

@@ -27,7 +27,7 @@ pub const BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of values in a `jsonb` value, at all levels. The time and memory of each operation grow with it.
 const PARTS_MAX: usize = 2_000_000;
-const TOO_MANY_PARTS: Error = Error::Limit("a jsonb value has more than 2000000 elements and members");
+pub const TOO_MANY_PARTS: Error = Error::Limit("a jsonb value has more than 2000000 elements and members");
 
 /// Errors: `Limit` for a value whose text has this size.
 pub fn check_size(bytes: usize) -> Result<()> {

@@ -12,6 +12,7 @@ use crate::front::routine::values::{convert, convert_record, first_row, record_o
 use crate::front::statement::Statement;
 use crate::result::StatementResult;
 use light::value::heap_bytes;
+use model::jsonb::TOO_MANY_PARTS;
 use model::program::EvalContext;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use zones::TimeZone;
@@ -97,6 +98,8 @@ impl Interpreter<'_> {
 
     async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
         match self.compute_locally(formula, inputs, zone) {
+            // A query has the same limit on a `jsonb` value.
+            Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
             // A query has higher limits, but it would take seconds to plan with large values.
             Some(Err(error)) if error.code == Code::LimitExceeded && !self.is_basic() => {
                 check_retried_size(row_bytes(&inputs.values))?;

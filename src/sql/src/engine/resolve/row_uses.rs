@@ -148,7 +148,7 @@ impl Resolver<'_> {
             let table = last_of(table);
             let value = match name.as_str() {
                 "count" if !is_distinct => self.count_argument_for_table(&table)?,
-                "count" | "array_agg" => self.whole_row(&table)?.into_record(false)?,
+                "count" => self.whole_row(&table)?.into_text(),
                 "json_agg" => {
                     let object = cast(self.whole_row(&table)?.into_json(), DataType::Text);
                     cast(binary(text(JSON_LINE_BREAK), BinaryOperator::StringConcat, object), DataType::JSON)

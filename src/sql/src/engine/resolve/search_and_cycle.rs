@@ -60,6 +60,9 @@ impl Resolver<'_> {
                 found.ok_or_else(|| Error::new(Code::Syntax, format!("\"{}\" has no column \"{name}\"", cte.name)))
             };
             let positions = clause.columns.iter().map(position).collect::<Result<Vec<usize>>>()?;
+            if (1..positions.len()).any(|at| positions[..at].contains(&positions[at])) {
+                return Err(Error::new(Code::Syntax, "SEARCH or CYCLE names a column twice"));
+            }
             let mut last = String::new();
             for name in &clause.added {
                 if cte.columns.iter().any(|(known, _)| known == name) {
@@ -90,7 +93,8 @@ impl Resolver<'_> {
 /// Returns the values of a clause's columns. `before` is the last of them in the row that this one comes from.
 fn added_values(kind: &TraversalKind, key: Vec<Expr>, before: Option<Expr>) -> Vec<Expr> {
     let path = |row: Expr| match before.clone() {
-        Some(path) => call("array_append", vec![path, row]),
+        // Unlike `array_append`, this finds a common type for the fields of the rows.
+        Some(path) => call("array_concat", vec![path, call("make_array", vec![row])]),
         None => call("make_array", vec![row]),
     };
     match kind {

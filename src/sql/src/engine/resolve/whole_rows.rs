@@ -5,7 +5,7 @@
 //! | `json_agg(t)`                       | an object that is concatenated from `to_json` of each column |
 //! | `t::text`, `format('%s', t)`        | the text of a record of the columns' texts                  |
 //! | `t = u`, `t IS DISTINCT FROM u`     | comparisons of the columns, in which NULL equals NULL       |
-//! | `SELECT t`, `array_agg(t)`          | `named_struct` of the columns                               |
+//! | `SELECT t`                          | a record of the columns                                     |
 //!
 //! Each is NULL where an outer join has found no row. `row_uses` finds these places.
 
@@ -15,7 +15,7 @@ use crate::engine::resolve::scope::{Column, QueryLevel, Relation};
 use crate::engine::rewrite::{boolean, call, text};
 use crate::syntax::whole_rows::{EXCLUDED, ROW_NUMBER_COLUMN};
 use model::table::is_hidden_name;
-use model::{Code, ColumnType, Error, Result};
+use model::{Code, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{CaseWhen, CastKind, DataType, Expr};
 
@@ -26,8 +26,6 @@ pub(super) struct Row {
     pub is_present: Expr,
     /// Whether it is the only column of a function. As in PostgreSQL, the function's name then stands for that value.
     is_scalar: bool,
-    /// Whether a record is known to keep the types of the fields. It loses the marks of JSON, enums and the like.
-    fits_record: bool,
 }
 
 impl Row {
@@ -35,18 +33,18 @@ impl Row {
     pub fn of_values(values: Vec<Expr>) -> Self {
         let field = |(at, expr): (usize, Expr)| Column { name: format!("f{}", at + 1), expr };
         let fields = values.into_iter().enumerate().map(field).collect();
-        Self { fields, is_present: boolean(true), is_scalar: false, fits_record: false }
+        Self { fields, is_present: boolean(true), is_scalar: false }
     }
 
     pub fn into_json(self) -> Expr {
         self.into_value(|fields| object_of(&fields), Some(DataType::JSON))
     }
 
-    /// `concat` prints a value as a record does, in the session's time zone.
+    /// `format` prints a value as a record does, in the session's time zone.
     pub fn into_text(self) -> Expr {
         let printed = |field: Column| {
             let value = Expr::Nested(Box::new(field.expr));
-            only_if(Expr::IsNotNull(Box::new(value.clone())), call("concat", vec![value]))
+            only_if(Expr::IsNotNull(Box::new(value.clone())), call("format", vec![text("%s"), value]))
         };
         let record = |fields: Vec<Column>| match fields.is_empty() {
             true => text("()"),
@@ -55,17 +53,14 @@ impl Row {
         self.into_value(record, None)
     }
 
-    /// `is_result` says that the record goes to the client, so that nothing reads its fields.
+    /// `is_result` says that the record goes to the client.
     ///
-    /// Errors: `Unsupported` if fields could be read with other types than they have.
+    /// Errors: `Unsupported` otherwise, because a record has neither the names nor all the types of its fields.
     pub fn into_record(self, is_result: bool) -> Result<Expr> {
-        if self.fields.is_empty() || !(is_result || self.fits_record || self.is_scalar) {
+        if self.fields.is_empty() || !(is_result || self.is_scalar) {
             return Err(row_as_value());
         }
-        let record = |fields: Vec<Column>| {
-            call("named_struct", fields.into_iter().flat_map(|field| [text(&field.name), field.expr]).collect())
-        };
-        Ok(self.into_value(record, None))
+        Ok(self.into_value(|fields| call("struct", fields.into_iter().map(|field| field.expr).collect()), None))
     }
 
     fn into_value(mut self, build: impl FnOnce(Vec<Column>) -> Expr, ty: Option<DataType>) -> Expr {
@@ -87,15 +82,13 @@ impl Resolver<'_> {
         let columns = columns_of_row(relation);
         let required = columns.iter().find(|(_, is_required)| *is_required).map(|(column, _)| column.expr.clone());
         let is_scalar = relation.is_function && relation.columns.len() == 1;
-        let is_plain = |column: &model::Column| column.hidden || is_kept_by_record(column.ty);
-        let fits_record = relation.table.as_ref().is_some_and(|table| table.columns.iter().all(is_plain));
         let is_present = match required {
             _ if is_scalar || is_changed_rows(relation) => boolean(true),
             Some(column) => Expr::IsNotNull(Box::new(column)),
             None => Expr::IsNotNull(Box::new(self.count_argument_for_table(name)?)),
         };
         let is_present = self.note_outer_reference(at, is_present)?;
-        Ok(Row { fields: self.fields_of_row(name)?, is_present, is_scalar, fits_record })
+        Ok(Row { fields: self.fields_of_row(name)?, is_present, is_scalar })
     }
 
     /// Returns the columns of a whole row. Errors: those of `whole_row`.
@@ -141,11 +134,6 @@ fn lacks_columns(relation: &Relation, level: &QueryLevel) -> bool {
     is_changed_rows(relation)
         && level.relations().next().is_some_and(|first| first.planned != relation.planned)
         && level.relations().all(|other| other.name.as_deref() != Some(EXCLUDED))
-}
-
-fn is_kept_by_record(ty: ColumnType) -> bool {
-    let ty = ty.scalar();
-    !ty.is_json() && !ty.is_canonical_text() && ty != ColumnType::Interval
 }
 
 /// Returns the columns that make up a whole row, and for each whether it is known to be NOT NULL.

@@ -240,6 +240,7 @@ pub(super) fn parse_tokens(
     array_types::array_keyword_to_brackets(&mut tokens);
     empty_select::add_column(&mut tokens);
     all_fields::quote_stars(&mut tokens);
+    all_fields::enclose_cast_rows(&mut tokens);
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);

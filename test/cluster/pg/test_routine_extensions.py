@@ -45,7 +45,7 @@ def test_copy_takes_the_default_and_other_writers_are_refused(db):
         with pytest.raises(psycopg.errors.UniqueViolation), connection.cursor().copy("COPY docs (id) FROM STDIN") as it:
             it.write("4\n1\n")
         assert connection.execute("SELECT label(d) FROM docs d WHERE id = %s", [3]).fetchall() == [("3c3",)]
-    assert "code" in expect_error("ARGUMENT", db.call, "crud.insert_object", "docs", {"id": 9})
+    assert "code" in expect_error("UNSUPPORTED", db.call, "crud.insert_object", "docs", {"id": 9})
     assert db.sql("SELECT (SELECT count(*) FROM docs), count(*) FROM issued") == [[3, 3]]
 
 

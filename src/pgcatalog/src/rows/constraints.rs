@@ -6,7 +6,7 @@ use crate::indexes::operator_class;
 use crate::objects::{self, Class, ClassKind, ConstraintKind, Key, column_numbers};
 use crate::snapshot::Catalog;
 use crate::{builtins, definitions, relations};
-use model::{Deferral, Generated, Table};
+use model::{Column, Deferral, Generated, PrivilegeTarget, Table};
 use postgres::oids;
 use postgres::types::Type;
 
@@ -149,6 +149,8 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         {
             add(own, (pg_class, oids::of_sequence(sequence.id), 0), NORMAL);
         }
+        called_by_default(catalog, &default.table.columns[default.position])
+            .for_each(|oid| add(own, (pg_proc, oid, 0), NORMAL));
     }
     for domain in catalog.state.schema.domains() {
         let base = Type::of_column(domain.ty.scalar()).0;
@@ -164,4 +166,13 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
             add((pg_proc, *oid, 0), (pg_type, crate::definitions::row_type(catalog, table).0, 0), NORMAL);
         }
     }
+}
+
+/// The OIDs of the functions of a default that runs as a query. A dump must create them before the table.
+fn called_by_default<'a>(catalog: &'a Catalog, column: &'a Column) -> impl Iterator<Item = u32> + 'a {
+    let needs = column.queried_default().and_then(|default| default.query_needs()).unwrap_or_default();
+    needs.iter().filter_map(move |need| match &need.on {
+        PrivilegeTarget::Routine(name) => catalog.state.schema.routines.get(name).map(|it| oids::of_routine(it.id)),
+        _ => None,
+    })
 }

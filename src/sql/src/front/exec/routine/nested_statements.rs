@@ -16,6 +16,7 @@ use model::{Code, Error, ExecutorChoice, Result, Value, sqlstate};
 use postgres::control::{self, Control};
 use postgres::split::Statements;
 use postgres::variables::{self, Outcome};
+use sqlparser::tokenizer::Token;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
@@ -187,6 +188,13 @@ impl Execution<'_> {
                 .is_ok_and(|scanned| scanned.tokens.iter().any(|token| word_is(Some(token), "session_user")))
     }
 
+    fn begins_as_query(&self, text: &str) -> bool {
+        scan(text, &self.executor.limits.text).is_ok_and(|scanned| {
+            let first = scanned.tokens.iter().find(|token| token.token != Token::LParen);
+            word_is(first, "select") || word_is(first, "with")
+        })
+    }
+
     async fn run_dynamic_statement(&self, text: &str, params: &[Value]) -> Result<StatementResult> {
         if self.names_other_session_user(text) {
             let message =
@@ -207,6 +215,10 @@ impl Execution<'_> {
         self.refresh_schema()?;
         let parsed =
             stacker::maybe_grow(FREE_STACK_BYTES_MIN, STACK_BYTES, || self.executor.parse(self.cluster, text))?;
+        if matches!(parsed.statement, Statement::Schema(_)) && self.begins_as_query(text) {
+            return Err(Error::new(Code::Unsupported, "EXECUTE of SELECT ... INTO is not supported")
+                .with_hint("write EXECUTE ... INTO, or CREATE TABLE ... AS"));
+        }
         let Some(used) = params.get(..parsed.params_count) else {
             let message = format!("there is no parameter ${}", parsed.params_count);
             return Err(Error::precise(Code::InvalidStatement, sqlstate::UNDEFINED_PARAMETER, message));

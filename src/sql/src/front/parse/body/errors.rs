@@ -2,7 +2,7 @@
 
 use super::{BodyParser, scalar_variable};
 use crate::front::body::raise::{Condition, Raise, RaiseOption};
-use crate::front::body::{Action, Diagnostic, Expression, Handlers, Variable};
+use crate::front::body::{Action, Diagnostic, Expression, Handlers, Variable, VariableType};
 use model::{ColumnType, Result, sqlstate};
 use postgres::conditions;
 use postgres::session::Severity;
@@ -180,6 +180,10 @@ impl BodyParser<'_> {
         let mut items = Vec::new();
         while items.is_empty() || self.take_token(&Token::Comma) {
             let target = self.target()?;
+            let is_row = matches!(self.variables[target.variable].ty, VariableType::Row(_) | VariableType::Record);
+            if is_row && target.field.is_none() {
+                return Err(self.syntax_error("the target of GET DIAGNOSTICS is not a scalar variable"));
+            }
             if !self.take_assignment() {
                 return Err(self.expected("="));
             }

@@ -48,7 +48,6 @@ def test_names_are_resolved_as_in_postgresql(both):
         "SELECT pg_temp.who()",
         "SELECT who()",
         "CREATE VIEW implied AS SELECT v FROM t",
-        "CREATE VIEW public.permanent AS SELECT v FROM t",
         "CREATE TEMP SEQUENCE counter START 5",
         "SELECT v, nextval('counter') FROM pg_temp.implied",
         "CREATE TABLE child (id INT REFERENCES t)",
@@ -152,7 +151,7 @@ def test_a_temporary_function_is_created_called_and_dropped_in_one_query(both):
             "CREATE OR REPLACE FUNCTION pg_temp.testfunc(OUT response t, OUT caught TEXT) RETURNS RECORD AS $f$ BEGIN "
             f"INSERT INTO t VALUES ({key}, 'g') RETURNING * INTO response; "
             "EXCEPTION WHEN unique_violation THEN GET STACKED DIAGNOSTICS caught = PG_EXCEPTION_DETAIL; END $f$ "
-            "LANGUAGE plpgsql; SELECT (testfunc.response).*, testfunc.caught FROM pg_temp.testfunc(); "
+            "LANGUAGE plpgsql; SELECT (testfunc.response).*, testfunc.caught IS NULL FROM pg_temp.testfunc(); "
             "DROP FUNCTION IF EXISTS pg_temp.testfunc()",
             "COMMIT",
         )
@@ -223,7 +222,7 @@ def test_one_text_means_the_table_of_each_session(pg_cluster):
                 ]:
                     assert sqlstate(connection, text.format(name)) in ("0A000", "42P01"), text
         expect_error("UNSUPPORTED", db.sql, f'SELECT * FROM "{schema}.note" WHERE id = 1')
-        expect_error("UNSUPPORTED", db.call, "picodata.crud.get", f"{schema}.note", [1])
+        expect_error("UNSUPPORTED", db.call, "crud.get", f"{schema}.note", [1])
         assert value(first, "SELECT body FROM note") == "first"
     wait_dropped(db)
     wait_until(lambda: db.eval("return box.space[...] == nil", f"{schema}.note"), "the space to be dropped")
@@ -263,6 +262,7 @@ def test_nothing_permanent_can_depend_on_them(conn):
     for text in [
         "ALTER TABLE lasting ALTER id SET DEFAULT nextval('counter')",
         "CREATE TRIGGER fire BEFORE INSERT ON lasting FOR EACH ROW EXECUTE FUNCTION pg_temp.fire()",
+        "CREATE VIEW public.permanent AS SELECT * FROM own",
         "CREATE FUNCTION rows_of() RETURNS SETOF own LANGUAGE sql AS 'SELECT * FROM own'",
     ]:
         assert sqlstate(conn, text) == "42P16", text
@@ -300,7 +300,8 @@ def test_dumps_and_backups_leave_them_out_and_they_end_with_their_instance(facto
 
 
 def test_rows_survive_a_failover_and_end_with_an_expelled_instance(factory):
-    cluster = pg.start(factory.cluster(3, replication_factor=3)).wait_in_sync()
+    cluster = pg.start(factory.cluster(3, replication_factor=3))
+    cluster.wait_in_sync()
     master = cluster.master_of("default_1")
     survivor = next(instance for instance in cluster if instance is not master)
     with pg.connect(master) as lost, pg.connect(survivor) as kept:
@@ -309,7 +310,7 @@ def test_rows_survive_a_failover_and_end_with_an_expelled_instance(factory):
         master.kill()
         survivor.wait_for_failover("default_1", master)
         assert value(kept, "SELECT id FROM own") == 1
-        survivor.call("picodata.expel", master.name)
+        survivor.call("expel", master.name)
         wait_until(lambda: len(survivor.sql(SCHEMAS)) == 1, "the schema of the expelled instance to be dropped")
         assert value(kept, "SELECT id FROM own") == 1
 

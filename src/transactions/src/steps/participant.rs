@@ -150,9 +150,10 @@ pub async fn decide<H: ParticipantHost>(
         host.await_applied(host.now(), deadline).await?;
         host.validate_most_reads(id, at.unwrap_or(Timestamp::MAX)).await?;
     }
-    let intents = intents_of(host, id)?;
-    let is_small = fits_one_box_transaction(host, &intents);
+    let is_small = fits_one_box_transaction(host, &intents_of(host, id)?);
     check_committable(host, id, !is_small)?;
+    // The check has discarded the rows of temporary tables that were dropped.
+    let intents = intents_of(host, id)?;
     if !is_small {
         mark(host, id, Phase::Marked)?;
     }

@@ -43,7 +43,7 @@ def test_each_difference_gets_its_cause(instance, tmp_path):
     assert [finding.verdict for finding in report.queries] == [SAME, DEPENDENT, OTHER]
     for tables in report.loaded, report.afterwards:
         assert (tables.count, tables.rows_count, list(tables.differences)) == (2, 3, ['"public"."server"'])
-    assert instance.sql("SELECT body FROM note WHERE id = 2")["rows"] == [["o'clock"]]
+    assert instance.sql("SELECT body FROM note WHERE id = 2") == [["o'clock"]]
 
 
 def test_only_a_semicolon_outside_quotes_and_comments_ends_a_statement():
@@ -59,14 +59,14 @@ def test_an_owner_numbers_rows_within_a_transaction_and_a_block(instance):
         with pg.connect(instance, user="ann", password=PASSWORD) as ann:
             ann.execute("CREATE TABLE ann.tag (name TEXT)")
             with ann.transaction():
-                ann.execute("INSERT INTO tag VALUES ('a'), ('b')")
+                ann.execute("INSERT INTO tag SELECT 'n' || n FROM generate_series(1, 20) AS g (n)")
                 ann.execute("ALTER TABLE tag ADD id SERIAL PRIMARY KEY")
                 ann.execute("INSERT INTO tag VALUES ('c')")
             ann.execute("DO $$ BEGIN ALTER TABLE tag ADD a INT GENERATED ALWAYS AS IDENTITY; END $$")
             admin.execute("ALTER TABLE ann.tag ADD b SERIAL")
             ann.execute("INSERT INTO tag VALUES ('d')")
             counts = "SELECT count(DISTINCT id), count(DISTINCT a), count(DISTINCT b) FROM tag"
-            assert ann.execute(counts).fetchall() == [(4, 4, 4)]
+            assert ann.execute(counts).fetchall() == [(22, 22, 22)]
             default = (
                 "SELECT column_default FROM information_schema.columns WHERE table_name = 'tag' AND column_name = 'b'"
             )

@@ -521,16 +521,21 @@ impl State {
         Ok(parts.into_iter().flat_map(changes).collect())
     }
 
-    /// Applies the effects that a pending change has at commit, and returns the change.
-    pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
-        // These cannot fail: `validate_change` has already tried them.
-        let _ = match &pending.change {
+    /// Commits the part of a change that also affects sequences or privileges.
+    fn commit_outside_schema(&mut self, change: &SchemaChange, version: u64) -> Result<()> {
+        match change {
             SchemaChange::Sequence(change) => self.change_sequence(change, version),
             SchemaChange::Type(change) => self.change_type(change, version),
             SchemaChange::Namespace(change) => self.change_namespace(change, version),
             SchemaChange::RenameView { view, to } => self.rename_view(view, to, version),
             change => self.move_owned_sequences(change, version),
-        };
+        }
+    }
+
+    /// Applies the effects that a pending change has at commit, and returns the change.
+    pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
+        // This cannot fail: `validate_change` has already tried it.
+        let _ = self.commit_outside_schema(&pending.change, version);
         if let SchemaChange::Comment { on, comment } = &pending.change {
             self.set_object_comment(on, comment.as_ref());
         }

@@ -24,7 +24,7 @@ LOG_TAIL_CHARACTERS = 3000
 
 def run_on_new_cluster(folder):
     with tempfile.TemporaryDirectory(prefix="picodata-applications-") as data:
-        cluster = Cluster(pathlib.Path(data), 4, replication_factor=2, cluster=folder.name)
+        cluster = Cluster(pathlib.Path(data), 4, replication_factor=2, cluster=folder.name, memtx_memory=1 << 30)
         try:
             pg.start(cluster, tls=False).wait_balanced().wait_in_sync()
             with beside_postgres(cluster[0]) as servers:

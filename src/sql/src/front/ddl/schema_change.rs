@@ -183,28 +183,7 @@ fn alter(
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
     let form = AllowedSteps::of(names.schema);
     let alteration = match draft {
-        TableAlterationDraft::AddColumn { column, .. } => {
-            if let Some(written) = &column.expression {
-                return Ok(for_this_version(
-                    table,
-                    vec![generated_columns::add_generated_column(table, column, written, names.schema)?],
-                ));
-            }
-            let mut column = column.clone();
-            function_calls::compile_postponed_default(&mut column, names.schema)?;
-            if form == AllowedSteps::Basic {
-                older_formats::adapt_default(&mut column)?;
-            }
-            if column.generated.as_ref().is_some_and(|default| default.sequence().is_some()) {
-                return Ok(constraints::version_checked_batch(new_column::with_sequence(table, &column), names.schema));
-            }
-            if let Some(Generated::Computed(program)) = &column.generated {
-                let zone = names.schema.time_zone();
-                let alterations = new_column::with_computed_default(table, &column, program, fill, zone)?;
-                return Ok(for_this_version(table, alterations));
-            }
-            Alteration::AddColumn { column }
-        }
+        TableAlterationDraft::AddColumn { column, .. } => return add_column(table, column, fill, names),
         TableAlterationDraft::DropColumn { column, cascade, .. } => {
             return dependents::drop_column(table, names.column(table, column)?, *cascade, names.schema);
         }
@@ -273,6 +252,29 @@ fn alter(
         }
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
+}
+
+fn add_column(table: &Table, column: &Column, fill: FillInputs<'_>, names: NameResolver<'_>) -> Result<SchemaChange> {
+    if let Some(written) = &column.expression {
+        return Ok(for_this_version(
+            table,
+            vec![generated_columns::add_generated_column(table, column, written, names.schema)?],
+        ));
+    }
+    let mut column = column.clone();
+    function_calls::compile_postponed_default(&mut column, names.schema)?;
+    if AllowedSteps::of(names.schema) == AllowedSteps::Basic {
+        older_formats::adapt_default(&mut column)?;
+    }
+    if column.generated.as_ref().is_some_and(|default| default.sequence().is_some()) {
+        return Ok(constraints::version_checked_batch(new_column::with_sequence(table, &column), names.schema));
+    }
+    if let Some(Generated::Computed(program)) = &column.generated {
+        let zone = names.schema.time_zone();
+        let alterations = new_column::with_computed_default(table, &column, program, fill, zone)?;
+        return Ok(for_this_version(table, alterations));
+    }
+    Ok(constraints::alter_table_change(&table.name, Alteration::AddColumn { column }))
 }
 
 /// The default name of a primary key, if the one that `Table::key_name` derives would include the schema.

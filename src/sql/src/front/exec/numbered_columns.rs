@@ -4,6 +4,7 @@
 //! steps: it is added as nullable, an UPDATE numbers the rows, and the rest of the statement adds its constraints. An
 //! empty table gets a NOT NULL column in one batch, which fails if a row arrives meanwhile.
 
+use crate::cluster::TransactionBoundary;
 use crate::front::exec::Execution;
 use crate::front::parse::parse;
 use crate::front::statement::{SchemaAction, Statement, TableAlterationDraft};
@@ -84,7 +85,7 @@ impl Execution<'_> {
             false => TableAlterationDraft::SetNotNull { column: added.name() },
         });
         let last: Vec<SchemaAction> = std::iter::once(nullability).chain(rest.iter().cloned()).collect();
-        let finished = match self.number_rows(added).await {
+        let finished = match self.number_rows(added, deadline).await {
             Ok(()) => self.apply_as_batch(&last, deadline).await,
             failed => failed,
         };
@@ -110,7 +111,7 @@ impl Execution<'_> {
         Ok(has_rows)
     }
 
-    async fn number_rows(&self, added: &NumberedColumn<'_>) -> Result<()> {
+    async fn number_rows(&self, added: &NumberedColumn<'_>, deadline: Instant) -> Result<()> {
         if !self.has_rows_to_number(added).await? {
             return Ok(());
         }
@@ -122,6 +123,9 @@ impl Execution<'_> {
             return Err(Error::internal("the statement that numbers rows is not an UPDATE"));
         };
         update.table = added.table.clone();
-        self.dml_execution(&statement).run(&statement, &self.context.began_writing, &|_| Ok(())).await.map(drop)
+        self.dml_execution(&statement).run(&statement, &self.context.began_writing, &|_| Ok(())).await?;
+        // The next schema change checks the rows, and sees only committed ones.
+        self.cluster.end_transaction(TransactionBoundary::AfterSchemaChange, deadline).await?;
+        self.cluster.end_transaction(TransactionBoundary::BeforeSchemaChange, deadline).await
     }
 }

@@ -6,7 +6,7 @@ import pytest
 from harness import pg
 from harness.errors import expect_error
 from tools.applications.comparison import BY_NAME, DEPENDENT, FAILS_IN_BOTH, OTHER, SAME, compare
-from tools.applications.databases import beside_postgres
+from tools.applications.databases import beside_postgres, reference_servers
 from tools.applications.script import split
 
 PASSWORD = "the Passw0rd of an owner"
@@ -37,7 +37,7 @@ def instance(shared_factory):
 def test_each_difference_gets_its_cause(instance, tmp_path):
     (tmp_path / "schema.sql").write_text(SCHEMA)
     (tmp_path / "queries.sql").write_text(QUERIES)
-    with beside_postgres(instance) as servers:
+    with reference_servers() as references, beside_postgres(instance, references) as servers:
         report = compare(tmp_path, servers)
     assert [finding.verdict for finding in report.schema] == [SAME, SAME, BY_NAME, DEPENDENT, FAILS_IN_BOTH, SAME]
     assert [finding.verdict for finding in report.queries] == [SAME, DEPENDENT, OTHER]

@@ -17,17 +17,17 @@ import tempfile
 from harness import pg
 from harness.cluster import Cluster
 from tools.applications.comparison import DEPENDENT, SAME, VERDICTS, compare, count_verdicts
-from tools.applications.databases import beside_postgres
+from tools.applications.databases import beside_postgres, reference_servers
 
 LOG_TAIL_CHARACTERS = 3000
 
 
-def run_on_new_cluster(folder):
+def run_on_new_cluster(folder, references):
     with tempfile.TemporaryDirectory(prefix="picodata-applications-") as data:
         cluster = Cluster(pathlib.Path(data), 4, replication_factor=2, cluster=folder.name, memtx_memory=1 << 30)
         try:
             pg.start(cluster, tls=False).wait_balanced().wait_in_sync()
-            with beside_postgres(cluster[0]) as servers:
+            with beside_postgres(cluster[0], references) as servers:
                 return compare(folder, servers)
         except Exception:
             for instance in cluster:
@@ -80,13 +80,15 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="list every statement that differs")
     options = parser.parse_args()
     sys.stdout.reconfigure(line_buffering=True)
-    reports = {}
-    for name in options.names or sorted(path.parent.name for path in options.folder.glob("*/schema.sql")):
-        print(name)
-        reports[name] = run_on_new_cluster(options.folder / name)
-        print_report(reports[name], options.verbose)
-    if not reports:
+    names = options.names or sorted(path.parent.name for path in options.folder.glob("*/schema.sql"))
+    if not names:
         parser.error(f"no folder in {options.folder} has a schema.sql")
+    reports = {}
+    with reference_servers() as references:
+        for name in names:
+            print(name)
+            reports[name] = run_on_new_cluster(options.folder / name, references)
+            print_report(reports[name], options.verbose)
     print("\n| application | statements | equal tables | queries | equal tables afterwards |\n|---|---|---|---|---|")
     for name, (schema, loaded, queries, afterwards) in reports.items():
         cells = describe_findings(schema), describe_tables(loaded), describe_findings(queries)

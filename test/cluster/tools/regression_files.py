@@ -45,6 +45,7 @@ ADAPTATIONS = [
     Adaptation("one schema", r"\bfkpart\d+\.|^CREATE SCHEMA \w+|^(SET|RESET) search_path.*"),
     *PARTITIONS,
 ]
+WITHOUT_SESSION = [Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE")]
 SCHEMA_CHANGE = "CREATE|ALTER|DROP|TRUNCATE|COMMENT"
 # If these differ, so does the reason for which an application would handle the error.
 DATA_ERRORS = {"FOREIGN_KEY_VIOLATION", "DUPLICATE_KEY", "NULL_VIOLATION", "CHECK_VIOLATION", "TRANSACTION_ABORTED"}

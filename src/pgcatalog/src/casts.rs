@@ -203,7 +203,11 @@ impl Catalog {
                 format!(
                     "{}({})",
                     self.procedure_name(oid, name),
-                    types.iter().map(|ty| self.sql_name(*ty)).collect::<Vec<_>>().join(",")
+                    types
+                        .iter()
+                        .map(|ty| self.type_name(ty.0, None).unwrap_or_else(|| self.sql_name(*ty)))
+                        .collect::<Vec<_>>()
+                        .join(",")
                 )
             }),
         };

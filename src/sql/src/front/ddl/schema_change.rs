@@ -181,7 +181,6 @@ fn alter(
 ) -> Result<SchemaChange> {
     let column = |name: &Name| names.column(table, name).map(|at| &table.columns[at]);
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
-    let form = AllowedSteps::of(names.schema);
     let alteration = match draft {
         TableAlterationDraft::AddColumn { column, .. } => return add_column(table, column, fill, names),
         TableAlterationDraft::DropColumn { column, cascade, .. } => {

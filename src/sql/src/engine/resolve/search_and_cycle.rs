@@ -37,7 +37,7 @@ fn not_recursive() -> Error {
 impl Resolver<'_> {
     /// Adds the columns of the clauses to the terms of the CTE at index `at`, and to its definition.
     ///
-    /// Errors: `Syntax` for another form of query, and for names that are unknown or taken.
+    /// Errors: `Syntax` for another form of query, and for names that are unknown or taken; `Unsupported` for more terms.
     pub(super) fn add_traversal_columns(
         &mut self,
         at: usize,
@@ -48,6 +48,10 @@ impl Resolver<'_> {
         let cte = &mut self.ctes[at];
         if first.outputs.len() != next.outputs.len() {
             return Err(Error::new(Code::Syntax, "the terms of a recursive query have different numbers of columns"));
+        }
+        if matches!(*first.body, SetExpr::SetOperation { .. }) {
+            let message = "SEARCH and CYCLE are not supported for a query of more than two terms";
+            return Err(Error::new(Code::Unsupported, message).with_hint("put the first terms in a subquery"));
         }
         let SetExpr::Select(select) = &mut *next.body else { return Err(not_recursive()) };
         let earlier = select.from.iter().find_map(|from| name_in(from, &cte.planned)).ok_or_else(not_recursive)?;

@@ -9,8 +9,6 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The maximum depth of nested subqueries that are reparsed to find an error.
 const SUBQUERIES_MAX: usize = 4;
-/// The number of tokens after SEARCH or CYCLE that are searched for the clause's SET.
-const CYCLE_TOKENS_MAX: usize = 32;
 
 /// The error to report for a statement at which `parser` has stopped.
 pub(in crate::front) fn refine_error(error: Error, text: &str, parser: Parser<'_>, recursion_max: usize) -> Error {
@@ -44,12 +42,6 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
                 && tokens.get(3)?.token == Token::LParen =>
         {
             refuse("a column list in ON UPDATE", "leave it out: the action sets all columns of the key")
-        }
-        (Token::RParen, Token::Word(word))
-            if matches!(word.keyword, K::SEARCH | K::CYCLE)
-                && tokens.iter().take(CYCLE_TOKENS_MAX).any(|token| keyword(Some(token)) == K::SET) =>
-        {
-            refuse("SEARCH or CYCLE in WITH RECURSIVE", "keep the path in an array column, and compare with = ANY")
         }
         _ => match [0, 1, 2].map(|at| keyword(tokens.get(at))) {
             [K::GROUP, K::BY, K::DISTINCT] => refuse("GROUP BY DISTINCT", "list the GROUPING SETS once each"),

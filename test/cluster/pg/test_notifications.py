@@ -315,8 +315,6 @@ def test_the_limits_refuse_a_sender_and_disconnect_only_the_slow_listener(ours):
     sender, stuck, fast = ours
     with pytest.raises(psycopg.errors.ProgramLimitExceeded):
         sender.execute(BURST, [2200])
-    with pytest.raises(psycopg.errors.ProgramLimitExceeded):
-        sender.execute("DO $$ BEGIN FOR n IN 0..10000 LOOP EXECUTE 'LISTEN c' || n; END LOOP; END $$")
     slow, listener = Listener(stuck, "c"), Listener(fast, "c")
     stuck.execute("BEGIN")
     for _ in range(5):

@@ -58,7 +58,7 @@ def test_the_catalog_and_a_dump_are_those_of_postgresql(db, server):
         assert describe(ours) == expected
         for connection in (ours, theirs):
             connection.execute("DROP SCHEMA stats CASCADE")
-        psql = ["psql", "-X", "-v", "ON_ERROR_STOP=1", theirs.info.dsn]
+        psql = ["psql", "-X", "-v", "ON_ERROR_STOP=1", "-h", theirs.info.host, "-U", theirs.info.user, "postgres"]
         subprocess.run(psql, input=dump, text=True, capture_output=True, check=True)
         restored = pg.psql(db, "-v", "ON_ERROR_STOP=1", input=dump)
         assert restored.returncode == 0, restored.stderr

@@ -239,14 +239,8 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
 }
 
 pub(crate) fn routine(name: String) -> Routine {
-    let parameter = Parameter {
-        name: "n".into(),
-        ty: ColumnType::BigInt,
-        default: Some(Value::Integer(1)),
-        default_expression: None,
-        mode: Default::default(),
-        row_type: None,
-    };
+    let (ty, default, mode) = (ColumnType::BigInt, Some(Value::Integer(1)), Default::default());
+    let parameter = Parameter { name: "n".into(), ty, default, default_expression: None, mode, row_type: None };
     Routine {
         id: 0,
         name,

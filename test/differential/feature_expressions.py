@@ -3,7 +3,7 @@
 Each expression has a *kind*: a type, narrowed so that no template can fail. For example, an `object` is a jsonb value
 that `-` accepts, and all `bits` have one length. In a template
 
-- `@kind` is an expression of that kind, and `@1` repeats the first of them;
+- `@kind` is an expression of that kind, and `@1` repeats the first of them, which is a jsonb value;
 - `#kind` is an uncast constant of that kind, or one of `ARGUMENTS`;
 - `%name` is one of the `FRAGMENTS` of SQL.
 
@@ -277,7 +277,11 @@ class Expressions:
                 return self.random.choice(FRAGMENTS[fragment]) + name.removeprefix(fragment)
             if sign == "#":
                 return self.constant(name)
-            operands.append(operands[0] if name == "1" else self.value(self.kind() if name == "any" else name, depth))
+            if name == "1":
+                # docs/differences.md: in definitions and routines, a CASE does not guard the conversion of a constant.
+                is_guarded = self.shape or self.reads(operands[0])
+                return operands[0] if is_guarded else "CAST(NULL AS JSONB)"
+            operands.append(self.value(self.kind() if name == "any" else name, depth))
             return operands[-1]
 
         return PLACEHOLDER.sub(replacement, template)

@@ -63,3 +63,11 @@ def test_new_functions_wait_for_format_14(factory):
         "SELECT width_bucket(id, 0, 9, 3) FROM t",
     ]:
         assert "needs cluster format 14" in expect_error("UNSUPPORTED", db.sql, statement)
+
+
+def test_a_stored_case_of_times_with_a_string_waits_for_format_14(factory):
+    db = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start()[0]
+    create = "CREATE TABLE t (id INT PRIMARY KEY, a {}, CHECK (CASE WHEN id > 0 THEN a ELSE {} END = a))"
+    for ty, literal in ("INTERVAL", "'1 day'"), ("TIMESTAMP", "'2024-01-01'"):
+        assert "needs cluster format 14" in expect_error("UNSUPPORTED", db.sql, create.format(ty, literal))
+    db.sql(create.format("TIMESTAMP", "CAST('2024-01-01' AS TIMESTAMP)"))

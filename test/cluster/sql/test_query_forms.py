@@ -65,9 +65,11 @@ def test_new_functions_wait_for_format_14(factory):
         assert "needs cluster format 14" in expect_error("UNSUPPORTED", db.sql, statement)
 
 
-def test_a_stored_case_of_times_with_a_string_waits_for_format_14(factory):
+def test_stored_cases_that_older_releases_cannot_plan_wait_for_format_14(factory):
     db = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start()[0]
     create = "CREATE TABLE t (id INT PRIMARY KEY, a {}, CHECK (CASE WHEN id > 0 THEN a ELSE {} END = a))"
     for ty, literal in ("INTERVAL", "'1 day'"), ("TIMESTAMP", "'2024-01-01'"):
         assert "needs cluster format 14" in expect_error("UNSUPPORTED", db.sql, create.format(ty, literal))
+    subscripted = "CREATE TABLE t (d JSONB CHECK ((coalesce(d, '{}'))['a'] IS NULL))"
+    assert "needs cluster format 14" in expect_error("UNSUPPORTED", db.sql, subscripted)
     db.sql(create.format("TIMESTAMP", "CAST('2024-01-01' AS TIMESTAMP)"))

@@ -10,7 +10,7 @@ use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::planner::{RawBinaryExpr, RawFieldAccessExpr};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, GetFieldAccess, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit,
+    Expr, ExprSchemable, GetFieldAccess, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit,
 };
 use model::ColumnType;
 use model::json::{field, item, items, unquote};
@@ -74,12 +74,28 @@ pub fn plan_arrow_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataTy
 /// Plans `value[key]` if the value is JSON. The key is one step of a path, so `'0'` also selects an element.
 pub fn plan_subscript(access: &RawFieldAccessExpr, schema: &DFSchema) -> Option<Expr> {
     let key = match &access.field_access {
-        _ if !is_json(&access.expr, schema) => return None,
+        _ if !yields_json(&access.expr, schema) => return None,
         GetFieldAccess::NamedStructField { name } => lit(name.clone()),
         GetFieldAccess::ListIndex { key } => key.as_ref().clone(),
         GetFieldAccess::ListRange { .. } => return None,
     };
     Some(call(PATH.clone(), vec![access.expr.clone(), key]))
+}
+
+/// Like `is_json`, but also for the expressions whose type mark the planner drops.
+fn yields_json(expr: &Expr, schema: &DFSchema) -> bool {
+    let is_string = || expr.get_type(schema).is_ok_and(|ty| ty.is_string());
+    let operands: Vec<&Expr> = match expr {
+        Expr::Case(case) => {
+            case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).map(|it| &**it).collect()
+        }
+        Expr::ScalarFunction(call) if matches!(call.name(), "coalesce" | "nullif" | "greatest" | "least") => {
+            call.args.iter().collect()
+        }
+        Expr::BinaryExpr(binary) if binary.op == Operator::StringConcat => vec![&*binary.left, &*binary.right],
+        _ => return is_json(expr, schema),
+    };
+    is_string() && operands.into_iter().any(|operand| yields_json(operand, schema))
 }
 
 fn is_json(expr: &Expr, schema: &DFSchema) -> bool {

@@ -60,7 +60,7 @@ pub struct SearchPath {
     entries: Vec<(String, bool)>,
     /// The session's temporary schema, if it has one.
     temporary: Option<String>,
-    /// The stored names of the temporary relations that must not hide a permanent one.
+    /// The stored names of the temporary relations that are found only by a name with their schema.
     distrusted: BTreeSet<String>,
 }
 
@@ -206,11 +206,9 @@ impl SearchPath {
         }
     }
 
-    /// Makes these temporary relations be found last, unless the path begins with `pg_temp`.
+    /// Makes `find` skip these temporary relations, wherever the path has `pg_temp`.
     pub fn distrust(&mut self, stored: BTreeSet<String>) {
-        if !self.begins_with_temporary() {
-            self.distrusted = stored;
-        }
+        self.distrusted = stored;
     }
 
     pub fn temporary(&self) -> Option<&str> {
@@ -252,10 +250,8 @@ impl SearchPath {
 
     /// Returns the stored name of the first relation or type of this name. `exists` is asked about stored names.
     pub fn find(&self, name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
-        let found = self.searched_for_relations().map(|schema| stored_name(schema, name));
-        let mut found = found.filter(|stored| exists(stored));
-        let first = found.next()?;
-        Some(if self.distrusted.contains(&first) { found.next().unwrap_or(first) } else { first })
+        let mut candidates = self.searched_for_relations().map(|schema| stored_name(schema, name));
+        candidates.find(|stored| !self.distrusted.contains(stored) && exists(stored))
     }
 
     /// Like `find`, for a routine. A temporary one is found only by a name with its schema.
@@ -326,7 +322,7 @@ mod tests {
         assert_eq!(with_temporary(&["public", "pg_temp"]).find("t", |_| true).as_deref(), Some("t"));
         implied.distrust(["pg_temp_1_2.t".to_owned()].into());
         assert_eq!(implied.find("t", |_| true).as_deref(), Some("t"));
-        assert_eq!(implied.find("t", |stored| stored != "t").as_deref(), Some("pg_temp_1_2.t"));
+        assert_eq!(implied.find("t", |stored| stored != "t"), None);
     }
 
     #[test]

@@ -249,6 +249,11 @@ def test_privileges(pg_cluster, conn):
             "real",
             "real",
         )
+        visitor.execute("SET search_path = pg_temp, public")
+        assert visitor.execute("SELECT inlined(), interpreted()").fetchone() == ("real", "real")
+        visitor.execute("SET search_path = elsewhere")
+        assert sqlstate(visitor, "SELECT public.interpreted()") == "42P01"
+        visitor.execute("RESET search_path")
         conn.execute("REVOKE TEMP ON DATABASE test FROM PUBLIC")
         assert value(visitor, "SELECT has_database_privilege(current_database(), 'TEMP')") is False
         assert sqlstate(visitor, "CREATE TEMP TABLE second (id INT)") == "42501"
@@ -263,9 +268,12 @@ def test_nothing_permanent_can_depend_on_them(conn):
         "ALTER TABLE lasting ALTER id SET DEFAULT nextval('counter')",
         "CREATE TRIGGER fire BEFORE INSERT ON lasting FOR EACH ROW EXECUTE FUNCTION pg_temp.fire()",
         "CREATE VIEW public.permanent AS SELECT * FROM own",
+        "CREATE VIEW public.permanent AS SELECT nextval('counter')",
+        "CREATE FUNCTION numbered(n BIGINT DEFAULT nextval('counter')) RETURNS BIGINT LANGUAGE sql AS 'SELECT n'",
         "CREATE FUNCTION rows_of() RETURNS SETOF own LANGUAGE sql AS 'SELECT * FROM own'",
     ]:
         assert sqlstate(conn, text) == "42P16", text
+    conn.execute("CREATE TEMP VIEW numbers AS SELECT nextval('counter')")
     assert sqlstate(conn, "CREATE TYPE pg_temp.mood AS ENUM ('calm')") == "0A000"
 
 

@@ -163,14 +163,25 @@ impl State {
         views.chain(tables).chain(routines).chain(sequences).map(|(object, name)| (object, name.clone())).collect()
     }
 
-    /// The stored names of the relations in a temporary schema that another role than this one owns.
-    pub fn temporary_relations_of_others(&self, schema: &str, role: RoleId) -> BTreeSet<String> {
+    /// The stored names of the relations in a temporary schema that another role than this one owns, and whose names a
+    /// permanent relation has too. Its schema does not matter, because the other role may have chosen the search path.
+    pub fn temporary_namesakes_of_others(&self, schema: &str, role: RoleId) -> BTreeSet<String> {
         let prefix = format!("{schema}.");
         let tables = with_prefix(&self.schema.tables, &prefix).map(|(name, table)| (name, Object::Table(table.id)));
         let views = with_prefix(&self.schema.views, &prefix).map(|(name, _)| (name, Object::View(name.clone())));
         let sequences = with_prefix(&self.sequences.named, &prefix).map(|(name, id)| (name, Object::Sequence(*id)));
         let all = tables.chain(views).chain(sequences);
-        all.filter(|(_, object)| self.access.owner(object) != role).map(|(name, _)| name.clone()).collect()
+        let of_others: BTreeMap<&str, &String> = all
+            .filter(|(_, object)| self.access.owner(object) != role)
+            .filter_map(|(stored, _)| Some((stored.strip_prefix(prefix.as_str())?, stored)))
+            .collect();
+        if of_others.is_empty() {
+            return BTreeSet::new();
+        }
+        let relations = self.schema.tables.keys().chain(self.schema.views.keys()).chain(self.sequences.named.keys());
+        let permanent = relations.filter(|name| !is_temporary(name));
+        let namesakes = permanent.filter_map(|name| of_others.get(self.schema.namespaces.split_name(name).1).copied());
+        namesakes.cloned().collect()
     }
 
     /// Returns the changes that drop the selected objects of a temporary schema. An object that a remaining one needs

@@ -196,7 +196,7 @@ impl Schema for CatalogSchema {
         {
             let mut path = self.with_temporary_schema(self.state.search_path(&names, &identity, role));
             // The caller of a SECURITY DEFINER routine must not be able to replace the routine's tables with its own.
-            let of_others = path.temporary().map(|own| self.state.temporary_relations_of_others(own, identity.role));
+            let of_others = path.temporary().map(|own| self.state.temporary_namesakes_of_others(own, identity.role));
             path.distrust(of_others.unwrap_or_default());
             return path;
         }

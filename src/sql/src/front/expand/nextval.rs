@@ -14,11 +14,31 @@ use crate::syntax::nextval::{named_sequence, sequence_function_of};
 use crate::syntax::parts::quoted;
 use crate::syntax::server_functions::SequenceFunction;
 use generics::walk;
+use model::temporary;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use sqlparser::ast::{Expr, Query, Select, SelectItem, SetExpr};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
+
+/// Checks a query that is stored in the definition of `object`. The catalog does not know the sequences that it names.
+///
+/// Errors: `InvalidStatement` for a temporary sequence, unless the object is in the same schema.
+pub(in crate::front) fn reject_temporary_sequences(query: &Query, object: &str) -> Result<()> {
+    struct Checker<'a>(&'a str);
+    impl walk::ReadingVisitor for Checker<'_> {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            let named = sequence_function_of(expr).and_then(|(_, arguments)| named_sequence(arguments.get(..1)?));
+            let Some(name) = named.filter(|name| temporary::is_temporary(name)) else { return Ok(()) };
+            if temporary::schema_of(&name) == temporary::schema_of(self.0) {
+                return Ok(());
+            }
+            let message = format!("\"{}\" cannot refer to the temporary sequence \"{name}\"", self.0);
+            Err(temporary::definition_error(message).with_hint("make both temporary, or neither"))
+        }
+    }
+    walk::read(query, &mut Checker(object))
+}
 
 /// Replaces the calls in a query with their values.
 ///

@@ -6,7 +6,7 @@
 
 use crate::cluster::{Schema, SystemColumns};
 use crate::front::expand::function::{self, ExpansionBudget};
-use crate::front::expand::overloads;
+use crate::front::expand::{nextval, overloads};
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored_with;
 use crate::front::parse::template::parse_query_template;
@@ -287,6 +287,7 @@ pub(in crate::front) fn define_view(
     found: Vec<(String, String)>,
     schema: &dyn Schema,
 ) -> Result<View> {
+    nextval::reject_temporary_sequences(query, &name.text)?;
     let mut chosen = query.clone();
     overloads::choose_in_statement(&mut chosen, &[], schema)?;
     let calls = function::called_functions(&chosen, schema)?;

@@ -65,6 +65,7 @@ impl Execution<'_> {
                 return Err(invalid(format!("the DEFAULT of parameter \"{}\" is not a single value", parameter.name)));
             }
             let mut query = select_expression(convert_to_type(default, parameter.ty)?)?;
+            nextval::reject_temporary_sequences(&query, &routine.name)?;
             overloads::choose_in_statement(&mut query, &[], &*schema)?;
             needs.extend(rights::required_rights(&Statement::Query(query.clone()), &*schema)?);
             self.cluster.authorize(&needs)?;

@@ -18,6 +18,8 @@ from short_tables import literal
 
 PLACEHOLDER = re.compile(r"([@#%])(\w+)")
 MARKS = re.compile("[~!]*")
+# docs/ddl.md: within these, a function of arrays takes only columns and constants.
+LIMITED_IN_DEFINITIONS = re.compile(r"(?=.*(CASE|coalesce|nullif|%distinct)).*@(ints|texts|moods|inets|interval)")
 DEPTH_MAX = 3
 # Neither in the order of their bytes nor in its reverse.
 LABELS = ["sad", "ok", "so so", "happy", "Zen"]
@@ -251,7 +253,9 @@ class Expressions:
         """A template. At the top it reads a column, unless many attempts have found none."""
         templates = [text for text in TEMPLATES[kind] if not self.excluded or self.excluded not in MARKS.match(text)[0]]
         for _ in range(50 if depth == 0 else 1):
-            text = self.fill(self.random.choice(templates).lstrip("~!"), depth + 1)
+            template = self.random.choice(templates).lstrip("~!")
+            is_limited = self.excluded == "~" and LIMITED_IN_DEFINITIONS.search(template)
+            text = self.fill(template, DEPTH_MAX if is_limited else depth + 1)
             if self.reads(text):
                 break
         return text

@@ -59,9 +59,9 @@ def test_the_catalog_and_a_dump_are_those_of_postgresql(db, server):
         for connection in (ours, theirs):
             connection.execute("DROP SCHEMA stats CASCADE")
         psql = ["psql", "-X", "-v", "ON_ERROR_STOP=1", "-h", theirs.info.host, "-U", theirs.info.user, "postgres"]
-        subprocess.run(psql, input=dump, text=True, capture_output=True, check=True)
         restored = pg.psql(db, "-v", "ON_ERROR_STOP=1", input=dump)
-        assert restored.returncode == 0, restored.stderr
+        loaded = subprocess.run(psql, input=dump, text=True, capture_output=True, check=False)
+        assert (restored.stderr, loaded.stderr) == ("", ""), dump
         assert describe(ours) == describe(theirs) == expected
     listed = pg.psql(db, "-At", "-c", r"\da stats.*").stdout.splitlines()
     assert listed == ["stats|joined|text|text|with pluses", "stats|sized|integer|n integer|", "stats|tally|bigint|*|"]

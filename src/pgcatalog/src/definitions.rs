@@ -168,7 +168,8 @@ pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<Str
         Some(_) => value.to_string(),
         None => catalog.stored_default_text(value, type_without_modifier(parameter.ty)),
     };
-    parameter.default.as_ref().map(constant).or_else(|| parameter.default_expression.clone())
+    let computed = || parameter.default_expression.as_deref().map(|text| catalog.sql.print_parameter_default(text));
+    parameter.default.as_ref().map(constant).or_else(computed)
 }
 
 pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults) -> String {

@@ -87,6 +87,13 @@ impl SqlFrontEnd for Definitions {
         print_text(text, &Printer { tables, is_qualified: true, is_pretty, names: self.names(qualifies_names) })
     }
 
+    fn print_parameter_default(&self, text: &str) -> String {
+        let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
+        let Ok(mut expr) = parsed else { return text.to_owned() };
+        let is_respelled = self.names(true).spell_out_schemas(&mut expr).unwrap_or(false);
+        to_sql(expr).ok().filter(|_| is_respelled).unwrap_or_else(|| text.to_owned())
+    }
+
     fn print_view(&self, view: &View, is_pretty: bool, qualifies_names: bool) -> String {
         let names = self.names(qualifies_names);
         views::print(view, names, is_pretty).unwrap_or_else(|| views::print_stored(view, names))

@@ -7,6 +7,7 @@ use crate::front::dml::values::{GivenRow, ValuesLayout};
 use crate::front::dml::{ConflictUpdate, DmlExecution, WritePlan, apply_time_zone, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
+use crate::front::program::variable_of_placeholder;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
 use crate::syntax::time_zone::defer_instant_literal;
@@ -138,7 +139,7 @@ impl DmlExecution<'_> {
             substitute(expr, self.params);
             defer_instant_literal(expr, self.zone);
         }
-        if let Some(constants) = constants(&rows) {
+        if let Some(constants) = constants(&rows, values, self.params) {
             return constants.map(InsertRows::Constant);
         }
         ValuesLayout::new(rows).map(|(query, layout)| InsertRows::Query { query, layout: Some(layout) })
@@ -182,13 +183,23 @@ pub(in crate::front) fn unconditional_insert_change(on_conflict: &OnConflict, ro
     }
 }
 
-/// The rows when they are literals; None when there is an expression among them.
-fn constants(rows: &[Vec<Option<Expr>>]) -> Option<Result<Vec<GivenRow>>> {
-    let value = |expr: &Option<Expr>| match expr {
-        None => Some(Ok(None)),
-        Some(expr) => literal::constant_value(expr).map(|value| value.map(Some)),
+/// The rows when they are literals; None when there is an expression among them. `written` still has the placeholders.
+fn constants(
+    rows: &[Vec<Option<Expr>>],
+    written: &[Vec<Option<Expr>>],
+    params: &[Value],
+) -> Option<Result<Vec<GivenRow>>> {
+    let value = |(expr, written): (&Option<Expr>, &Option<Expr>)| {
+        let Some(expr) = expr else { return Some(Ok(None)) };
+        match written.as_ref().and_then(variable_of_placeholder).and_then(|at| params.get(at)) {
+            // These have become casts, which only a query evaluates.
+            Some(value @ (Value::Decimal(_) | Value::Date(_) | Value::Timestamp(_) | Value::TimestampTz(_))) => {
+                Some(Ok(Some(value.clone())))
+            }
+            _ => literal::constant_value(expr).map(|value| value.map(Some)),
+        }
     };
     let rows: Option<Vec<Vec<Result<Option<Value>>>>> =
-        rows.iter().map(|row| row.iter().map(value).collect()).collect();
+        rows.iter().zip(written).map(|(row, written)| row.iter().zip(written).map(value).collect()).collect();
     rows.map(|rows| rows.into_iter().map(|row| row.into_iter().collect()).collect())
 }

@@ -1,5 +1,5 @@
-//! PostgreSQL's rules for empty arrays and NULL elements: `array_length` of an empty array is NULL, `@>` finds no
-//! NULL, and `<` and ORDER BY put it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast
+//! PostgreSQL's rules for empty arrays and NULL elements: `array_length` of an empty array is NULL, `@>` finds no NULL,
+//! and `<` and ORDER BY put it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast
 //! does.
 //!
 //! They apply to the plans that read a table with an array column. Other queries keep the results that existing

@@ -131,7 +131,7 @@ class WithMessages(OnPostgres):
 
 def on_port(instance):
     """Returns a `WithMessages` on the PostgreSQL port of an instance."""
-    connection = pg.connect(instance, dbname="postgres")
+    connection = pg.connect(instance)
     pg_text.register(connection.adapters)
     return WithMessages(types.SimpleNamespace(connect=lambda: connection))
 

@@ -2,11 +2,6 @@
 
 use model::{Code, Error};
 
-pub fn notification_error() -> Error {
-    Error::new(Code::Unsupported, "LISTEN and NOTIFY are not supported")
-        .with_hint("use a task queue to pass work between clients")
-}
-
 pub fn replication_error() -> Error {
     Error::new(Code::Unsupported, "PostgreSQL's replication is not supported").with_hint("use COPY to export rows")
 }
@@ -19,18 +14,15 @@ pub fn unsupported_function_error(name: &str) -> Option<Error> {
         let error = Error::new(Code::Unsupported, "large objects are not supported");
         return Some(error.with_hint("use a column of the type bytea"));
     }
-    if name.starts_with("jsonb_path_") {
-        let error = Error::new(Code::Unsupported, "JSON paths are not supported");
-        return Some(error.with_hint("use #>, @> or jsonb_array_elements"));
+    if name.starts_with("jsonb_path_") && name.ends_with("_tz") {
+        let error = Error::new(Code::Unsupported, "dates and times in JSON paths are not supported");
+        return Some(error.with_hint("call the function without _tz, and CAST the strings that it selects"));
     }
     const OF_PGCRYPTO: &str = "armor crypt dearmor decrypt decrypt_iv encrypt encrypt_iv gen_salt";
     if name.starts_with("pgp_") || OF_PGCRYPTO.split(' ').any(|known| known == name) {
         let error = Error::new(Code::Unsupported, format!("function \"{name}\" of pgcrypto is not supported"));
         return Some(error.with_hint("hash passwords and encrypt values in the application"));
     }
-    match name.strip_prefix("pg_")? {
-        "notify" | "listening_channels" | "notification_queue_usage" => Some(notification_error()),
-        rest if rest.contains("replication_") || rest.starts_with("logical_") => Some(replication_error()),
-        _ => None,
-    }
+    let rest = name.strip_prefix("pg_")?;
+    (rest.contains("replication_") || rest.starts_with("logical_")).then(replication_error)
 }

@@ -10,7 +10,6 @@ use crate::front::ddl::{
     namespaces, new_column, older_formats, routines, sequences, user_types,
 };
 use crate::front::names::NameResolver;
-use crate::front::parse::ddl::column::compile_default;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
 use crate::front::program::{AllowedSteps, columns_of};
 use crate::front::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
@@ -50,6 +49,7 @@ pub(in crate::front) async fn run(
     let checked = change(action, context, fill, names).and_then(|change| {
         check_session_zone(action, &change, names)?;
         function_calls::check_not_inlined(&change, names.schema)?;
+        super::json_formats::check(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
     let change = match checked {
@@ -109,11 +109,8 @@ fn change(
             dependents::drop_index(&table, &names.index_within(&table, name).text, names.schema)
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
-            if let TableAlterationDraft::RenameTable { to } = &**alteration
-                && names.schema.sequence(&table.text).is_some()
-            {
-                let renamed = SequenceChange::Rename { name: table.text.clone(), to: to.text.clone() };
-                return Ok(SchemaChange::Sequence(renamed));
+            if let Some(renamed) = rename_of_other_relation(table, alteration, names.schema) {
+                return Ok(renamed);
             }
             let table = match &**alteration {
                 TableAlterationDraft::Trigger(change) => table_of_triggers(table, change, names)?,
@@ -129,6 +126,10 @@ fn change(
         SchemaAction::DropView { name, cascade, .. } => {
             names.require_view(name)?;
             SchemaChange::DropView { view: name.text.clone(), cascade: *cascade }
+        }
+        SchemaAction::RenameView { name, to, .. } => {
+            names.require_view(name)?;
+            SchemaChange::RenameView { view: name.text.clone(), to: to.text.clone() }
         }
         SchemaAction::CreateSequence { name, sequence, owned_by, .. } => {
             sequences::create(name, sequence, owned_by.as_ref(), names)
@@ -159,6 +160,16 @@ fn change(
     })
 }
 
+/// As in PostgreSQL, ALTER TABLE also renames sequences and views.
+fn rename_of_other_relation(name: &Name, draft: &TableAlterationDraft, schema: &dyn Schema) -> Option<SchemaChange> {
+    let TableAlterationDraft::RenameTable { to } = draft else { return None };
+    let (name, to) = (name.text.clone(), to.text.clone());
+    if schema.sequence(&name).is_some() {
+        return Some(SchemaChange::Sequence(SequenceChange::Rename { name, to }));
+    }
+    schema.view(&name).map(|_| SchemaChange::RenameView { view: name, to })
+}
+
 fn alter(
     table: &Table,
     original: &Table,
@@ -182,6 +193,9 @@ fn alter(
             if form == AllowedSteps::Basic {
                 older_formats::adapt_default(&mut column)?;
             }
+            if column.generated.as_ref().is_some_and(|default| default.sequence().is_some()) {
+                return Ok(constraints::version_checked_batch(new_column::with_sequence(table, &column), names.schema));
+            }
             if let Some(Generated::Computed(program)) = &column.generated {
                 let zone = names.schema.time_zone();
                 let alterations = new_column::with_computed_default(table, &column, program, fill, zone)?;
@@ -199,9 +213,9 @@ fn alter(
         }
         TableAlterationDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
         TableAlterationDraft::SetDefault { column: name, value } => {
-            set_default(column(name)?, Some(&function_calls::inline(value, None, names.schema)?), form)?
+            set_default(column(name)?, Some(value), names.schema)?
         }
-        TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
+        TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, names.schema)?,
         TableAlterationDraft::Identity { column, change } => {
             let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
             return Ok(SchemaChange::Sequence(SequenceChange::Identity { table, column, change }));
@@ -271,7 +285,7 @@ fn for_this_version(table: &Table, alterations: Vec<Alteration>) -> SchemaChange
     SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] }
 }
 
-fn set_default(column: &Column, value: Option<&Expr>, form: AllowedSteps) -> Result<Alteration> {
+fn set_default(column: &Column, value: Option<&Expr>, schema: &dyn Schema) -> Result<Alteration> {
     if column.expression.is_some() {
         return Err(Error::new(
             Code::InvalidStatement,
@@ -282,7 +296,8 @@ fn set_default(column: &Column, value: Option<&Expr>, form: AllowedSteps) -> Res
         let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
         return Err(Error::new(Code::InvalidStatement, message).with_hint("DROP IDENTITY first"));
     }
-    let draft = value.map(|value| compile_default(value, column.ty, form)?.rounded(column.spelling));
+    let compile = |value| function_calls::compile_calling_default(value, column.ty, AllowedSteps::of(schema), schema);
+    let draft = value.map(|value| compile(value)?.rounded(column.spelling));
     let draft = draft.transpose().map_err(|mut error| {
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error

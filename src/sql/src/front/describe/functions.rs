@@ -8,6 +8,7 @@ use super::rules::{
     is_float, is_integer, is_known, operand_type, text_if_untyped,
 };
 use crate::front::expand::probe::probed_call;
+use crate::syntax::array_assignment::ASSIGN_FUNCTION;
 use crate::syntax::fold_case;
 use crate::syntax::interpreted::typed_result;
 use model::types::DECIMAL_PRECISION_MAX;
@@ -112,6 +113,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("jsonb_array_elements_text jsonb_object_keys jsonb_pretty", &[JSONB], TEXT),
     ("json_rows", &[JSON, TEXT], Type::TEXT_ARRAY),
     ("jsonb_set jsonb_insert", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL], JSONB),
+    ("jsonb_set_lax", &[JSONB, Type::TEXT_ARRAY, JSONB, BOOL, TEXT], JSONB),
+    ("jsonb_path_exists jsonb_path_match", &[JSONB, Type::JSONPATH, JSONB, BOOL], BOOL),
+    ("jsonb_path_query jsonb_path_query_array jsonb_path_query_first", &[JSONB, Type::JSONPATH, JSONB, BOOL], JSONB),
     ("jsonb_exists", &[JSONB, TEXT], BOOL),
     ("jsonb_exists_any jsonb_exists_all", &[JSONB, Type::TEXT_ARRAY], BOOL),
     ("bool_and bool_or every", &[BOOL], BOOL),
@@ -127,6 +131,9 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("pg_blocking_pids", &[INT4], Type::INT4_ARRAY),
     ("pg_cancel_backend pg_terminate_backend", &[INT4, INT8], BOOL),
     ("pg_sleep", &[FLOAT8], Type::VOID),
+    ("pg_notify", &[TEXT, TEXT], Type::VOID),
+    ("pg_notification_queue_usage", &[], FLOAT8),
+    ("pg_listening_channels", &[], TEXT),
 ];
 
 /// Returns the types of a function's parameters and of its result, for arguments of these types.
@@ -134,6 +141,9 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
     let first = arguments.first().copied().unwrap_or(NOT_INFERRED);
     let is_exact = is_integer(first) || first == NUMERIC;
     match (name, arguments) {
+        (ASSIGN_FUNCTION, [_, _, _]) => (&[ARRAY, INT4, SAME], ARRAY),
+        (ASSIGN_FUNCTION, _) => (&[ARRAY, INT4, INT4, ARRAY], ARRAY),
+        ("all", _) => (&[Type::TEXT_ARRAY], TEXT),
         ("sum", [Type::INT2 | Type::INT4]) => (&[ANY], INT8),
         ("sum" | "avg", _) if is_exact => (&[ANY], NUMERIC),
         ("avg", _) if is_float(first) => (&[ANY], FLOAT8),

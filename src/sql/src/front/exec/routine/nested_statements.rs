@@ -4,8 +4,10 @@
 //! ended within it, so from then on each statement is retried by itself.
 
 use super::scope::is_catchable;
-use crate::front::dml::RowCheck;
+use crate::front::dml::{KeyedSelect, RowCheck};
 use crate::front::exec::{Execution, is_transient, transaction};
+use crate::front::parse::scan::scan;
+use crate::front::parse::word_is;
 use crate::front::rights;
 use crate::front::statement::{SetConstraints, Statement};
 use crate::result::StatementResult;
@@ -115,7 +117,7 @@ impl Execution<'_> {
     }
 
     async fn attempt_nested(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
-        let result = match self.write_on_keys(statement).await.transpose() {
+        let result = match self.run_without_plan(statement).await.transpose() {
             Some(result) => result,
             None => Box::pin(self.execute_with_returning_check(statement, check)).await,
         };
@@ -130,7 +132,23 @@ impl Execution<'_> {
         }
     }
 
-    /// Runs a write that only addresses keys without planning it. Returns None for other statements.
+    /// Runs a statement that only addresses keys without planning it. Returns None for others.
+    async fn run_without_plan(&self, statement: &Statement) -> Result<Option<StatementResult>> {
+        let Statement::Query(query) = statement else { return self.write_on_keys(statement).await };
+        // A procedure may have to lock the row.
+        if !self.nesting.is_within_statement || self.context.executor == ExecutorChoice::DataFusion {
+            return Ok(None);
+        }
+        let keyed = || KeyedSelect::of(query, self.params, &*self.cluster.schema());
+        if keyed().is_none() {
+            return Ok(None);
+        }
+        // Admission chooses the schema in which the statement runs.
+        self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
+        let Some(select) = keyed() else { return Ok(None) };
+        select.run(&**self.cluster, self.deadline).await.map(|set| Some(StatementResult::Rows(set)))
+    }
+
     async fn write_on_keys(&self, statement: &Statement) -> Result<Option<StatementResult>> {
         if !matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
             || !self.context.call.has_transaction.load(Relaxed)
@@ -162,7 +180,19 @@ impl Execution<'_> {
         })
     }
 
+    /// Whether a text has SESSION_USER, and that is not CURRENT_USER, for which the executor would take it.
+    pub(super) fn names_other_session_user(&self, text: &str) -> bool {
+        self.context.call.session_user(&**self.cluster) != self.cluster.user()
+            && scan(text, &self.executor.limits.text)
+                .is_ok_and(|scanned| scanned.tokens.iter().any(|token| word_is(Some(token), "session_user")))
+    }
+
     async fn run_dynamic_statement(&self, text: &str, params: &[Value]) -> Result<StatementResult> {
+        if self.names_other_session_user(text) {
+            let message =
+                "in a SECURITY DEFINER routine, SESSION_USER is supported only in a query or a change of rows";
+            return Err(Error::new(Code::Unsupported, message).with_hint("put the name into the text with format"));
+        }
         if let Some(command) = variables::parse(text) {
             return self.run_variables_command(&command?);
         }

@@ -76,6 +76,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
         if source.take_word("SEQUENCE") {
             return alter_sequence(source);
         }
+        if source.take_word("VIEW") {
+            return view::alter_view(source);
+        }
         return alter_table(source);
     }
     if source.is_word("COMMENT") {
@@ -83,6 +86,9 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
     }
     source.expect_word("CREATE")?;
     let replace = source.parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]);
+    if source.parser.parse_keywords(&[Keyword::RECURSIVE, Keyword::VIEW]) {
+        return view::create_recursive_view(source, replace);
+    }
     if replace {
         if let Some(kind) = routine_kind(source) {
             return create_routine(source, kind, replace);

@@ -8,6 +8,7 @@ import argparse
 import dataclasses
 import re
 import statistics
+import sys
 import time
 
 from bench.operations import machine, table
@@ -114,6 +115,7 @@ def measure(running, workload, turns):
     figures = [[cpu_ms(running, *each) for each in runs] for _ in range(turns)]
     ours, theirs, ours_large, theirs_large = map(statistics.median, zip(*figures, strict=True))
     cells = (f"{ours:.2f}", f"{ours / theirs:.1f}", f"{ours_large / ours:.1f}", f"{theirs_large / theirs:.1f}")
+    print(workload.name, *cells, file=sys.stderr, flush=True)
     return workload.name, f"{workload.size:,}", *cells
 
 

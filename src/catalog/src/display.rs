@@ -88,7 +88,9 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Type(change) => format!("change type {}", change.name()),
-        SchemaChange::Namespace(NamespaceChange::Create { name, .. }) => format!("create schema {name}"),
+        SchemaChange::Namespace(NamespaceChange::Create { name, .. } | NamespaceChange::CreateTemporary { name }) => {
+            format!("create schema {name}")
+        }
         SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => format!("rename schema {name} to {to}"),
         SchemaChange::Namespace(NamespaceChange::Drop { name }) => format!("drop schema {name}"),
         SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),
@@ -127,7 +129,7 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::DropColumn { column } => format!("drop column {column}"),
         Alteration::RenameColumn { from, to, .. } => format!("rename column {from} to {to}"),
         Alteration::RenameTable { to } => format!("rename to {to}"),
-        Alteration::SetDefault { column, default: None, generated: None } => format!("alter {column} drop default"),
+        Alteration::SetDefault { column, default: None, generated: None, .. } => format!("alter {column} drop default"),
         Alteration::SetDefault { column, .. } => format!("alter {column} set default"),
         Alteration::SetNotNull { column } => format!("alter {column} set not null"),
         Alteration::DropNotNull { column } => format!("alter {column} drop not null"),

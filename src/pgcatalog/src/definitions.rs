@@ -120,6 +120,9 @@ impl Catalog {
         if let Some(program) = column.generation_expression() {
             return Some(self.expression_text(table, program, form));
         }
+        if let Some(text) = column.default_text.as_ref().filter(|_| column.default.is_some()) {
+            return Some(self.sql.print_expression(text, table, form == TextForm::Pretty, self.qualifies_names));
+        }
         match column.generated.as_ref() {
             _ if !objects::has_default(column) => None,
             None => column.default.as_ref().map(|value| self.stored_default_text(value, Type::of_declared(column).0)),
@@ -165,7 +168,8 @@ pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<Str
         Some(_) => value.to_string(),
         None => catalog.stored_default_text(value, type_without_modifier(parameter.ty)),
     };
-    parameter.default.as_ref().map(constant).or_else(|| parameter.default_expression.clone())
+    let computed = || parameter.default_expression.as_deref().map(|text| catalog.sql.print_parameter_default(text));
+    parameter.default.as_ref().map(constant).or_else(computed)
 }
 
 pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults) -> String {

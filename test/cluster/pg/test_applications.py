@@ -6,7 +6,7 @@ import pytest
 from harness import pg
 from harness.errors import expect_error
 from tools.applications.comparison import BY_NAME, DEPENDENT, FAILS_IN_BOTH, OTHER, SAME, compare
-from tools.applications.databases import beside_postgres
+from tools.applications.databases import beside_postgres, reference_servers
 from tools.applications.script import split
 
 PASSWORD = "the Passw0rd of an owner"
@@ -37,13 +37,13 @@ def instance(shared_factory):
 def test_each_difference_gets_its_cause(instance, tmp_path):
     (tmp_path / "schema.sql").write_text(SCHEMA)
     (tmp_path / "queries.sql").write_text(QUERIES)
-    with beside_postgres(instance) as servers:
+    with reference_servers() as references, beside_postgres(instance, references) as servers:
         report = compare(tmp_path, servers)
     assert [finding.verdict for finding in report.schema] == [SAME, SAME, BY_NAME, DEPENDENT, FAILS_IN_BOTH, SAME]
     assert [finding.verdict for finding in report.queries] == [SAME, DEPENDENT, OTHER]
     for tables in report.loaded, report.afterwards:
         assert (tables.count, tables.rows_count, list(tables.differences)) == (2, 3, ['"public"."server"'])
-    assert instance.sql("SELECT body FROM note WHERE id = 2")["rows"] == [["o'clock"]]
+    assert instance.sql("SELECT body FROM note WHERE id = 2") == [["o'clock"]]
 
 
 def test_only_a_semicolon_outside_quotes_and_comments_ends_a_statement():
@@ -59,14 +59,14 @@ def test_an_owner_numbers_rows_within_a_transaction_and_a_block(instance):
         with pg.connect(instance, user="ann", password=PASSWORD) as ann:
             ann.execute("CREATE TABLE ann.tag (name TEXT)")
             with ann.transaction():
-                ann.execute("INSERT INTO tag VALUES ('a'), ('b')")
+                ann.execute("INSERT INTO tag SELECT 'n' || n FROM generate_series(1, 20) AS g (n)")
                 ann.execute("ALTER TABLE tag ADD id SERIAL PRIMARY KEY")
                 ann.execute("INSERT INTO tag VALUES ('c')")
             ann.execute("DO $$ BEGIN ALTER TABLE tag ADD a INT GENERATED ALWAYS AS IDENTITY; END $$")
             admin.execute("ALTER TABLE ann.tag ADD b SERIAL")
             ann.execute("INSERT INTO tag VALUES ('d')")
             counts = "SELECT count(DISTINCT id), count(DISTINCT a), count(DISTINCT b) FROM tag"
-            assert ann.execute(counts).fetchall() == [(4, 4, 4)]
+            assert ann.execute(counts).fetchall() == [(22, 22, 22)]
             default = (
                 "SELECT column_default FROM information_schema.columns WHERE table_name = 'tag' AND column_name = 'b'"
             )
@@ -88,6 +88,15 @@ def test_a_renamed_view_keeps_its_privileges_and_comments(instance):
             ]
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 bob.execute("SELECT n FROM one")
+
+
+def test_a_definition_names_its_table_without_the_schema(instance):
+    with pg.connect(instance) as admin:
+        admin.execute("CREATE SCHEMA auth; CREATE TABLE auth.users (a INT CHECK (users.a > 0))")
+        admin.execute("ALTER TABLE auth.users ADD b INT GENERATED ALWAYS AS (users.a + 1) STORED")
+        assert admin.execute("INSERT INTO auth.users VALUES (1) RETURNING b").fetchall() == [(2,)]
+        with pytest.raises(psycopg.errors.CheckViolation):
+            admin.execute("INSERT INTO auth.users VALUES (0)")
 
 
 def test_renaming_a_view_waits_for_format_14(factory):

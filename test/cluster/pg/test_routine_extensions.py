@@ -45,7 +45,7 @@ def test_copy_takes_the_default_and_other_writers_are_refused(db):
         with pytest.raises(psycopg.errors.UniqueViolation), connection.cursor().copy("COPY docs (id) FROM STDIN") as it:
             it.write("4\n1\n")
         assert connection.execute("SELECT label(d) FROM docs d WHERE id = %s", [3]).fetchall() == [("3c3",)]
-    assert "code" in expect_error("ARGUMENT", db.call, "crud.insert_object", "docs", {"id": 9})
+    assert "code" in expect_error("UNSUPPORTED", db.call, "crud.insert_object", "docs", {"id": 9})
     assert db.sql("SELECT (SELECT count(*) FROM docs), count(*) FROM issued") == [[3, 3]]
 
 
@@ -79,6 +79,14 @@ def test_session_user_is_the_client_in_nested_definer_functions_and_in_execute(d
     bob = user(db, "bob", "EXECUTE ON FUNCTION nested", "EXECUTE ON FUNCTION granting")
     assert bob.sql("SELECT nested()") == [["bobadminbob"]]
     assert "SESSION_USER" in expect_error("UNSUPPORTED", bob.sql, "SELECT granting()")
+
+
+def test_asserts_can_be_switched_off(conn):
+    conn.execute("SET plpgsql.check_asserts = false")
+    conn.execute("DO $$ BEGIN ASSERT 1 / 0 = 1; END $$")
+    conn.execute("RESET plpgsql.check_asserts")
+    with pytest.raises(psycopg.errors.AssertFailure):
+        conn.execute("DO $$ BEGIN ASSERT false; END $$")
 
 
 def test_they_wait_for_format_14(factory):

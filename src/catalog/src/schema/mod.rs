@@ -15,6 +15,7 @@ mod namespaces;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+mod temporary;
 mod triggers;
 pub mod types;
 pub(crate) mod views;
@@ -333,8 +334,10 @@ impl State {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.check_schema_of_new_name(change)?;
+        self.check_temporary_objects(change)?;
         self.schema.check_extensions(change)?;
         self.schema.check_row_types(change)?;
+        self.schema.check_functions_of_routines(change)?;
         self.schema.check_type_copies(change)?;
         self.schema.check_trigger_dependencies(change)?;
         if self.format >= crate::op::FORMAT_7 {
@@ -518,16 +521,21 @@ impl State {
         Ok(parts.into_iter().flat_map(changes).collect())
     }
 
-    /// Applies the effects that a pending change has at commit, and returns the change.
-    pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
-        // These cannot fail: `validate_change` has already tried them.
-        let _ = match &pending.change {
+    /// Commits the part of a change that also affects sequences or privileges.
+    fn commit_outside_schema(&mut self, change: &SchemaChange, version: u64) -> Result<()> {
+        match change {
             SchemaChange::Sequence(change) => self.change_sequence(change, version),
             SchemaChange::Type(change) => self.change_type(change, version),
             SchemaChange::Namespace(change) => self.change_namespace(change, version),
             SchemaChange::RenameView { view, to } => self.rename_view(view, to, version),
             change => self.move_owned_sequences(change, version),
-        };
+        }
+    }
+
+    /// Applies the effects that a pending change has at commit, and returns the change.
+    pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
+        // This cannot fail: `validate_change` has already tried it.
+        let _ = self.commit_outside_schema(&pending.change, version);
         if let SchemaChange::Comment { on, comment } = &pending.change {
             self.set_object_comment(on, comment.as_ref());
         }

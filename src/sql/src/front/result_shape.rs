@@ -25,12 +25,28 @@ impl ResultShape {
             Returns::Value(ty) | Returns::Values(ty) => Self::Scalar(*ty),
             Returns::Rows(columns) => Self::Row(columns.clone()),
             Returns::Record { .. } => {
-                let columns = routine.output_columns();
+                let columns = flat_columns(routine, schema)?;
                 if columns.is_empty() { Self::AnyRow } else { Self::Row(columns) }
             }
             Returns::RowOf { relation, .. } => Self::Row(row_type(relation, schema)?),
         })
     }
+}
+
+/// The columns of a function's output parameters, with those of a row in its place: see `expand::row_outputs`.
+///
+/// Errors: `NoSuchTable`.
+fn flat_columns(routine: &Routine, schema: &dyn Schema) -> Result<Vec<(String, ColumnType)>> {
+    let mut columns = Vec::new();
+    for (output, (name, ty)) in routine.outputs().zip(routine.output_columns()) {
+        match &output.row_type {
+            Some(table) => {
+                columns.extend(row_type(table, schema)?.into_iter().map(|(field, ty)| (format!("{name}.{field}"), ty)))
+            }
+            None => columns.push((name, ty)),
+        }
+    }
+    Ok(columns)
 }
 
 /// The names and types of the visible columns of a table.

@@ -17,6 +17,7 @@ use model::index::{IndexMethod, KeyOptions};
 use model::namespace::NamespaceChange;
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::temporary::OnCommit;
 use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
@@ -212,11 +213,23 @@ pub struct AccessStatement {
     pub routines: Vec<RoutineName>,
     /// The privileges that the statement lists beside others, and that cannot be granted.
     pub ignored_privileges: Vec<String>,
+    /// The names by which it calls the database.
+    pub databases: Vec<String>,
+    /// SET ... FROM CURRENT: `change` lacks the value, which is that of the session.
+    pub takes_current_value: bool,
 }
 
 impl From<AccessChange> for AccessStatement {
     fn from(change: AccessChange) -> Self {
-        Self { change, password: None, drops_owned: None, routines: Vec::new(), ignored_privileges: Vec::new() }
+        Self {
+            change,
+            password: None,
+            drops_owned: None,
+            routines: Vec::new(),
+            ignored_privileges: Vec::new(),
+            databases: Vec::new(),
+            takes_current_value: false,
+        }
     }
 }
 
@@ -253,6 +266,12 @@ pub struct SchemaStatement {
     pub is_one_drop: bool,
     /// The names of the storage parameters that the text sets, and `LOGGED` or `UNLOGGED`. They have no effect.
     pub storage_parameters: Vec<String>,
+    /// The stored names of the new temporary tables that do not keep their rows, each with its ON COMMIT.
+    pub on_commit: Vec<(String, OnCommit)>,
+    /// The stored names of the tables whose definitions LIKE has copied.
+    pub copied_tables: Vec<String>,
+    /// Other things that the client is told once the statement has succeeded.
+    pub notices: Vec<String>,
 }
 
 impl SchemaStatement {
@@ -262,6 +281,9 @@ impl SchemaStatement {
         self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
         self.is_one_drop = false;
         self.storage_parameters.extend(next.storage_parameters);
+        self.on_commit.extend(next.on_commit);
+        self.copied_tables.extend(next.copied_tables);
+        self.notices.extend(next.notices);
     }
 }
 
@@ -492,6 +514,8 @@ pub(super) struct ColumnDraft {
     /// None when neither NULL nor NOT NULL was written.
     pub nullable: Option<bool>,
     pub default: Option<DefaultDraft>,
+    /// See `Column::default_text`.
+    pub default_text: Option<String>,
     /// The text of the expression of a generated column.
     pub expression: Option<String>,
     /// `Some` if the column is the primary key, with the constraint's optional name.
@@ -516,6 +540,8 @@ pub(super) struct TableClauses {
     pub distribution: Option<DistributionDraft>,
     pub durability: Option<Durability>,
     pub storage_parameters: Option<Vec<String>>,
+    /// The inner None is PRESERVE ROWS.
+    pub on_commit: Option<Option<OnCommit>>,
     pub waits_globally: bool,
     pub timeout_ms: Option<u64>,
 }
@@ -597,7 +623,10 @@ impl SchemaAction {
             SchemaAction::CreateRoutine { .. } => "CREATE PROCEDURE",
             SchemaAction::AlterRoutine { .. } | SchemaAction::RenameRoutine { .. } => "ALTER PROCEDURE",
             SchemaAction::DropRoutine { .. } => "DROP PROCEDURE",
-            SchemaAction::Namespace { change: NamespaceChange::Create { .. }, .. } => "CREATE SCHEMA",
+            SchemaAction::Namespace {
+                change: NamespaceChange::Create { .. } | NamespaceChange::CreateTemporary { .. },
+                ..
+            } => "CREATE SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Rename { .. }, .. } => "ALTER SCHEMA",
             SchemaAction::Namespace { change: NamespaceChange::Drop { .. }, .. } => "DROP SCHEMA",
             SchemaAction::CreateExtension { .. } => "CREATE EXTENSION",

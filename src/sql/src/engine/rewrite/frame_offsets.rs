@@ -1,16 +1,18 @@
 //! Computes the offsets of window frames, as in `ROWS $1::integer PRECEDING`. The planner takes only literals.
 
-use crate::engine::expression::constant_as_text;
-use crate::engine::rewrite::text;
+use crate::engine::rewrite::typed::cast;
+use crate::engine::rewrite::{Evaluate, text};
+use crate::syntax::parts;
 use model::{Code, Decimal, Error, Result, sqlstate};
 use sqlparser::ast::{
-    Expr, Function, Interval, Value, ValueWithSpan, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
+    DataType, Expr, Function, Interval, SelectItem, Value, ValueWithSpan, WindowFrameBound, WindowFrameUnits,
+    WindowSpec, WindowType,
 };
 
 /// Replaces the offsets of a call of a window function. `is_cached` says that parameters have no values yet.
 ///
 /// Errors: `InvalidStatement` for an offset that reads a column; `ValueOutOfRange` for a negative one or NULL.
-pub(super) fn replace_with_literals(expr: &mut Expr, now_us: i64, is_cached: bool) -> Result<()> {
+pub(super) fn replace_with_literals(expr: &mut Expr, evaluate: Evaluate<'_>, is_cached: bool) -> Result<()> {
     let Expr::Function(Function { over: Some(WindowType::WindowSpec(window)), .. }) = expr else { return Ok(()) };
     let WindowSpec { window_frame: Some(frame), .. } = window else { return Ok(()) };
     for bound in std::iter::once(&mut frame.start_bound).chain(&mut frame.end_bound) {
@@ -23,7 +25,8 @@ pub(super) fn replace_with_literals(expr: &mut Expr, now_us: i64, is_cached: boo
         if is_cached {
             return Err(light::planner::unsupported("it calls a window function"));
         }
-        let value = constant_as_text(offset, now_us).map_err(|error| match error.code {
+        let item = SelectItem::UnnamedExpr(cast((**offset).clone(), DataType::Text));
+        let value = evaluate(&parts::select(vec![item], Vec::new(), None)).map_err(|error| match error.code {
             Code::NoSuchColumn | Code::NoSuchTable => {
                 let message = "the offset of a window frame must not read a column";
                 Error::precise(Code::InvalidStatement, sqlstate::INVALID_COLUMN_REFERENCE, message)

@@ -161,7 +161,8 @@ fn text_array(names: Vec<String>) -> Expr {
 fn schemas(path: &SearchPath, with_implicit: &Expr) -> Expr {
     let branch = |is_with: bool| {
         let implicit = (is_with && path.existing().all(|name| name != CATALOG_SCHEMA)).then_some(CATALOG_SCHEMA);
-        let names = implicit.into_iter().chain(path.existing()).map(str::to_owned);
+        let temporary = path.implied_temporary().filter(|_| is_with);
+        let names = temporary.into_iter().chain(implicit).chain(path.existing()).map(str::to_owned);
         CaseWhen { condition: boolean(is_with), result: text_array(names.collect()) }
     };
     Expr::Case {

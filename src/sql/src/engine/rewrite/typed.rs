@@ -4,12 +4,14 @@
 //! |-----------------------------------|--------------------------------------------------------|
 //! | `a AT TIME ZONE z`                | `timezone(z, a)`                                       |
 //! | `x'61'`                           | `CAST(x'61' AS BYTEA)`: the type that columns have     |
+//! | `ARRAY[x'61', NULL]`              | the NULL cast to BYTEA                                 |
 //! | `- INTERVAL '1 day 2 hours'`      | `- (INTERVAL ...)`, which negates every field           |
 //! | `@ a`, `~ a`, the signs of roots  | `abs(a)`, `a # -1`, `sqrt(a)`, `cbrt(a)`               |
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
 //! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: DataFusion counts from the end |
 //! | `a[1:2][3:4]`                     | `slice_dimension(a[1:2], 2, 3, 4)`                     |
+//! | `a[1:2][3]`                       | `a[1:2][1:3]`                                          |
 //! | `a::uuid[]`, also JSON, CHAR(n), VARCHAR(n) | `convert_to_array(a::text[], 'uuid', 1)` |
 //! | `'...' = ANY (a::uuid[])`         | the literal cast to UUID                               |
 //! | VALUES with CASTs to UUID or JSON, or to CHAR(n) | the whole column cast to that type, or to text |
@@ -25,6 +27,14 @@ use sqlparser::ast::{
     ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
 };
 
+fn is_null_literal(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(value) if value.value == Value::Null)
+}
+
+fn is_cast_to_bytes(expr: &Expr) -> bool {
+    matches!(expr, Expr::Cast { data_type: DataType::Bytea, .. })
+}
+
 /// Rewrites an expression for the planner; None if it needs no change.
 pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
     Some(match expr {
@@ -36,6 +46,11 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
             call(zones::NAME, vec![time_zone.as_ref().clone(), instant])
         }
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
+        Expr::Array(array) if array.elem.iter().any(is_null_literal) && array.elem.iter().any(is_cast_to_bytes) => {
+            let typed =
+                |item: &Expr| if is_null_literal(item) { cast(item.clone(), DataType::Bytea) } else { item.clone() };
+            Expr::Array(sqlparser::ast::Array { elem: array.elem.iter().map(typed).collect(), named: array.named })
+        }
         Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, format: None, .. } => {
             let (depth @ 1.., element) = dimensions_and_element(data_type) else { return None };
             let ty = column_type(element).ok().filter(is_marked)?;
@@ -108,6 +123,26 @@ pub fn rename_regex_substring_call(expr: &mut Expr) {
         && matches!(pattern, Expr::Cast { data_type: DataType::Text, .. })
     {
         matches::SUBSTRING.clone_into(&mut name.value);
+    }
+}
+
+/// Beside a slice, a subscript `n` means the slice `1:n`. A string is the name of a field.
+pub fn subscripts_to_slices(expr: &mut Expr) {
+    let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return };
+    let is_field = |access: &AccessExpr| match access {
+        AccessExpr::Subscript(Subscript::Index { index }) => is_text_literal(index),
+        other => matches!(other, AccessExpr::Dot(_)),
+    };
+    for dimensions in access_chain.split_mut(is_field) {
+        if !dimensions.iter().any(|access| matches!(access, AccessExpr::Subscript(Subscript::Slice { .. }))) {
+            continue;
+        }
+        for access in dimensions {
+            if let AccessExpr::Subscript(Subscript::Index { index }) = access {
+                let upper_bound = Some(index.clone());
+                *access = AccessExpr::Subscript(Subscript::Slice { lower_bound: None, upper_bound, stride: None });
+            }
+        }
     }
 }
 

@@ -17,9 +17,11 @@ mod routine;
 mod row_arrays;
 pub(crate) mod schema;
 mod search_path;
+mod session_defaults;
 pub(crate) mod slots;
 pub(crate) mod submit;
 mod table_locks;
+mod temporary;
 #[cfg(test)]
 mod tests;
 pub mod transaction;

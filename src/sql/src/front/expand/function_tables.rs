@@ -107,6 +107,9 @@ impl RewritingVisitor for ColumnNamer<'_> {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let function = WrittenCall::of_table(factor, self.schema).and_then(|mut call| call.functions.pop());
         let Some((function, table)) = function.zip(TableCall::of(factor)) else { return Ok(()) };
+        if function.has_row_outputs() {
+            return Err(Error::new(Code::Unsupported, "a view cannot call a function with a row as OUT parameter"));
+        }
         let known_as = table.alias.take().unwrap_or_else(|| alias(function.sql_name()));
         if known_as.columns.iter().any(|column| column.data_type.is_some()) {
             let error = Error::new(Code::Unsupported, "a column definition list in a view is not supported");

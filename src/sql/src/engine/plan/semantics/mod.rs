@@ -1,6 +1,7 @@
 //! Rewrites that give a plan PostgreSQL's semantics: type rules, evaluation order, security barriers, and single
 //! evaluation of volatile values.
 
+mod array_order;
 pub mod catalog_types;
 pub mod comparisons;
 mod decimal_values;
@@ -8,6 +9,7 @@ pub mod dialect;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;
+pub mod json_operands;
 pub mod marked_types;
 pub mod materialize;
 pub mod range_frames;

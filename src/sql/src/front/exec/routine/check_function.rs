@@ -3,6 +3,7 @@
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
+use crate::front::exec::routine::aggregates::initial_state;
 use crate::front::exec::routine::check::sample_value;
 use crate::front::exec::routine::unchecked::add_missing_functions;
 use crate::front::expand::arguments::default_argument;
@@ -33,8 +34,19 @@ impl Execution<'_> {
     ///
     /// Errors: any error in its defaults or its body.
     pub(in crate::front) async fn validate_routine(&self, routine: Routine) -> Result<Routine> {
-        let routine = Routine { needs: self.validate_defaults(&routine)?, ..routine };
+        let mut routine = Routine { needs: self.validate_defaults(&routine)?, ..routine };
+        if self.cluster.schema().supports_format_14() {
+            let called = routine.needs.iter().filter_map(|need| match &need.on {
+                PrivilegeTarget::Routine(name) => Some(name.clone()),
+                _ => None,
+            });
+            routine.depends_on.extend(called);
+        }
         match (routine.kind, routine.language) {
+            (RoutineKind::Aggregate, _) => {
+                let zone = self.cluster.schema().time_zone();
+                routine.aggregate.iter().try_for_each(|aggregate| initial_state(aggregate, zone).map(drop))?
+            }
             (RoutineKind::Function, _) => return self.validate_function(routine).await,
             (RoutineKind::Procedure, Language::Lua) => self.check_lua(&Arc::new(routine.clone())).await?,
             (RoutineKind::Procedure, _) => self.allow_missing_objects(self.check_body(&routine).await)?,
@@ -53,6 +65,7 @@ impl Execution<'_> {
                 return Err(invalid(format!("the DEFAULT of parameter \"{}\" is not a single value", parameter.name)));
             }
             let mut query = select_expression(convert_to_type(default, parameter.ty)?)?;
+            nextval::reject_temporary_sequences(&query, &routine.name)?;
             overloads::choose_in_statement(&mut query, &[], &*schema)?;
             needs.extend(rights::required_rights(&Statement::Query(query.clone()), &*schema)?);
             self.cluster.authorize(&needs)?;
@@ -104,7 +117,7 @@ impl Execution<'_> {
             return Ok(None);
         }
         let is_outside_public =
-            schema.split_name(&routine.name).0 != PUBLIC_SCHEMA || !schema.search_path().is_only_public();
+            schema.split_name(&routine.name).0 != PUBLIC_SCHEMA || !schema.search_path().searched().eq([PUBLIC_SCHEMA]);
         // The privileges of its calls cannot be stored, because each caller's path may lead to other objects.
         if is_outside_public && !is_same_in_path(&query, routine, PATH_WITHOUT_OBJECTS, schema)? {
             return Ok(None);
@@ -117,6 +130,14 @@ impl Execution<'_> {
         let mut needs = rights::required_rights(&Statement::Query(query.clone()), schema)?;
         if !self.checks_function_bodies() {
             add_missing_functions(&query, schema, &mut needs)?;
+        }
+        // Its calls in other sessions would need privileges on the objects of this one.
+        let is_temporary = |need: &RequiredRights| {
+            matches!(&need.on, PrivilegeTarget::Table(name) | PrivilegeTarget::Sequence(name) | PrivilegeTarget::Routine(name)
+                if model::temporary::is_meant_as_temporary(name))
+        };
+        if needs.iter().any(is_temporary) {
+            return Ok(None);
         }
         // A dump restores with an empty path, in which the function that an unqualified call means is not found.
         let is_missing_in_public = |need: &RequiredRights| {

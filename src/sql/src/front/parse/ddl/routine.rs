@@ -21,7 +21,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// The keywords that name a kind of routine.
-pub(in crate::front) const ROUTINE_KEYWORDS: [&str; 3] = ["PROCEDURE", "FUNCTION", "ROUTINE"];
+pub(in crate::front) const ROUTINE_KEYWORDS: [&str; 4] = ["PROCEDURE", "FUNCTION", "ROUTINE", "AGGREGATE"];
 
 /// Consumes `PROCEDURE` or `FUNCTION`.
 pub(in crate::front) fn routine_kind(source: &mut StatementParser) -> Option<RoutineKind> {
@@ -69,6 +69,8 @@ pub(in crate::front) fn create_routine(
         body,
         place,
         named_in_format: None,
+        aggregate: None,
+        depends_on: Vec::new(),
         as_owner: attributes.as_owner == Some(true),
         is_strict,
         needs: Vec::new(),
@@ -78,6 +80,11 @@ pub(in crate::front) fn create_routine(
         settings: Vec::new(),
         is_interpreted: false,
     };
+    let takes_row_outputs = language == Language::Plpgsql && matches!(routine.returns, Returns::Record { .. });
+    if routine.has_row_outputs() && !(takes_row_outputs && routine.outputs().count() > 1) {
+        let error = source.unsupported("a row as the only output, or as that of a procedure or an SQL function", None);
+        return Err(error.with_hint("write RETURNS and the name of the table"));
+    }
     if signature.column_types.is_empty() {
         routine.validate()?;
     }
@@ -153,7 +160,7 @@ impl Signature {
 
     fn parse_parameter(&mut self, source: &mut StatementParser) -> Result<()> {
         let ParameterClause { name, written, default } = parse_parameter(source)?;
-        let row_type = row_type_of_input(source, &written)?;
+        let row_type = row_type_of_parameter(source, &written)?;
         let ty = if row_type.is_some() { &WrittenType::Known(ColumnType::Text) } else { &written.ty };
         let mut parameter = Parameter {
             name: name.map_or_else(|| format!("${}", self.parameters.len() + 1), |name| name.text),
@@ -228,10 +235,10 @@ impl Signature {
     }
 }
 
-/// Returns the table or view whose row type an IN parameter has.
-fn row_type_of_input(source: &StatementParser, written: &WrittenParameter) -> Result<Option<String>> {
+/// Returns the table or view whose row type an IN or OUT parameter has.
+fn row_type_of_parameter(source: &StatementParser, written: &WrittenParameter) -> Result<Option<String>> {
     if let WrittenType::Named(ty) = &written.ty
-        && written.mode.unwrap_or_default() == ParameterMode::In
+        && matches!(written.mode.unwrap_or_default(), ParameterMode::In | ParameterMode::Out)
         && let Err(error) = source.type_of_parameter(ty)
         && let Some(name) = row_type_name(source, ty, &error)
     {

@@ -3,6 +3,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish_statement;
+use crate::front::parse::ddl::temporary::reads_temporary_relation;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold_case, parts};
@@ -11,27 +12,17 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Cte, Query, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, With};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Span, Token};
+use sqlparser::tokenizer::Token;
 
-/// Parses what follows `CREATE [OR REPLACE] VIEW`.
-pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
-    view(source, replace, false)
-}
-
-/// Parses what follows `CREATE [OR REPLACE] RECURSIVE VIEW`.
-pub(super) fn create_recursive_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
-    view(source, replace, true)
-}
-
-fn view(source: &mut StatementParser, replace: bool, is_recursive: bool) -> Result<SchemaStatement> {
+/// Parses what follows `CREATE [OR REPLACE] [TEMPORARY]`, from `[RECURSIVE] VIEW` on.
+pub(super) fn create_view(source: &mut StatementParser, replace: bool, is_temporary: bool) -> Result<SchemaStatement> {
+    let is_recursive = source.take_word("RECURSIVE");
+    source.expect_word("VIEW")?;
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
-    let name = source.new_object_name()?;
-    let last_part = match &source.parser.get_current_token().token {
-        Token::Word(word) => fold_case(&word.to_ident(Span::empty())).text,
-        _ => name.text.clone(),
-    };
+    let written = source.parse_with(|parser| parser.parse_object_name(false))?;
+    let last_part = written.0.last().and_then(|part| part.as_ident()).map(|it| fold_case(it).text).unwrap_or_default();
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
         columns =
@@ -57,7 +48,13 @@ fn view(source: &mut StatementParser, replace: bool, is_recursive: bool) -> Resu
         return Err(source.unsupported("WITH CHECK OPTION or WITH NO DATA", None));
     }
     balance(&mut query);
-    finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })
+    let is_implied = !is_temporary && reads_temporary_relation(source, &mut query);
+    let name = source.new_relation_name(&written, is_temporary || is_implied)?;
+    let bare = source.split_name(&name.text).1;
+    let notices =
+        Vec::from_iter(is_implied.then(|| format!("view \"{bare}\" is temporary, as it reads a temporary relation")));
+    let statement = finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })?;
+    Ok(SchemaStatement { notices, ..statement })
 }
 
 /// Builds `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`.

@@ -108,8 +108,14 @@ impl Interpreter<'_> {
 
     /// Adds the current values of the output parameters.
     pub(super) fn add_outputs(&mut self) -> Result<()> {
-        let outputs = self.compiled.body.outputs.iter().map(|output| self.scalar_of(self.variables[*output].clone()));
-        let row = outputs.collect::<Result<_>>()?;
+        let mut row = Vec::with_capacity(self.result.types.len());
+        for output in &self.compiled.body.outputs {
+            match (&self.compiled.types[*output], &self.variables[*output]) {
+                // See `expand::row_outputs`.
+                (StoredType::Row(_), Datum::Record(record)) => row.extend(fields_of(record)),
+                (_, value) => row.push(self.scalar_of(value.clone())?),
+            }
+        }
         self.add_row(row)
     }
 

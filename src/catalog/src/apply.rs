@@ -184,6 +184,9 @@ impl State {
             return Err(conflict(format!("the cluster writes format {} already", self.format)));
         }
         let reaches_11 = self.format < crate::op::FORMAT_WITH_POSTGRES && format >= crate::op::FORMAT_WITH_POSTGRES;
+        if self.format < crate::op::FORMAT_14 && format >= crate::op::FORMAT_14 {
+            self.access.make_mut().withhold_temporary();
+        }
         self.format = format;
         // A schema that was never changed keeps version 0, by which guards recognise it.
         if reaches_11 && self.schema.version > 0 {

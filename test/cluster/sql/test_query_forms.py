@@ -45,14 +45,6 @@ def test_a_part_of_an_array_is_read_in_the_time_zone_of_the_session(client):
     assert client.execute("SELECT times[2]::text FROM t WHERE id = 1").fetchone() == ("2024-01-02 00:00:00+00",)
 
 
-def test_array_dims_is_text_only_on_the_port(db, client):
-    query = "SELECT array_dims(ARRAY[[1, 2, 3], [4, 5, 6]]), array_dims('{}'::int[])"
-    assert client.execute(query).fetchall() == [("[1:2][1:3]", None)]
-    assert db.sql(query) == [[[2, 3], None]]
-    with pytest.raises(psycopg.errors.FeatureNotSupported):
-        client.execute("SELECT array_agg(indkey) FROM pg_index")
-
-
 def test_new_functions_wait_for_format_14(factory):
     db = factory.cluster(1, env={"PICODATA_FORMAT": "13"}).start().wait_balanced()[0]
     db.sql(TABLE)

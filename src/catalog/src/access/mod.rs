@@ -231,6 +231,11 @@ impl Access {
         }
     }
 
+    /// Keeps an upgrade from letting existing users store rows and change the schema.
+    pub(crate) fn withhold_temporary(&mut self) {
+        self.withheld = self.withheld.with(Rights::TEMPORARY);
+    }
+
     /// Removes all that refers to a dropped schema. A `public` that is created again begins like any other schema.
     pub(crate) fn remove_schema(&mut self, schema: &Object) {
         self.remove_object(schema);

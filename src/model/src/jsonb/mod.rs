@@ -23,15 +23,15 @@ use std::cmp::Ordering;
 pub const DEPTH_MAX: usize = 128;
 
 /// The maximum size of the text of a `json` or `jsonb` value that SQL builds or computes with.
-pub const BYTES_MAX: usize = 64 << 20;
+pub const BYTES_MAX: usize = 256 << 20;
 
-/// The maximum number of values in a `jsonb` value, at all levels. The time and memory of each operation grow with it.
-const PARTS_MAX: usize = 2_000_000;
-pub const TOO_MANY_PARTS: Error = Error::Limit("a jsonb value has more than 2000000 elements and members");
+/// The maximum number of values in a `jsonb` value, at all levels. Parsed, they fill the default memory of a query.
+const PARTS_MAX: usize = 16_000_000;
+pub const TOO_MANY_PARTS: Error = Error::Limit("a jsonb value has more than 16000000 elements and members");
 
 /// Errors: `Limit` for a value whose text has this size.
 pub fn check_size(bytes: usize) -> Result<()> {
-    if bytes <= BYTES_MAX { Ok(()) } else { Err(Error::Limit("a JSON value takes more than 64 MiB")) }
+    if bytes <= BYTES_MAX { Ok(()) } else { Err(Error::Limit("a JSON value takes more than 256 MiB")) }
 }
 
 /// A value. It borrows its strings and numbers from the parsed text where it can.

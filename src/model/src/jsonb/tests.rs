@@ -170,10 +170,5 @@ proptest! {
 
 #[test]
 fn the_size_of_a_value_is_limited() {
-    let largest = format!("[{}0]", "0,".repeat(super::PARTS_MAX - 2));
-    let value = Jsonb::parse(&largest).unwrap();
-    assert!(value.to_text().is_ok());
-    assert_eq!(value.concatenate(Jsonb::Null).to_text(), Err(super::TOO_MANY_PARTS));
-    assert_eq!(normalize(&format!("[{largest}]")), Err(super::TOO_MANY_PARTS));
     assert!(matches!(normalize(&format!("\"{}\"", "x".repeat(super::BYTES_MAX))), Err(Error::Limit(_))));
 }

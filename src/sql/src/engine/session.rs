@@ -21,7 +21,6 @@ use crate::engine::plan::semantics::catalog_types;
 use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
 use crate::engine::plan::semantics::expressions;
-use crate::engine::plan::semantics::json_operands;
 use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
@@ -253,11 +252,7 @@ impl Session {
             .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        let plan = self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?;
-        if !schema.is_for_stored_expression() {
-            json_operands::check(&plan).map_err(from_datafusion_error)?;
-        }
-        Ok((plan, outputs))
+        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
     }
 
     /// Computes the only column of a query without tables, which has the type text.

@@ -139,7 +139,7 @@ array_append, array_push_back | array, element | array | appends the element
 array_avg | array | DOUBLE | the average of the elements
 array_compact | array | array | removes NULL elements
 array_concat, array_cat | array, ... | array | concatenates the arrays
-array_dims | array | BIGINT[] | the length of each dimension; on the PostgreSQL port, text such as `[1:2][1:3]`
+array_dims | array | BIGINT[] | the length of each dimension
 array_distance | array, array | DOUBLE | the Euclidean distance between two vectors
 array_distinct | array | array | removes duplicate elements
 array_element, array_extract | array, n | element | the n-th element, counted from 1; a negative n counts from the end

@@ -170,9 +170,12 @@ pub fn catalog_type(ty: &DataType) -> Option<Type> {
     }
 }
 
-/// Whether a name without quotes means a built-in type.
+/// Whether a name without quotes means a built-in type. `jsonpath` does only if no user's type has that name, as one of
+/// an earlier release may.
 pub fn is_built_in(name: &str) -> bool {
-    name == name.to_lowercase() && (ColumnType::from_name(name).is_some() || Type::by_name(name).is_some())
+    let is_reserved = |ty: Type| ty != Type::JSONPATH && ty != Type::JSONPATH_ARRAY;
+    name == name.to_lowercase()
+        && (ColumnType::from_name(name).is_some() || Type::by_name(name).is_some_and(is_reserved))
 }
 
 /// Returns the stored name of a type, or of an array's elements, if it can only be that of an enum or a domain.

@@ -27,7 +27,7 @@ pub const OBJECT_FUNCTION: &str = "json_object_of";
 
 /// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
 /// lost when a plan is sent to another instance.
-pub const JSON: DataType = DataType::LargeUtf8;
+const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
 pub fn converts_arguments_to_json(function: &str) -> bool {

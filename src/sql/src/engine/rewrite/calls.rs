@@ -12,7 +12,7 @@
 
 use crate::engine::functions::window_lists::window_variant_name;
 use crate::engine::functions::{bytes, json_build, matches, ordered_set, templates};
-use crate::engine::rewrite::{QueryRewriter, binary, boolean, call, text, time_precision};
+use crate::engine::rewrite::{QueryRewriter, boolean, call, text, time_precision};
 use crate::syntax::fold_case;
 use crate::syntax::literal;
 use crate::syntax::set_functions::{UNNEST, rows_as_array};
@@ -21,8 +21,8 @@ use model::{Code, ColumnType, Error, Result};
 use postgres::local_time::to_local;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    BinaryOperator, CaseWhen, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArgumentList, FunctionArguments, Ident, ObjectNamePart, OrderByExpr, WindowType,
+    CaseWhen, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
+    FunctionArguments, Ident, ObjectNamePart, OrderByExpr, WindowType,
 };
 
 /// Functions that DataFusion has under another name.
@@ -83,12 +83,6 @@ impl QueryRewriter<'_> {
             // The argument keeps its type if that is UUID or JSON. A number would be read as a position in GROUP BY.
             ("coalesce", [only]) if !matches!(only, Expr::Value(_) | Expr::Nested(_) | Expr::UnaryOp { .. }) => {
                 Some(Expr::Nested(Box::new(only.clone())))
-            }
-            // Over IPROTO the result stays an array of lengths.
-            ("array_dims", [_]) if self.client.is_some() => {
-                let lengths = call("array_to_string", vec![call("array_dims", plain), text("][1:")]);
-                let bounds = binary(text("[1:"), BinaryOperator::StringConcat, lengths);
-                Some(Expr::Nested(Box::new(binary(bounds, BinaryOperator::StringConcat, text("]")))))
             }
             ("similar_to_escape", [pattern]) => Some(call("similar_pattern", vec![pattern.clone(), text("\\")])),
             ("similar_to_escape", [_, _]) => Some(call("similar_pattern", plain)),

@@ -72,11 +72,11 @@ pub fn rewrite_query(
     if !schema.supports_jsonb() {
         crate::syntax::jsonb::spell_as_json(query)?;
     }
+    array_casts::rewrite_array_casts(query)?;
+    named_casts::rewrite_as_calls(query, schema)?;
     if !schema.supports_format_14() {
         walk::read(&*query, &mut crate::syntax::jsonpath::BeforeFormat14)?;
     }
-    array_casts::rewrite_array_casts(query)?;
-    named_casts::rewrite_as_calls(query, schema)?;
     if client.is_some() {
         numeric_casts::rewrite(query, parameters)?;
     }

@@ -58,7 +58,7 @@ const LIKE_FIRST: [&str; 14] = [
 
 /// Infers which expressions of a plan have types of the catalog, such as `regclass`, and rewrites their uses.
 ///
-/// Errors: `Unsupported` for a slice or an array of vectors; `WrongType` for a subscript of a string that is not a `name`.
+/// Errors: `Unsupported` for a slice of a vector; `WrongType` for a subscript of a string that is not a `name`.
 pub fn infer_catalog_types(plan: LogicalPlan, catalog: &Arc<QueryCatalog>) -> DfResult<LogicalPlan> {
     if !catalog.is_used() {
         return Ok(plan);
@@ -257,15 +257,6 @@ impl Inference<'_> {
             let ty = self.type_of(value, inputs).filter(|ty| is_printed(*ty));
             *value = self.printed(std::mem::take(value), ty);
         };
-        let elements = match &expr {
-            Expr::ScalarFunction(call) if call.name() == "make_array" => &call.args[..],
-            Expr::AggregateFunction(call) if call.func.name() == "array_agg" => &call.params.args[..],
-            _ => &[],
-        };
-        if elements.iter().any(|element| self.type_of(element, inputs).is_some_and(Type::is_vector)) {
-            let error = Error::new(Code::Unsupported, "arrays of int2vector and oidvector are not supported");
-            return Err(to_datafusion_error(error.with_hint("cast the vectors to text")));
-        }
         match &mut expr {
             Expr::Cast(cast) => {
                 let (depth, element) = arrays::dimensions_and_element_type(cast.field.data_type());

@@ -9,7 +9,6 @@ pub mod dialect;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;
-pub mod json_operands;
 pub mod marked_types;
 pub mod materialize;
 pub mod range_frames;

@@ -1,6 +1,7 @@
-//! Removes ONLY before the name of a table, as in `FROM ONLY t`. Tables do not inherit, so it changes nothing.
+//! Removes ONLY before the name of a table, as in `FROM ONLY public.t`. Tables do not inherit, so it changes nothing.
 //!
-//! The word is not reserved: where no name follows, as in `FROM only WHERE`, it names a table itself.
+//! The word is not reserved, and `FROM only t` names a table and its alias. So it is removed only before a name that
+//! has a schema or an alias of its own.
 
 use crate::front::parse::word_is;
 use sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
@@ -21,8 +22,10 @@ pub(in crate::front) fn remove_only(tokens: &mut Vec<TokenWithSpan>) {
         }
         _ => false,
     };
-    let removed: Vec<usize> =
-        (1..tokens.len()).filter(|at| is(*at, "only") && begins_table(*at) && is_name(at + 1)).collect();
+    let continues =
+        |at: usize| is(at, "as") || is_name(at) || tokens.get(at).is_some_and(|it| it.token == Token::Period);
+    let is_keyword = |at: usize| is(at, "only") && begins_table(at) && is_name(at + 1) && continues(at + 2);
+    let removed: Vec<usize> = (1..tokens.len()).filter(|at| is_keyword(*at)).collect();
     let mut positions = 0..;
     tokens.retain(|_| positions.next().is_none_or(|at| removed.binary_search(&at).is_err()));
 }

@@ -15,7 +15,7 @@ import sys
 import tempfile
 
 from harness import pg
-from harness.cluster import Cluster
+from harness.cluster import LONG_TIMERS, Cluster
 from tools.applications.comparison import DEPENDENT, SAME, VERDICTS, compare, count_verdicts
 from tools.applications.databases import beside_postgres, reference_servers
 
@@ -25,6 +25,7 @@ LOG_TAIL_CHARACTERS = 3000
 def run_on_new_cluster(folder, references):
     with tempfile.TemporaryDirectory(prefix="picodata-applications-") as data:
         cluster = Cluster(pathlib.Path(data), 4, replication_factor=2, cluster=folder.name, memtx_memory=1 << 30)
+        cluster.first_settings = LONG_TIMERS
         try:
             pg.start(cluster, tls=False).wait_balanced().wait_in_sync()
             with beside_postgres(cluster[0], references) as servers:

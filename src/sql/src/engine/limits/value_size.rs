@@ -5,6 +5,7 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::null_arrays::empty_null_arrays;
 use crate::engine::limits::function_memory;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
 use datafusion::arrow::compute::concat;
@@ -360,7 +361,8 @@ pub fn to_signed_type(ty: &DataType) -> DataType {
 }
 
 impl SizeLimitedFunction {
-    fn call(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+    fn call(&self, mut args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        args.args.iter_mut().try_for_each(empty_null_arrays)?;
         let result = self.0.inner().invoke_with_args(args)?;
         let (made, shown) = (result.data_type(), to_signed_type(&result.data_type()));
         if made == shown { Ok(result) } else { result.cast_to(&shown, None) }

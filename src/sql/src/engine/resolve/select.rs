@@ -71,6 +71,7 @@ impl Resolver<'_> {
         if self.uses_key_columns {
             key_columns::use_key_columns(select, sorts, &level);
         }
+        remove_repeated_distinct_keys(select, order_by);
         level.scopes.iter().for_each(|scope| add_outer_join_match_columns(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
         select.projection = items.map(|(column, output)| level.select_item(column.expr.clone(), output)).collect();
@@ -210,6 +211,17 @@ impl walk::ReadingVisitor for Columns {
 pub fn strip_parentheses(key: &mut Expr) {
     while let Expr::Nested(inner) = key {
         *key = std::mem::replace(&mut **inner, Expr::Value(Value::Null.into()));
+    }
+}
+
+/// DataFusion fails on a DISTINCT ON that has a key twice, also in its ORDER BY. The second one changes nothing.
+fn remove_repeated_distinct_keys(select: &mut Select, order_by: &mut Option<OrderBy>) {
+    let Some(Distinct::On(keys)) = &mut select.distinct else { return };
+    let mut seen = HashSet::new();
+    keys.retain(|key| seen.insert(key.clone()));
+    if let Some(OrderByKind::Expressions(sorts)) = order_by.as_mut().map(|order_by| &mut order_by.kind) {
+        seen.clear();
+        sorts.retain(|sort| seen.insert(sort.expr.clone()));
     }
 }
 

@@ -41,7 +41,6 @@ mod make_date;
 pub mod markers;
 pub mod matches;
 pub mod name_subscripts;
-pub mod null_arrays;
 mod numeric;
 pub mod ordered_set;
 pub mod quantified;

@@ -3,6 +3,7 @@
 pub mod depth;
 pub mod function_memory;
 pub mod memory;
+mod null_arrays;
 pub mod value_size;
 
 /// The greatest row limit that filters, scans and limit nodes of a fragment may have. DataFusion's encoding of plans

@@ -5,8 +5,8 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::engine::errors::to_datafusion_error;
-use crate::engine::functions::null_arrays::empty_null_arrays;
 use crate::engine::limits::function_memory;
+use crate::engine::limits::null_arrays::empty_null_arrays;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};

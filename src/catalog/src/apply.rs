@@ -184,7 +184,8 @@ impl State {
             return Err(conflict(format!("the cluster writes format {} already", self.format)));
         }
         let reaches_11 = self.format < crate::op::FORMAT_WITH_POSTGRES && format >= crate::op::FORMAT_WITH_POSTGRES;
-        if self.format < crate::op::FORMAT_14 && format >= crate::op::FORMAT_14 {
+        // Privileges that were never changed belong to no user but `admin`, and snapshots leave them out.
+        if self.format < crate::op::FORMAT_14 && format >= crate::op::FORMAT_14 && !self.access.is_initial() {
             self.access.make_mut().withhold_temporary();
         }
         self.format = format;

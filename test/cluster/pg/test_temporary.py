@@ -328,13 +328,13 @@ def test_they_wait_for_format_14(factory):
     with pg.connect(instance) as connection, pytest.raises(psycopg.Error, match="upgraded"):
         connection.execute("CREATE TEMP TABLE own (id INT)")
     assert "upgraded" in expect_error("NOT_READY", instance.sql, "REVOKE TEMPORARY ON DATABASE test FROM PUBLIC")
+    instance.sql("CREATE USER earlier PASSWORD 'a good password'")
     instance.stop()
     instance.env = {}
     instance.start()
     wait_until(lambda: instance.status()["format"] == FORMAT, "the new format")
     with pg.connect(instance) as connection:
         connection.execute("CREATE TEMP TABLE own (id INT)")
-        connection.execute("CREATE USER earlier PASSWORD 'a good password'")
         assert value(connection, "SELECT has_database_privilege('earlier', current_database(), 'TEMP')") is False
         connection.execute("GRANT TEMPORARY ON DATABASE test TO PUBLIC")
         assert value(connection, "SELECT has_database_privilege('earlier', current_database(), 'TEMP')") is True

@@ -345,7 +345,7 @@ mod tests {
             ("CREATE VIEW v AS SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
             ("CREATE VIEW v AS SELECT a FROM t FOR UPDATE", "FOR UPDATE"),
             ("CREATE TABLE u AS SELECT (SELECT a FROM t FOR KEY SHARE)", "FOR KEY SHARE"),
-            ("SELECT * FROM (SELECT 1 INTO u FROM t) s", "SELECT INTO"),
+            ("SELECT * FROM (SELECT 1 INTO u FROM t) s", "SELECT INTO within another statement"),
             ("SELECT * FROM t WITH ORDINALITY", "WITH ORDINALITY after a table"),
         ] {
             let error = parse(text).unwrap_err();

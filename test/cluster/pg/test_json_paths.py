@@ -81,8 +81,8 @@ def test_the_search_path_finds_the_table_of_a_record(db):
 
 
 def test_the_size_of_a_json_value_is_limited(db):
-    select = "SELECT length(json_build_array(s, s)::text) FROM (SELECT repeat('x', 34000000) AS s) AS t"
-    with pg.connect(db) as connection, pytest.raises(psycopg.errors.ProgramLimitExceeded, match="64 MiB"):
+    select = "SELECT length(json_build_array(s, s)::text) FROM (SELECT repeat('x', 135000000) AS s) AS t"
+    with pg.connect(db) as connection, pytest.raises(psycopg.errors.ProgramLimitExceeded, match="256 MiB"):
         connection.execute("SET statement_timeout = '2min'")
         connection.execute(select)
 

@@ -138,6 +138,7 @@ pub fn set_public_prefix(tree: &mut impl walk::Tree, qualifies_names: bool) -> R
             if let Expr::Cast { data_type, .. } = expr
                 // A name with a period may be that of another schema, which the caller prints.
                 && let Some(name) = user_type_name(data_type).filter(|name| !name.contains('.'))
+                && !crate::syntax::jsonpath::is_jsonpath(data_type)
             {
                 let parts = self
                     .qualifies_names

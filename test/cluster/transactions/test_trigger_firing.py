@@ -303,8 +303,9 @@ def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(fact
         move_all_buckets(db, REPLICASETS[0], 0)
         wait_for_an_update()
     assert db.sql("SELECT count(*) FROM on_disk") == [[200]]
-    assert set(outcomes) <= {6, "CONFLICT", "TIMEOUT"}
+    # The kill can meet a commit, whose outcome is then unknown.
+    assert set(outcomes) <= {6, "CONFLICT", "TIMEOUT", "UNKNOWN"}
     [[updates]] = db.sql("SELECT DISTINCT v FROM t")
-    assert outcomes.count(6) <= updates <= outcomes.count(6) + outcomes.count("TIMEOUT")
+    assert outcomes.count(6) <= updates <= outcomes.count(6) + outcomes.count("TIMEOUT") + outcomes.count("UNKNOWN")
     audited = db.sql("SELECT became, count(*) FROM audit GROUP BY became ORDER BY became")
     assert audited == [[number + 1, 12] for number in range(updates)]

@@ -54,20 +54,19 @@ impl<'b> RowArrays<'b> {
     /// Builds the query, given the name and the SQL type of each column.
     pub fn into_query(self, columns: &[(String, String)]) -> Result<Box<Query>> {
         let (mut casts, mut arrays, mut literals) = (Vec::new(), Vec::new(), Vec::new());
-        let mut outputs = Vec::new();
         for (at, ((name, ty), (elements, dimensions))) in columns.iter().zip(self.columns).enumerate() {
             // The name of an array type has only the first dimension.
             let others = "[]".repeat(dimensions.saturating_sub(1));
-            casts.push(format!("CAST(v.c{at} AS {ty}{others}) AS c{at}"));
-            outputs.push(format!("w.c{at} AS {}", quoted_text(name)));
+            casts.push(format!("CAST(v.c{at} AS {ty}{others}) AS {}", quoted_text(name)));
             arrays.push(format!("unnest(CAST(${} AS text[])) AS c{at}", at + 1));
             literals.push(Value::Text(format!("{{{elements}}}")));
         }
-        // This column marks the rows as those of a table, whose arrays have their own rules: see `stored_arrays`.
-        casts.push(format!("0 AS {}", quoted_text(ROW_NUMBER_COLUMN)));
-        let [outputs, casts, arrays] = [outputs, casts, arrays].map(|list| list.join(", "));
-        let text = format!("SELECT {outputs} FROM (SELECT {casts} FROM (SELECT {arrays}) AS v) AS w");
-        let mut query = parse_query_template(&text)?;
+        // An array in a column of this name selects the rules of stored arrays: see `stored_arrays`.
+        if columns.iter().any(|(_, ty)| ty.ends_with("[]")) {
+            arrays.push(format!("CAST('{{}}' AS text[]) AS {}", quoted_text(ROW_NUMBER_COLUMN)));
+        }
+        let mut query =
+            parse_query_template(&format!("SELECT {} FROM (SELECT {}) AS v", casts.join(", "), arrays.join(", ")))?;
         substitute(&mut query, &literals);
         literal::keep_element_types(&mut query);
         Ok(query)

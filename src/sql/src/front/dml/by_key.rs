@@ -3,7 +3,7 @@
 //! - for an UPDATE or DELETE that fires triggers and assigns only constants, which is the form in which ORMs write;
 //! - for a SELECT of plain columns in a function or a trigger.
 //!
-//! Whatever is in doubt, including each invalid value, is left to the query.
+//! Doubtful cases, including all invalid values, are left to the query.
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::dml::{DmlExecution, TargetRowsQuery, coerce_to_column};

@@ -167,7 +167,7 @@ fn has_algorithm_of_pgcrypto(function: &Function) -> bool {
 }
 
 /// The arguments of a call that has nothing but positional values.
-fn plain_arguments(function: &Function) -> Option<Vec<&Expr>> {
+pub fn plain_arguments(function: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &function.args else { return None };
     let has_clauses = function.over.is_some() || function.filter.is_some() || !function.within_group.is_empty();
     if has_clauses || list.duplicate_treatment.is_some() || !list.clauses.is_empty() {

@@ -11,6 +11,11 @@ pub const DEPTH_FIRST: &str = "pico$depth";
 pub const BREADTH_FIRST: &str = "pico$breadth";
 pub const CYCLE: &str = "pico$cycle";
 
+/// The planner's names of the columns that the clauses add begin with this.
+pub const ADDED_PREFIX: &str = "__added_";
+/// The same for all columns of the recursive term.
+pub const NEXT_PREFIX: &str = "__next_";
+
 /// A clause, with the columns that identify a row.
 pub struct Traversal {
     pub kind: TraversalKind,

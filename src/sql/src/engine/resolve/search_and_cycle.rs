@@ -13,7 +13,7 @@ use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::whole_rows::{Row, only_if};
 use crate::engine::rewrite::{binary, call, literal_one, text};
 use crate::syntax::parts::{self, alias, column, derived_table, quoted, without_joins};
-use crate::syntax::search_and_cycle::{Traversal, TraversalKind, traversals};
+use crate::syntax::search_and_cycle::{ADDED_PREFIX, NEXT_PREFIX, Traversal, TraversalKind, traversals};
 use crate::syntax::{fold_case, literal};
 use model::{Code, Error, Result, Value};
 use sqlparser::ast::{BinaryOperator, Expr, Query, SelectItem, SetExpr, TableFactor, TableWithJoins};
@@ -72,7 +72,7 @@ impl Resolver<'_> {
                 if cte.columns.iter().any(|(known, _)| known == name) {
                     return Err(Error::new(Code::Syntax, format!("\"{}\" already has a column \"{name}\"", cte.name)));
                 }
-                last = format!("__added_{}", names.len());
+                last = format!("{ADDED_PREFIX}{}", names.len());
                 names.push(last.clone());
                 cte.columns.push((name.clone(), last.clone()));
             }
@@ -89,7 +89,7 @@ impl Resolver<'_> {
             next_values.extend(added_values(&clause.kind, key(&next_values), Some(before)));
         }
         wrap(first.body, &table, first_values, names.iter().cloned());
-        wrap(next.body, &table, next_values, (0..).map(|at: usize| format!("__next_{at}")));
+        wrap(next.body, &table, next_values, (0..).map(|at: usize| format!("{NEXT_PREFIX}{at}")));
         Ok(())
     }
 }

@@ -225,7 +225,6 @@ fn rows_query(called: &TableCall, inner: &str) -> Query {
         }
     };
     if !called.has_ordinality && arrays.len() == 1 && !matches!(called.name.as_str(), EXPAND_ARRAY | OPTIONS_TO_TABLE) {
-        // A view stores this query, and its dump can be loaded only if it has no internal function.
         let rows = if json.is_some() { call(&called.name, called.arguments.clone()) } else { call(UNNEST, arrays) };
         return row_of(vec![rows], Vec::new());
     }

@@ -96,6 +96,9 @@ pub fn rewrite_query(
             first_casts: HashMap::new(),
         },
     )?;
+    if !schema.is_for_stored_expression() {
+        rows::construct_computed_rows(query)?;
+    }
     arrays::rewrite_as_calls(query)
 }
 

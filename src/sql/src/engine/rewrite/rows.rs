@@ -9,6 +9,25 @@ use model::{Code, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, BinaryOperator, Expr, Ident, Query, SelectItem, TableAliasColumnDef, Value};
 
+/// Writes the rows that no comparison has taken apart as calls, if the planner would refuse their first value.
+pub(super) fn construct_computed_rows(query: &mut Query) -> Result<()> {
+    struct Rows;
+    impl walk::RewritingVisitor for Rows {
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::Tuple(items) = expr
+                && !matches!(
+                    items.first(),
+                    None | Some(Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_))
+                )
+            {
+                *expr = crate::syntax::call::builtin_call("struct", std::mem::take(items));
+            }
+            Ok(())
+        }
+    }
+    walk::change(query, &mut Rows)
+}
+
 /// The remaining number of expression nodes that rewrites may copy in a statement.
 pub struct ExprCopyBudget {
     left: usize,

@@ -10,7 +10,7 @@ use crate::front::ddl::queried_defaults;
 use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::expand::function::{self, ExpansionBudget};
 use crate::front::expand::inlining::reaches_routine;
-use crate::front::expand::overloads;
+use crate::front::expand::{cast_calls, overloads};
 use crate::front::parse::ddl::check_text;
 use crate::front::parse::ddl::column::compile_default;
 use crate::front::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
@@ -24,11 +24,15 @@ use model::{
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use std::sync::Arc;
 
-/// Returns an expression in the form that the compiler takes. It is unchanged unless it calls users' functions.
+/// Returns an expression in the form that the compiler takes. It is unchanged unless it calls users' functions or
+/// types.
 /// `table` has the columns that it may read.
 ///
 /// Errors: `Unsupported` for a function that is not one SQL expression; `AccessDenied`; those of the calls.
 pub(super) fn inline(expr: &Expr, table: Option<&Table>, schema: &dyn Schema) -> Result<Expr> {
+    let mut lowered = expr.clone();
+    cast_calls::lower_all(&mut lowered, schema)?;
+    let expr = &lowered;
     let Some(ChosenCalls { written, chosen: mut inlined, routines }) = ChosenCalls::of(expr, table, schema)? else {
         return Ok(expr.clone());
     };
@@ -121,7 +125,9 @@ pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema
     let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql, schema);
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
-        DefaultDraft::Constant(_) => return Err(Error::internal("a default that calls a function has lost its text")),
+        DefaultDraft::Constant(value) => {
+            (column.default, column.generated) = (Some(model::precision::fit(value, column.spelling)?), None);
+        }
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 mod expressions;
 mod names;
+mod standard_forms;
 mod views;
 
 use crate::cluster::{Schema, TypeInference};

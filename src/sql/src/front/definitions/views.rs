@@ -3,8 +3,9 @@
 
 use super::expressions::Printer;
 use super::names::NamePrinter;
+use super::standard_forms;
 use crate::cluster::Schema;
-use crate::front::expand::views::qualified_text;
+use crate::front::expand::views::rewritten_text;
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
 use crate::front::statement::Statement;
@@ -23,9 +24,14 @@ pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
     let qualifies_names = names.qualifies_public
         || !names.schema.namespaces().has_only_public()
         || model::temporary::is_temporary(&view.name);
-    let spell_out = |query: &mut Query| names.spell_out_schemas(query).map(drop);
-    let qualified = if qualifies_names { qualified_text(view, spell_out).ok() } else { None };
-    let query = qualified.as_deref().unwrap_or(&view.text);
+    let finish = |query: &mut Query| {
+        if qualifies_names {
+            names.spell_out_schemas(query)?;
+        }
+        standard_forms::restore(query)
+    };
+    let rewritten = rewritten_text(view, qualifies_names, finish).ok();
+    let query = rewritten.as_deref().unwrap_or(&view.text);
     if view.columns.iter().all(|(inner, outer)| inner == outer) {
         return format!(" {query}");
     }

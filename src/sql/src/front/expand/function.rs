@@ -2,7 +2,7 @@
 //! interpreter, and converts the arguments and the result to their declared types.
 //!
 //! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
-//! `syntax::call`. Calls of the functions of extensions are lowered here too.
+//! `syntax::call`. Calls of the functions of extensions, and of types, are lowered here too.
 
 use crate::cluster::Schema;
 use crate::front::expand::aggregates;
@@ -11,7 +11,7 @@ use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
-use crate::front::expand::{row_arguments, row_outputs, views};
+use crate::front::expand::{cast_calls, row_arguments, row_outputs, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
 use crate::functions;
@@ -221,6 +221,7 @@ impl RewritingVisitor for Expansion<'_> {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
             let called = WrittenCall::of_expr(call::naming_part(expr), self.schema);
             let name = called.map(|call| self.schema.split_name(call.sql_name()).1.to_owned());
+            let name = name.or_else(|| cast_calls::lowered(call::naming_part(expr), self.schema).map(|(name, _)| name));
             if let Some(name) = name.or_else(|| ExtensionCall::of(expr).map(|call| call.name)) {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
             }
@@ -308,6 +309,10 @@ impl<'a> Expansion<'a> {
         if variadic_array(expr).is_some() {
             let message = "VARIADIC is supported only before the last argument of a user-defined routine";
             return Err(Error::new(Code::Unsupported, message).with_hint("list the elements"));
+        }
+        if let Some((_, cast)) = cast_calls::lowered(expr, self.schema) {
+            *expr = cast;
+            return Ok(());
         }
         let Some(call) = ExtensionCall::of(expr) else { return check_name(expr) };
         call.check_installed(|extension| self.schema.has_extension(extension))?;

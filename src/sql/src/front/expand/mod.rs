@@ -5,6 +5,7 @@ pub(super) mod aggregates;
 pub(super) mod arguments;
 mod best_match;
 pub(super) mod calls;
+pub(super) mod cast_calls;
 pub(super) mod function;
 pub(super) mod function_tables;
 pub(super) mod inlining;

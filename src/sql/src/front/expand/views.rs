@@ -6,7 +6,7 @@
 
 use crate::cluster::{Schema, SystemColumns};
 use crate::front::expand::function::{self, ExpansionBudget};
-use crate::front::expand::{nextval, overloads};
+use crate::front::expand::{cast_calls, nextval, overloads};
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored_with;
 use crate::front::parse::template::parse_query_template;
@@ -264,14 +264,21 @@ fn to_sql(query: &Query) -> Result<String> {
     Ok(query.to_string())
 }
 
-/// Returns the query of a view with the schema in the names of its tables and functions, after `finish` has changed it.
-pub(in crate::front) fn qualified_text(view: &View, finish: impl FnOnce(&mut Query) -> Result<()>) -> Result<String> {
+/// Returns the query of a view after `finish` has changed it. With `qualifies_names`, the names of its tables and
+/// functions first get their schema.
+pub(in crate::front) fn rewritten_text(
+    view: &View,
+    qualifies_names: bool,
+    finish: impl FnOnce(&mut Query) -> Result<()>,
+) -> Result<String> {
     let mut query = parse_view_query(view)?;
-    set_public_prefix(&mut query, true)?;
-    walk_tables(&mut query, |factor, name| {
-        qualify(factor, &name);
-        Ok(())
-    })?;
+    if qualifies_names {
+        set_public_prefix(&mut query, true)?;
+        walk_tables(&mut query, |factor, name| {
+            qualify(factor, &name);
+            Ok(())
+        })?;
+    }
     finish(&mut query)?;
     to_sql(&query)
 }
@@ -288,6 +295,9 @@ pub(in crate::front) fn define_view(
     schema: &dyn Schema,
 ) -> Result<View> {
     nextval::reject_temporary_sequences(query, &name.text)?;
+    let mut lowered = query.clone();
+    cast_calls::lower_all(&mut lowered, schema)?;
+    let query = &lowered;
     let mut chosen = query.clone();
     overloads::choose_in_statement(&mut chosen, &[], schema)?;
     let calls = function::called_functions(&chosen, schema)?;

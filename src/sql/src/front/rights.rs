@@ -68,8 +68,9 @@ impl PrivilegeCollector<'_> {
             }
             Statement::Maintenance(_) | Statement::SetConstraints(_) => Ok(()),
             Statement::Channel(_) => Ok(()),
-            Statement::LockTables(names) => {
-                names.iter().for_each(|name| self.add(table(name), Rights::SELECT));
+            Statement::LockTables { tables, has_one_holder, .. } => {
+                let rights = if *has_one_holder { Rights::UPDATE } else { Rights::SELECT };
+                tables.iter().for_each(|name| self.add(table(name), rights));
                 Ok(())
             }
             Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),

@@ -47,8 +47,12 @@ pub enum Statement {
     Copy(CopyFrom),
     Schema(SchemaStatement),
     Maintenance(Maintenance),
-    /// `LOCK TABLE ... IN ACCESS SHARE MODE`.
-    LockTables(Vec<Name>),
+    /// LOCK TABLE in the mode ACCESS SHARE, or in SHARE UPDATE EXCLUSIVE, which has only one holder at a time.
+    LockTables {
+        tables: Vec<Name>,
+        has_one_holder: bool,
+        waits: bool,
+    },
     SetConstraints(SetConstraints),
     /// LISTEN, UNLISTEN or NOTIFY.
     Channel(ChannelAction),
@@ -326,6 +330,7 @@ pub enum SchemaAction {
         name: Name,
         table: Option<Name>,
         if_exists: bool,
+        cascade: bool,
     },
     Truncate {
         table: Name,
@@ -584,7 +589,7 @@ impl Statement {
             Statement::Compound(_) => "WITH that changes rows",
             Statement::Copy(_) => "COPY",
             Statement::Maintenance(maintenance) => maintenance.kind.name(),
-            Statement::LockTables(_) => "LOCK TABLE",
+            Statement::LockTables { .. } => "LOCK TABLE",
             Statement::Channel(action) => action.kind(),
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Transaction { .. } => "BEGIN",

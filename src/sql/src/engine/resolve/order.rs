@@ -20,8 +20,16 @@ use sqlparser::ast::{
 pub type SortColumn = (String, OrderByOptions);
 
 /// Aggregates whose result depends on the order of the rows.
-const ORDER_SENSITIVE_AGGREGATES: [&str; 6] =
-    ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value"];
+const ORDER_SENSITIVE_AGGREGATES: [&str; 8] = [
+    "array_agg",
+    "string_agg",
+    "json_agg",
+    "jsonb_agg",
+    "json_object_agg",
+    "jsonb_object_agg",
+    "first_value",
+    "last_value",
+];
 /// Window functions that depend only on the position of a row.
 const POSITIONAL_WINDOW_FUNCTIONS: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 

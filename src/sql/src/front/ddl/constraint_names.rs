@@ -6,6 +6,31 @@ use crate::syntax::Name;
 use model::table::check_name;
 use model::{Alteration, Result, SchemaChange, Table};
 
+/// PostgreSQL shortens the names that it generates to this length.
+const GENERATED_NAME_BYTES_MAX: usize = 63;
+
+/// Returns the name of the constraint that PostgreSQL would have given this shortened name. Migrations drop and rename
+/// constraints by such names. Any other name stays as it is.
+pub(super) fn in_full(table: &Table, name: &Name, names: NameResolver<'_>) -> Name {
+    let bare = names.schema.split_name(&table.name).1;
+    let keys = table.constraints.foreign_keys.iter().map(|key| &key.name);
+    let others = table.indexes.iter().map(|index| &index.name).chain(table.checks.iter().map(|check| &check.name));
+    let mut found = keys.chain(others).filter(|full| shortened(bare, full).is_some_and(|short| short == name.text));
+    match (found.next(), found.next()) {
+        (Some(full), None) if !table.has_constraint(&name.text) => Name { text: full.clone(), at: name.at },
+        _ => name.clone(),
+    }
+}
+
+/// Shortens a generated name, `table_columns_suffix`. The longer of the first two parts loses its end.
+fn shortened(table: &str, full: &str) -> Option<String> {
+    let (columns, suffix) = full.strip_prefix(table)?.strip_prefix('_')?.rsplit_once('_')?;
+    let bytes_max = GENERATED_NAME_BYTES_MAX.checked_sub(suffix.len() + 2)?;
+    let table_bytes = table.len().min(bytes_max.saturating_sub(columns.len()).max(bytes_max.div_ceil(2)));
+    let start = |text: &str, bytes: usize| (0..=bytes).rev().find_map(|end| text.get(..end)).map(str::to_owned);
+    Some(format!("{}_{}_{suffix}", start(table, table_bytes)?, start(columns, bytes_max - table_bytes)?))
+}
+
 /// Renames a constraint. The index that was created for a foreign key is renamed too, because only its name ties it to
 /// the key.
 pub(super) fn rename(table: &Table, from: &Name, to: &Name, names: NameResolver<'_>) -> SchemaChange {

@@ -54,15 +54,23 @@ pub(super) fn drop_primary_key(table: &Table, cascade: bool, schema: &dyn Schema
 }
 
 /// Drops an index. A foreign key that has used it gets an index of its own. The catalog refuses to drop such an index,
-/// or one that a foreign key references.
-pub(super) fn drop_index(table: &Table, name: &str, schema: &dyn Schema) -> SchemaChange {
-    let (mut drops, mut after) = (Drops::new(table), table.clone());
-    after.remove_index(name);
+/// or, without `cascade`, one that a foreign key references.
+pub(super) fn drop_index(table: &Table, name: &str, cascade: bool, schema: &dyn Schema) -> Result<SchemaChange> {
+    let without_index = |table: &Table| {
+        let mut after = table.clone();
+        after.remove_index(name);
+        after
+    };
+    let mut drops = Drops::new(table);
+    if cascade {
+        drops.references(&without_index(table), true, schema)?;
+    }
+    let mut after = without_index(&drops.table);
     if table.constraints.foreign_keys.iter().all(|key| index_name(&key.name) != name) {
         drops.replace_borrowed_indexes(&mut after);
     }
     drops.changes.push(SchemaChange::DropIndex { table: table.name.clone(), index: name.to_owned() });
-    drops.into_change(schema)
+    Ok(drops.into_change(schema))
 }
 
 /// The changes so far, and the keys and indexes that they leave to the table.

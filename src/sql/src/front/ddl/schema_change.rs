@@ -12,7 +12,7 @@ use crate::front::ddl::{
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::text_of_computation;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
-use crate::front::program::{AllowedSteps, columns_of};
+use crate::front::program::{AllowedSteps, columns_of, times};
 use crate::front::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
@@ -106,9 +106,9 @@ fn change(
             let definition = indexes::index_definition(&table, index, names)?;
             indexes::create(&table, Index::from_definition(name, definition, *unique), names)?
         }
-        SchemaAction::DropIndex { name, table, .. } => {
+        SchemaAction::DropIndex { name, table, cascade, .. } => {
             let table = table_of_index(name, table.as_ref(), names)?;
-            dependents::drop_index(&table, &names.index_within(&table, name).text, names.schema)
+            dependents::drop_index(&table, &names.index_within(&table, name).text, *cascade, names.schema)?
         }
         SchemaAction::AlterTable { table, alteration, .. } => {
             if let Some(renamed) = rename_of_other_relation(table, alteration, names.schema) {
@@ -221,7 +221,7 @@ fn alter(
             return constraint_names::add_key_using_index(table, name.as_ref(), index, *is_primary, names);
         }
         TableAlterationDraft::RenameConstraint { from, to } => {
-            return Ok(constraint_names::rename(table, from, to, names));
+            return Ok(constraint_names::rename(table, &constraint_names::in_full(table, from, names), to, names));
         }
         TableAlterationDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
         TableAlterationDraft::Trigger(change) => trigger_alteration(table, change)?,
@@ -232,6 +232,8 @@ fn alter(
             using.iter().try_for_each(|using| check_no_named_zones(table, using))?;
             let at = names.column(table, column)?;
             generated_columns::check_type_may_change(table, at)?;
+            let fixed = |using: &Expr| times::at_time(using, fill.now_us, names.schema.time_zone());
+            let using = using.as_ref().map(fixed).transpose()?;
             let alterations = convert::type_change_alterations(table, original, at, to, using.as_ref(), names.schema)?;
             return indexes::changes_around_type_change(table, at, alterations, names);
         }
@@ -247,7 +249,7 @@ fn alter(
             return constraints::set_deferral(table, name, *deferral, names);
         }
         TableAlterationDraft::DropConstraint { name, cascade, .. } => {
-            return drop_constraint(table, name, *cascade, names);
+            return drop_constraint(table, &constraint_names::in_full(table, name, names), *cascade, names);
         }
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })

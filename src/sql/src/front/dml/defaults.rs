@@ -4,6 +4,7 @@ use crate::expression::plan_in_zone;
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::front::expand::calls::keep_functions;
 use crate::front::parse::template::parse_query_template;
+use crate::front::program::times::reads_clock;
 use crate::front::program::user_calls::parse_if_calling;
 use model::expression::Evaluator;
 use model::program::{EvalContext, Step};
@@ -12,6 +13,7 @@ use model::{
 };
 use postgres::local_time::convert_for_assignment;
 use sqlparser::ast::{SelectItem, SetExpr};
+use std::time::{SystemTime, UNIX_EPOCH};
 use zones::TimeZone;
 
 /// The inputs of a column's generated values.
@@ -29,6 +31,20 @@ impl DefaultInputs<'_> {
     ///
     /// Errors: those of the expression.
     pub fn values(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
+        if !matches!(&table.columns[position].generated, Some(Generated::Computed(program)) if reads_clock(program)) {
+            return self.values_at_one_time(table, position, count);
+        }
+        let mut values = Vec::with_capacity(count);
+        for _ in 0..count {
+            let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
+            let inputs = DefaultInputs { now_us, zone: self.zone, random: self.random, numbers: Vec::new() };
+            values.extend(inputs.values_at_one_time(table, position, 1)?);
+        }
+        Ok(values)
+    }
+
+    fn values_at_one_time(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
         let column = &table.columns[position];
         match &column.generated {
             None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),

@@ -377,7 +377,9 @@ impl Execution<'_> {
             }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
             Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
-            Statement::LockTables(names) => self.lock_tables(names),
+            Statement::LockTables { tables, has_one_holder, waits } => {
+                self.lock_tables(tables, *has_one_holder, *waits).await
+            }
             Statement::SetConstraints(setting) => {
                 self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
                 Ok(StatementResult::Count(0))

@@ -6,8 +6,8 @@ use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::array_assignment::{is_assigned_part, part_and_value, with_part};
 use crate::syntax::balance::balance;
-use crate::syntax::call::row_values;
-use crate::syntax::parts::{attach_with, column};
+use crate::syntax::call::{ExprRewriteHazards, row_values};
+use crate::syntax::parts::{attach_with, column, select};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, fold_case, has_only_body};
 use generics::walk;
@@ -42,10 +42,14 @@ impl StatementParser<'_> {
     /// Converts a DML statement and the WITH clause before it.
     pub(in crate::front) fn convert_dml(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
         if with.is_some() {
-            self.reject_if(has_subquery_after_write(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
+            self.reject_if(
+                has_subquery_after_write(&statement),
+                "a subquery in RETURNING or DO UPDATE after a nested WITH",
+            )?;
         }
         match statement {
             ast::Statement::Insert(mut insert) => {
+                self.select_rows_of_values(&mut insert)?;
                 if let Some(source) = insert.source.take() {
                     insert.source = Some(attach_with(source, with));
                 }
@@ -55,6 +59,25 @@ impl StatementParser<'_> {
             ast::Statement::Delete(delete) => self.delete(delete, with).map(Statement::Delete),
             other => Err(self.unsupported(&format!("the statement {other}"), None)),
         }
+    }
+
+    /// Writes a single row of VALUES as a SELECT if it calls a function that returns rows.
+    fn select_rows_of_values(&self, insert: &mut ast::Insert) -> Result<()> {
+        let Some(source) = &mut insert.source else { return Ok(()) };
+        let SetExpr::Values(values) = &*source.body else { return Ok(()) };
+        let returns_rows = |value: &Expr| ExprRewriteHazards::of(value, &|_| false).returns_rows;
+        let [row] = &values.rows[..] else { return Ok(()) };
+        if !row.content.iter().any(returns_rows) {
+            return Ok(());
+        }
+        let row: Vec<Option<Expr>> = row.content.iter().cloned().map(none_if_default_keyword).collect();
+        if row.contains(&None) {
+            self.reject_if(insert.columns.len() != row.len(), "DEFAULT beside a set of rows without a column list")?;
+            let mut given = row.iter();
+            insert.columns.retain(|_| given.next().is_some_and(Option::is_some));
+        }
+        source.body = select(row.into_iter().flatten().map(SelectItem::UnnamedExpr).collect(), Vec::new(), None).body;
+        Ok(())
     }
 
     fn insert(&self, insert: ast::Insert) -> Result<Insert> {
@@ -288,7 +311,7 @@ fn constraint_of(on: Option<&ast::OnInsert>) -> Option<&ast::ObjectName> {
 }
 
 /// Whether RETURNING or ON CONFLICT contains a subquery.
-fn has_subquery_after_write(statement: &ast::Statement) -> bool {
+pub(super) fn has_subquery_after_write(statement: &ast::Statement) -> bool {
     let (returning, on) = match statement {
         ast::Statement::Insert(insert) => (&insert.returning, insert.on.as_ref()),
         ast::Statement::Update(update) => (&update.returning, None),

@@ -666,7 +666,11 @@ impl<'a> StatementParser<'a> {
             return ddl::table_as::select_into(self, &into, query).map(Statement::Schema);
         }
         clauses::reject_unsupported_in_statement(&mut query, &self.calls)?;
-        let Some(with) = query.with.take_if(|with| compound::changes_rows(with)) else {
+        // The parts of a compound statement can be read by any of its clauses.
+        let is_read_after_write = matches!(&*query.body,
+            SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change)
+                if dml::has_subquery_after_write(change));
+        let Some(with) = query.with.take_if(|with| is_read_after_write || compound::changes_rows(with)) else {
             return self.convert_query(*query);
         };
         let mut parts = self.convert_ctes(with.cte_tables)?;
@@ -714,7 +718,7 @@ impl<'a> StatementParser<'a> {
             | Statement::Call(_)
             | Statement::Channel(_)
             | Statement::Copy(_)
-            | Statement::LockTables(_)
+            | Statement::LockTables { .. }
             | Statement::SetConstraints(_)
             | Statement::Maintenance(_) => {
                 Err(syntax_error("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))

@@ -1,4 +1,5 @@
-//! Parses LOCK TABLE. The only mode is ACCESS SHARE, which `pg_dump` uses: the others would have to block writers.
+//! Parses LOCK TABLE. The modes are ACCESS SHARE, which `pg_dump` uses, and SHARE UPDATE EXCLUSIVE, with which
+//! migration tools exclude each other. The stronger ones would have to block writers.
 
 use crate::front::parse::StatementParser;
 use crate::front::statement::Statement;
@@ -14,11 +15,12 @@ pub(super) fn parse_lock_table(source: &mut StatementParser) -> Result<Statement
         source.take_word("ONLY");
         tables.push(source.object_name()?);
     }
-    if !["IN", "ACCESS", "SHARE", "MODE"].into_iter().all(|word| source.take_word(word)) {
-        let error = source.unsupported("LOCK TABLE in another mode than ACCESS SHARE", None);
+    let has_one_holder = source.is_word_at(1, "SHARE");
+    let words = if has_one_holder { "IN SHARE UPDATE EXCLUSIVE MODE" } else { "IN ACCESS SHARE MODE" };
+    if !words.split(' ').all(|word| source.take_word(word)) {
+        let error = source.unsupported("LOCK TABLE in another mode than ACCESS SHARE or SHARE UPDATE EXCLUSIVE", None);
         return Err(error.with_hint("use SELECT ... FOR UPDATE, or pg_advisory_xact_lock"));
     }
-    // NOWAIT has no effect, because the statement never waits.
-    source.take_word("NOWAIT");
-    Ok(Statement::LockTables(tables))
+    let waits = !source.take_word("NOWAIT");
+    Ok(Statement::LockTables { tables, has_one_holder, waits })
 }

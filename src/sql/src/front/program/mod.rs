@@ -6,6 +6,7 @@
 
 mod basic;
 mod sql;
+pub(super) mod times;
 pub(super) mod user_calls;
 
 pub(super) use sql::to_sql;

@@ -480,6 +480,9 @@ impl<'a> Compiler<'a> {
             Some(_) if definition.queried_default().is_some() => {
                 return Err(not_on_keys("a default calls a function that is not inlined"));
             }
+            Some(Generated::Computed(program)) if crate::front::program::times::reads_clock(program) => {
+                return Err(not_on_keys("a default calls clock_timestamp"));
+            }
             Some(Generated::Computed(program)) => self.relocate(program.clone(), frame),
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
                 let number = self.number(sequence.clone());

@@ -116,6 +116,14 @@ pub fn apply_type_rules(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(plan)
 }
 
+/// Rounds the count of a LIMIT or an OFFSET if it is a decimal or a float.
+fn rounded_count(count: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+    if !count.get_type(schema).is_ok_and(|ty| ty.is_numeric() && !ty.is_integer()) {
+        return Ok(Transformed::no(count));
+    }
+    Ok(Transformed::yes(rewrite(cast(count, DataType::Int64), schema)?.data))
+}
+
 fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let applied = plan.transform_up_deep(&mut |node| {
         if let LogicalPlan::Filter(filter) = &node {
@@ -134,6 +142,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let is_window = matches!(node, LogicalPlan::Window(_));
         let is_values = matches!(node, LogicalPlan::Values(_));
         let is_sort = matches!(node, LogicalPlan::Sort(_));
+        let is_limit = matches!(node, LogicalPlan::Limit(_));
         let mut renamed = |expr: Expr| {
             let name = names.save(&expr);
             // The columns of VALUES keep their planned types, but `'a' || 1` becomes a string of the other type.
@@ -158,6 +167,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             // The members of a grouping set have names, but the set itself has none.
             Expr::GroupingSet(_) => expr.map_children(&mut renamed),
             expr if is_sort => renamed(expr)?.transform_data(|expr| Ok(by_length(expr, &schema))),
+            expr if is_limit => renamed(expr)?.transform_data(|count| rounded_count(count, &schema)),
             expr => renamed(expr),
         })?;
         let node = node.map_data(LogicalPlan::recompute_schema)?.transform_data(range_frames::widen_sort_key_types)?;

@@ -4,11 +4,12 @@ use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::calls::resolve_calls;
 use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
+use crate::front::program::times::with_now_for_clock;
 use crate::front::program::user_calls::{inlined_form, postponed, written_form};
 use crate::front::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable, to_sql};
 use crate::front::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
 use crate::syntax::collation::check_collation;
-use crate::syntax::literal::default_value;
+use crate::syntax::literal::{constant_value, default_value};
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
 
@@ -18,7 +19,8 @@ use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
-use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
+use postgres::local_time::read_instant;
+use sqlparser::ast::{CastKind, ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 
 /// The number of hidden key values that an instance reserves at a time.
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
@@ -178,7 +180,7 @@ fn compile_or_postpone_default(expr: &Expr, ty: ColumnType) -> Result<DefaultDra
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
 pub(in crate::front) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
     if let Some(value) = default_value(expr, ty) {
-        return value.map(DefaultDraft::Constant);
+        return value.or_else(|error| time_with_zone_name(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
     }
     if let Some(name) = nextval_of(expr) {
         if !ty.is_integer() {
@@ -186,15 +188,36 @@ pub(in crate::front) fn compile_default(expr: &Expr, ty: ColumnType, form: Allow
         }
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
-    let (program, class) = compile_for_column(expr, Some(ty), default_scope(form))?;
+    // The text would not show a call within a user's function, so such a default runs as a query instead.
+    let with_now = with_now_for_clock(expr, ty, default_scope(form)).filter(|_| inlined_form(expr).is_none());
+    let computed = with_now.as_ref().unwrap_or(expr);
+    let (mut program, mut class) = compile_for_column(computed, Some(ty), default_scope(form))?;
     // A call of a user's function keeps its text, which records the dependency.
     if program.is_constant() && inlined_form(expr).is_none() {
         return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
     }
+    // A string column takes any value as its text, such as that of `gen_random_uuid()`.
+    if text::is_text(ty) && !matches!(class, TypeClass::Null | TypeClass::Text) && inlined_form(expr).is_none() {
+        let (expr, data_type) = (Box::new(computed.clone()), DataType::Text);
+        let printed = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+        (program, class) = compile_for_column(&printed, Some(ty), default_scope(form))?;
+    }
+    program.text = to_sql(written_form(expr).clone())?;
     if class != TypeClass::Null && !is_assignable(class, ty) {
         return Err(Error::new(Code::WrongType, format!("DEFAULT {} does not fit the type {ty}", written_form(expr))));
     }
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
+}
+
+/// Reads a literal such as `'2024-01-01 00:00 UTC'`, which only the port's reader of values knows, as a TIMESTAMPTZ.
+fn time_with_zone_name(literal: &Expr, ty: ColumnType) -> Option<Value> {
+    let Some(Ok(Value::Text(written))) = constant_value(literal).filter(|_| ty == ColumnType::TimestampTz) else {
+        return None;
+    };
+    // A word alone, such as `now`, is not a constant.
+    let is_dated = written.starts_with(|first: char| first.is_ascii_digit());
+    let instant = read_instant(&written, zones::TimeZone::UTC).ok().filter(|_| is_dated)?;
+    Value::TimestampTz(instant).coerce(ty).ok()
 }
 
 /// The SQL text of a default that is more than a constant with casts, which the catalog shows in place of its value.

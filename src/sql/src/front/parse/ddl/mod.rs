@@ -213,7 +213,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
         return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
     }
     let action = |name| match kind {
-        "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists },
+        "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists, cascade },
         "VIEW" => SchemaAction::DropView { name, if_exists, cascade },
         "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },

@@ -27,6 +27,14 @@ impl From<jsonb::Error> for Error {
     }
 }
 
+/// Adds the reason to the error for a text that `is_json` has refused, if that is its nesting.
+pub fn with_depth_hint(error: Error, text: &str) -> Error {
+    match jsonb::normalize(text) {
+        Err(jsonb::Error::TooDeep) => error.with_hint(format!("JSON can be nested at most {DEPTH_MAX} levels deep")),
+        _ => error,
+    }
+}
+
 /// Appends a JSON string, with quotes and with the escapes that PostgreSQL writes.
 pub fn write_string(text: &str, out: &mut String) {
     write_quoted(text, b"\n\r\t\x08\x0c", out)

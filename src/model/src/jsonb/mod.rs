@@ -9,6 +9,7 @@
 mod assignment;
 mod changes;
 mod containment;
+mod normal;
 mod order;
 mod parse;
 mod print;
@@ -16,6 +17,7 @@ mod print;
 mod tests;
 
 pub use changes::PathChange;
+pub use normal::{concatenate, normalize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
@@ -68,13 +70,6 @@ pub enum Error {
 }
 
 pub type Result<T> = std::result::Result<T, Error>;
-
-/// Returns the normal text of a JSON text.
-///
-/// Errors: those of `Jsonb::parse`.
-pub fn normalize(text: &str) -> Result<String> {
-    Jsonb::parse(text)?.to_text()
-}
 
 /// Compares two JSON texts by value.
 ///

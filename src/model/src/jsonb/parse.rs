@@ -18,22 +18,30 @@ impl<'a> Jsonb<'a> {
     /// Parses JSON text. Errors: `Syntax`, `NulCharacter`, `NumberOutOfRange`, `TooDeep`; `Limit` for a very large
     /// value, or too many large exponents.
     pub fn parse(text: &'a str) -> Result<Self> {
-        check_size(text.len())?;
-        let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX).min(ZEROS_TOTAL_MAX);
-        let mut parser = Parser { rest: text, zeros_left, parts_left: PARTS_MAX };
+        let mut parser = Parser::new(text)?;
         let value = parser.value(0)?;
-        parser.skip_space();
-        if parser.rest.is_empty() { Ok(value) } else { Err(Error::Syntax) }
+        parser.expect_end().map(|()| value)
     }
 }
 
-struct Parser<'a> {
+pub(super) struct Parser<'a> {
     rest: &'a str,
     zeros_left: usize,
-    parts_left: usize,
+    pub parts_left: usize,
 }
 
 impl<'a> Parser<'a> {
+    pub fn new(text: &'a str) -> Result<Self> {
+        check_size(text.len())?;
+        let zeros_left = text.len().saturating_mul(ZEROS_PER_BYTE).saturating_add(ZEROS_MAX).min(ZEROS_TOTAL_MAX);
+        Ok(Self { rest: text, zeros_left, parts_left: PARTS_MAX })
+    }
+
+    pub fn expect_end(&mut self) -> Result<()> {
+        self.skip_space();
+        if self.rest.is_empty() { Ok(()) } else { Err(Error::Syntax) }
+    }
+
     /// Consumes the bytes that pass a test. It must give the same result for all bytes outside ASCII.
     fn take_while(&mut self, test: impl Fn(u8) -> bool) -> &'a str {
         let (taken, rest) = self.rest.split_at(self.rest.bytes().take_while(|byte| test(*byte)).count());
@@ -45,26 +53,35 @@ impl<'a> Parser<'a> {
         self.take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
     }
 
-    fn take(&mut self, word: &str) -> bool {
+    #[inline]
+    pub fn take(&mut self, word: &str) -> bool {
         let rest = self.rest.strip_prefix(word);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
-    fn take_sign(&mut self, sign: &str) -> bool {
+    #[inline]
+    pub fn take_sign(&mut self, sign: &str) -> bool {
         self.skip_space();
         self.take(sign)
     }
 
-    fn expect_sign(&mut self, sign: &str) -> Result<()> {
+    #[inline]
+    pub fn expect_sign(&mut self, sign: &str) -> Result<()> {
         if self.take_sign(sign) { Ok(()) } else { Err(Error::Syntax) }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Jsonb<'a>> {
+    /// Checks the limits for a value that begins here.
+    pub fn count_value(&mut self, depth: usize) -> Result<()> {
         if depth > DEPTH_MAX {
             return Err(Error::TooDeep);
         }
         self.parts_left = self.parts_left.checked_sub(1).ok_or(TOO_MANY_PARTS)?;
+        Ok(())
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Jsonb<'a>> {
+        self.count_value(depth)?;
         if self.take_sign("{") {
             self.object(depth)
         } else if self.take("[") {
@@ -91,15 +108,20 @@ impl<'a> Parser<'a> {
             if !members.is_empty() {
                 self.expect_sign(",")?;
             }
-            self.expect_sign("\"")?;
-            let key = self.string()?;
-            self.expect_sign(":")?;
+            let key = self.key()?;
             members.push((key, self.value(depth + 1)?));
         }
         Ok(Jsonb::object(members))
     }
 
-    fn scalar(&mut self) -> Result<Jsonb<'a>> {
+    /// Reads the key of a member, and the colon after it.
+    pub fn key(&mut self) -> Result<Cow<'a, str>> {
+        self.expect_sign("\"")?;
+        let key = self.string()?;
+        self.expect_sign(":").map(|()| key)
+    }
+
+    pub fn scalar(&mut self) -> Result<Jsonb<'a>> {
         Ok(if self.take("\"") {
             Jsonb::String(self.string()?)
         } else if self.take("null") {

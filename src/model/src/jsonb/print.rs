@@ -24,6 +24,17 @@ impl Jsonb<'_> {
         let mut printer = Printer { out: String::new(), is_indented: true, parts_left: PARTS_MAX };
         printer.value(self, 0).map(|()| printer.out)
     }
+
+    /// Appends the text of a value that is neither an array nor an object.
+    pub(super) fn write_scalar(&self, out: &mut String) {
+        match self {
+            Self::Null => out.push_str("null"),
+            Self::Boolean(truth) => out.push_str(if *truth { "true" } else { "false" }),
+            Self::Number(digits) => out.push_str(digits),
+            Self::String(text) => write_string(text, out),
+            Self::Array(_) | Self::Object(_) => {}
+        }
+    }
 }
 
 struct Printer {
@@ -39,10 +50,7 @@ impl Printer {
         }
         self.parts_left = self.parts_left.checked_sub(1).ok_or(TOO_MANY_PARTS)?;
         match value {
-            Jsonb::Null => self.out.push_str("null"),
-            Jsonb::Boolean(truth) => self.out.push_str(if *truth { "true" } else { "false" }),
-            Jsonb::Number(digits) => self.out.push_str(digits),
-            Jsonb::String(text) => write_string(text, &mut self.out),
+            Jsonb::Null | Jsonb::Boolean(_) | Jsonb::Number(_) | Jsonb::String(_) => value.write_scalar(&mut self.out),
             Jsonb::Array(items) => {
                 self.out.push('[');
                 for (at, item) in items.iter().enumerate() {

@@ -134,6 +134,7 @@ proptest! {
     fn the_normal_text_is_stable_and_equal_to_the_original(text in any_text()) {
         let normal = normalize(&text).unwrap();
         prop_assert_eq!(&normalize(&normal).unwrap(), &normal);
+        prop_assert_eq!(&value(&text).to_text().unwrap(), &normal);
         prop_assert_eq!(&normalize(&value(&text).to_indented_text().unwrap()).unwrap(), &normal);
         prop_assert_eq!(compare(&text, &normal), Ok(Ordering::Equal));
         prop_assert_eq!(value(&text).contains(&value(&normal)), Ok(true));
@@ -154,6 +155,7 @@ proptest! {
 
     #[test]
     fn a_concatenation_contains_its_second_operand(a in any_text(), b in any_text()) {
+        prop_assert_eq!(concatenate(&a, &b), value(&a).concatenate(value(&b)).to_text());
         let (first, second) = (value(&a), value(&b));
         let is_wrapped = matches!(second, Jsonb::Object(_)) && !matches!(first, Jsonb::Object(_));
         let part = if is_wrapped { Jsonb::Array(vec![second.clone()]) } else { second.clone() };

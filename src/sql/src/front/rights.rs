@@ -6,17 +6,15 @@ use crate::cluster::Schema;
 use crate::front::expand::{function, overloads, views};
 use crate::front::locking::locked_tables;
 use crate::front::names::NameResolver;
-use crate::front::parse::template::parse_query_template;
 use crate::front::statement::compound::Definitions;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
 use crate::front::submission::is_task_insert;
 use crate::syntax::nextval::nextval_of;
-use crate::syntax::{Name, PUBLIC_SCHEMA};
+use crate::syntax::{Name, PUBLIC_SCHEMA, parts};
 use generics::walk;
-use model::{Error, PrivilegeTarget, RequiredRights, Result, Rights};
+use model::{PrivilegeTarget, RequiredRights, Result, Rights};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
-    TableWithJoins, With,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, TableFactor, TableWithJoins, With,
 };
 
 /// Returns the privileges that the caller needs. Privileges for schema changes are checked when the change is applied.
@@ -104,14 +102,12 @@ impl PrivilegeCollector<'_> {
         returning: Option<&Vec<SelectItem>>,
         expressions: Vec<&Expr>,
     ) -> Result<()> {
-        let mut query = parse_query_template("SELECT 1")?;
-        query.with = with.cloned();
-        let SetExpr::Select(select) = &mut *query.body else {
-            return Err(Error::internal("generated SQL is not SELECT"));
-        };
-        select.from = from.to_vec();
-        select.projection = returning.cloned().unwrap_or_default();
-        select.projection.extend(expressions.into_iter().cloned().map(SelectItem::UnnamedExpr));
+        let mut items = returning.cloned().unwrap_or_default();
+        items.extend(expressions.into_iter().cloned().map(SelectItem::UnnamedExpr));
+        if items.is_empty() && from.is_empty() && with.is_none() {
+            return Ok(());
+        }
+        let query = Query { with: with.cloned(), ..parts::select(items, from.to_vec(), None) };
         self.query(&query)
     }
 

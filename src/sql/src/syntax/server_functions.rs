@@ -2,7 +2,7 @@
 //! and exactly once for each row.
 
 use generics::walk;
-use model::Result;
+use model::{Code, Error, Result};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, Select};
 
 /// The side effect of a function that the statement's own instance must call.
@@ -85,6 +85,17 @@ pub fn effect_of(name: &str) -> Option<Effect> {
 
 pub fn is_server_function(name: &str) -> bool {
     name == BLOCKING_PIDS || effect_of(name).is_some()
+}
+
+const UNEXPLAINABLE: &str = "EXPLAIN of a query that calls";
+
+/// The error of EXPLAIN for a valid query that calls this function.
+pub fn unexplainable_error(name: &str) -> Error {
+    Error::new(Code::Unsupported, format!("{UNEXPLAINABLE} {name} is not supported"))
+}
+
+pub fn is_unexplainable(error: &Error) -> bool {
+    error.code == Code::Unsupported && error.message.starts_with(UNEXPLAINABLE)
 }
 
 /// Whether a query calls a function with an effect, and reads no table.

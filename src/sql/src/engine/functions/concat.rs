@@ -81,7 +81,7 @@ fn concatenate_bytes(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<A
     let parts: Vec<_> = args.iter().map(|arg| arg.as_binary_view()).collect();
     let all = (0..args[0].len()).map(|row| {
         let is_valid = parts.iter().all(|part| part.is_valid(row));
-        is_valid.then(|| parts.iter().flat_map(|part| part.value(row)).copied().collect::<Vec<u8>>())
+        is_valid.then(|| parts.iter().map(|part| part.value(row)).collect::<Vec<&[u8]>>().concat())
     });
     Ok(cast(&all.collect::<BinaryViewArray>(), call.return_field.data_type())?)
 }

@@ -373,10 +373,8 @@ fn as_text(text: &str, ty: ColumnType, is_padded: bool) -> DfResult<String> {
             Value::Uuid(model::value::parse_uuid(text.trim()).map_err(to_datafusion_error)?).to_string()
         }
         ColumnType::Json if !model::json::is_json(text) => {
-            return Err(to_datafusion_error(
-                Error::new(Code::WrongType, "the text is not JSON")
-                    .with_sqlstate(sqlstate::INVALID_TEXT_REPRESENTATION),
-            ));
+            let error = Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, "the text is not JSON");
+            return Err(to_datafusion_error(model::json::with_depth_hint(error, text)));
         }
         ColumnType::Jsonb => model::jsonb::normalize(text).map_err(|error| to_datafusion_error(error.into()))?,
         _ if ty.is_bit_string() => model::bits::cast(text, ty).map_err(to_datafusion_error)?,

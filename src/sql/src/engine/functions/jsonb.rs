@@ -424,7 +424,7 @@ fn element_text(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef>
 }
 
 fn concatenate(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    strings(args, |row| Ok(Some(row.value(0)?.concatenate(row.value(1)?).to_text()?)))
+    strings(args, |row| Ok(Some(model::jsonb::concatenate(row.text(0), row.text(1))?)))
 }
 
 fn delete(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

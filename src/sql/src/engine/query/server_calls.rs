@@ -5,7 +5,7 @@ use crate::cluster::{AdvisoryLock, ServerCall};
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::server::result_field;
 use crate::engine::plan::server_calls::{self, unused};
-use crate::syntax::server_functions::{BLOCKING_PIDS, Effect};
+use crate::syntax::server_functions::{BLOCKING_PIDS, Effect, unexplainable_error};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::LogicalPlan;
@@ -155,9 +155,7 @@ fn arguments_of_row(columns: &[ArrayRef], reached: &BooleanArray, row: usize) ->
 /// Errors: `Unsupported` if the plan has a call that `keep_calls` cannot leave in it. EXPLAIN runs parts of a plan, and must make none.
 pub(super) fn check_explainable(plan: &LogicalPlan) -> Result<()> {
     match server_calls::find_call_in_plan(plan, server_calls::is_restricted).map_err(from_datafusion_error)? {
-        Some(name) => {
-            Err(Error::new(Code::Unsupported, format!("EXPLAIN of a query that calls {name} is not supported")))
-        }
+        Some(name) => Err(unexplainable_error(&name)),
         None => Ok(()),
     }
 }

@@ -199,7 +199,7 @@ impl<'s> StatementQueries<'s> {
     fn add_values(&mut self, computed: Vec<Expr>) -> Result<()> {
         match computed.is_empty() {
             true => Ok(()),
-            false => self.add_query(query_of(computed, Vec::new(), None)?, Vec::new()).map(drop),
+            false => self.add_query(query_of(computed, Vec::new(), None), Vec::new()).map(drop),
         }
     }
 
@@ -212,7 +212,7 @@ impl<'s> StatementQueries<'s> {
         selection: &Option<Expr>,
     ) -> Result<()> {
         let from = std::iter::once(changed).chain(others.iter().cloned()).collect();
-        let mut query = query_of(values, from, selection.clone())?;
+        let mut query = query_of(values, from, selection.clone());
         query.with = with.clone();
         self.add_query(query, Vec::new()).map(drop)
     }
@@ -249,7 +249,7 @@ impl<'s> StatementQueries<'s> {
         let values = self.assign(&*self.names.table(&insert.table)?, assignments)?;
         // The proposed row is that of an outer query, so that a column without a table is one of the existing row.
         let existing = target(&insert.table, &insert.alias.as_ref().unwrap_or(&insert.table).text);
-        let subquery = query_of(values, vec![existing], selection.as_deref().cloned())?;
+        let subquery = query_of(values, vec![existing], selection.as_deref().cloned());
         let proposed = target(&insert.table, "excluded");
         self.add_change(&None, vec![Expr::Exists { subquery, negated: false }], proposed, &[], &None)
     }

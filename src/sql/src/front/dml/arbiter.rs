@@ -200,5 +200,5 @@ fn lookup(table: &Table, arbiter: &Arbiter, rows: &[Vec<Value>]) -> Result<Box<s
     let number = Expr::CompoundIdentifier(vec![quoted(NEW), quoted(ROW_NUMBER_COLUMN)]);
     let items = std::iter::once(number).chain((0..table.columns.len()).map(|at| column(OLD, at))).collect();
     let new = literal_rows::relation(table, NEW, rows.iter().map(Vec::as_slice))?;
-    query_of(items, vec![target_table_from_item(table, Some(OLD))?, new], condition)
+    Ok(query_of(items, vec![target_table_from_item(table, Some(OLD)), new], condition))
 }

@@ -1,66 +1,91 @@
 //! Looks a row up by its primary key in place of a query, where neither point plans nor the light executor apply:
 //!
-//! - for an UPDATE or DELETE that fires triggers and assigns only constants, which is the form in which ORMs write;
+//! - for an UPDATE or DELETE that fires triggers and reads only its own row, which is the form in which ORMs write;
 //! - for a SELECT of plain columns in a function or a trigger.
 //!
 //! Doubtful cases, including all invalid values, are left to the query.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::dml::{DmlExecution, TargetRowsQuery, coerce_to_column};
+use crate::front::dml::projection::{Assigned, Assignments};
+use crate::front::dml::{DmlExecution, TargetRowsQuery, coerce_to_column, literal_rows, query_of, target_types};
 use crate::front::names::Relation;
 use crate::front::params::substitute;
 use crate::front::point::{ExactMatch, encode_if_lossless};
 use crate::result::{ResultColumn, RowSet};
 use crate::syntax::types::{column_type, is_plain_numeric, time_rounding};
 use crate::syntax::{fold_case, literal, plain_select};
-use model::{ColumnType, Result, Table, Value, text};
+use model::{Column, ColumnType, Result, Table, Value, text};
 use sqlparser::ast::{BinaryOperator, CastKind, Expr, Query, SelectItem, TableFactor, TableWithJoins};
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Instant;
 use zones::TimeZone;
 
-/// The constants of a statement on one key, in the types of their columns.
+/// A statement on one key.
 pub(in crate::front) struct KeyedChange {
     key: Vec<Value>,
-    assigned: Vec<Value>,
+    assigned: NewValues,
+}
+
+enum NewValues {
+    /// In the types of their columns.
+    Constant(Vec<Value>),
+    /// Expressions over the columns at these positions.
+    Computed(Box<Assignments>, Vec<usize>),
 }
 
 impl KeyedChange {
     /// Returns None if the statement needs its query.
-    pub fn of(target: &TargetRowsQuery, zone: TimeZone) -> Option<Self> {
+    pub fn of(target: &TargetRowsQuery, dml: &DmlExecution<'_>) -> Option<Self> {
         if target.is_joined || target.query.with.is_some() || target.table.is_global() {
             return None;
         }
         let (table, set) = (&target.table, target.columns.set.as_deref().unwrap_or_default());
+        let key = fixed_key(table, &target.qualifier, target.selection.as_ref()?, dml.zone)?;
         let items =
             target.query.body.as_select()?.projection.get(table.primary_key.len() + target.columns.read.len()..)?;
-        let assigned = |(item, column): (&SelectItem, &usize)| match item {
-            SelectItem::ExprWithAlias { expr, .. } => {
-                coerce_to_column(table, *column, constant(expr, table.columns[*column].ty, zone)?).ok()
-            }
+        let values = items.iter().map(|item| match item {
+            SelectItem::ExprWithAlias { expr, .. } => Some(expr.clone()),
             _ => None,
-        };
-        Some(Self {
-            key: fixed_key(table, &target.qualifier, target.selection.as_ref()?, zone)?,
-            assigned: items.iter().zip(set).map(assigned).collect::<Option<_>>()?,
-        })
+        });
+        let values: Vec<Expr> = values.collect::<Option<_>>()?;
+        let constants = values.iter().zip(set).map(|(expr, column)| {
+            coerce_to_column(table, *column, constant(expr, table.columns[*column].ty, dml.zone)?).ok()
+        });
+        if let Some(constants) = constants.collect::<Option<Vec<Value>>>() {
+            return Some(Self { key, assigned: NewValues::Constant(constants) });
+        }
+        let is_read = |at: &usize| table.primary_key.contains(at) || target.columns.read.contains(at);
+        let read: Vec<usize> = table.visible_positions().filter(is_read).collect();
+        let columns: Vec<&Column> = read.iter().map(|at| &table.columns[*at]).collect();
+        let row = literal_rows::relation_of_columns(&columns, &target.qualifier, std::iter::empty()).ok()?;
+        let assignments = dml.lower_assignments(query_of(values, vec![row], None), &target_types(table, 0, set))?;
+        Some(Self { key, assigned: NewValues::Computed(Box::new(assignments), read) })
     }
 }
 
 impl DmlExecution<'_> {
-    /// Returns what the query of `target` would.
+    /// Returns what the query of `target` would; None if it must run after all.
     pub(in crate::front) async fn target_row_by_key(
         &self,
         target: &TargetRowsQuery,
         KeyedChange { key, assigned }: KeyedChange,
-    ) -> Result<Vec<Vec<Value>>> {
-        let found = self.cluster.rows(&target.table, vec![key], self.deadline).await?;
-        let as_queried = |row: Vec<Value>| -> Vec<Value> {
-            let read = target.table.primary_key.iter().chain(&target.columns.read).map(|at| &row[*at]);
-            read.chain(&assigned).cloned().collect()
+    ) -> Result<Option<Vec<Vec<Value>>>> {
+        let Some(row) = self.cluster.rows(&target.table, vec![key], self.deadline).await?.pop().flatten() else {
+            return Ok(Some(Vec::new()));
         };
-        Ok(found.into_iter().flatten().map(as_queried).collect())
+        let assigned = match assigned {
+            NewValues::Constant(values) => values,
+            NewValues::Computed(mut assignments, read) => {
+                let operands: Vec<Value> = read.iter().map(|at| row[*at].clone()).collect();
+                match self.evaluate_assignments(&mut assignments, &[&operands]) {
+                    Assigned::Values(values) => values,
+                    Assigned::Skipped | Assigned::NeedsQuery => return Ok(None),
+                }
+            }
+        };
+        let read = target.table.primary_key.iter().chain(&target.columns.read).map(|at| row[*at].clone());
+        Ok(Some(vec![read.chain(assigned).collect()]))
     }
 }
 

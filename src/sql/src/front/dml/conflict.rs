@@ -7,6 +7,7 @@ use crate::cluster::RowChange;
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
+use crate::front::dml::projection::Assigned;
 use crate::front::dml::select::{columns_read, computed_defaults, query_of};
 use crate::front::dml::whole_rows::with_values;
 use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
@@ -92,7 +93,7 @@ impl ConflictUpdate {
     /// Builds a query for the new values. Its FROM clause has the columns of the existing and of the proposed row.
     pub fn projection_query(&self, table: &Table, qualifier: &str) -> Result<Box<Query>> {
         let relations = [qualifier, EXCLUDED].map(|name| literal_rows::relation(table, name, std::iter::empty()));
-        query_of(self.values.clone(), relations.into_iter().collect::<Result<_>>()?, self.selection.clone())
+        Ok(query_of(self.values.clone(), relations.into_iter().collect::<Result<_>>()?, self.selection.clone()))
     }
 }
 
@@ -172,13 +173,37 @@ impl DmlExecution<'_> {
         update: &ConflictUpdate,
         pairs: &'p [Pair],
     ) -> Result<Vec<(&'p Pair, Vec<Value>)>> {
-        let mut new = self.new_values(table, qualifier, update, pairs).await?;
+        let mut new = match self.evaluate_update(table, qualifier, update, pairs) {
+            Some(new) => new,
+            None => self.new_values(table, qualifier, update, pairs).await?,
+        };
         for &place in &update.defaults {
             let defaults = self.defaults(table, update.set[place], new.len()).await?;
             new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
         }
         let unknown = || Error::internal("the query returned an unknown row number");
         new.into_iter().map(|(at, values)| Ok((pairs.get(at).ok_or_else(unknown)?, values))).collect()
+    }
+
+    /// Like `new_values`, without a query. Returns None if one is needed.
+    fn evaluate_update(
+        &self,
+        table: &Table,
+        qualifier: &str,
+        update: &ConflictUpdate,
+        pairs: &[Pair],
+    ) -> Option<Vec<(usize, Vec<Value>)>> {
+        let query = update.projection_query(table, qualifier).ok()?;
+        let mut assignments = self.lower_assignments(query, &target_types(table, 0, &update.set))?;
+        let mut new = Vec::with_capacity(pairs.len());
+        for (at, pair) in pairs.iter().enumerate() {
+            match self.evaluate_assignments(&mut assignments, &[&pair.old, &pair.excluded]) {
+                Assigned::Values(values) => new.push((at, values)),
+                Assigned::Skipped => {}
+                Assigned::NeedsQuery => return None,
+            }
+        }
+        Some(new)
     }
 
     /// Returns the index and the new values of each pair that satisfies the condition.
@@ -199,7 +224,7 @@ impl DmlExecution<'_> {
             condition = both(condition, BinaryOperator::And, selection);
         }
         let items: Vec<Expr> = std::iter::once(number(qualifier)).chain(values.iter().cloned()).collect();
-        let query = query_of(items, vec![old, excluded], Some(condition))?;
+        let query = query_of(items, vec![old, excluded], Some(condition));
         let split = |mut row: Vec<Value>| match row.remove(0) {
             Value::Integer(number) => Ok((number as usize, row)),
             other => Err(Error::internal(format!("the row number {other} is not an integer"))),

@@ -4,7 +4,7 @@ use crate::front::parse::template::parse_query_template;
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
 pub(super) use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
-use model::{ColumnType, Error, Result, Table, Value};
+use model::{Column, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
 
 /// Builds a relation of this name from rows of a table, with an extra column for the row number. If there are no rows,
@@ -14,13 +14,22 @@ pub(super) fn relation<'r>(
     name: &str,
     rows: impl Iterator<Item = &'r [Value]>,
 ) -> Result<TableWithJoins> {
-    let casts = table.columns.iter().enumerate().map(|(at, column)| {
+    relation_of_columns(&table.columns.iter().collect::<Vec<_>>(), name, rows)
+}
+
+/// Like `relation`, for rows that have only these columns.
+pub(super) fn relation_of_columns<'r>(
+    columns: &[&Column],
+    name: &str,
+    rows: impl Iterator<Item = &'r [Value]>,
+) -> Result<TableWithJoins> {
+    let casts = columns.iter().enumerate().map(|(at, column)| {
         // The engine takes a cast of untyped NULLs to one of these types for a plain string.
         let as_text = if matches!(column.ty, ColumnType::Json | ColumnType::Uuid) { "::VARCHAR" } else { "" };
         format!("CAST(\"v\".\"c{at}\"{as_text} AS {}) AS {}", sql_type(column.ty), quoted(&column.name))
     });
     let casts: Vec<String> = casts.collect();
-    let names: Vec<String> = (0..table.columns.len()).map(|at| format!("\"c{at}\"")).collect();
+    let names: Vec<String> = (0..columns.len()).map(|at| format!("\"c{at}\"")).collect();
     let text = format!(
         "SELECT 1 FROM (SELECT \"v\".\"{ROW_NUMBER_COLUMN}\", {} FROM (VALUES (1)) AS \"v\" (\"{ROW_NUMBER_COLUMN}\", {})) AS {}",
         casts.join(", "),
@@ -45,7 +54,7 @@ pub(super) fn relation<'r>(
         count += 1;
     }
     if count == 0 {
-        push(0, &mut std::iter::repeat_n(&Value::Null, table.columns.len()));
+        push(0, &mut std::iter::repeat_n(&Value::Null, columns.len()));
     }
     Ok(outer.clone())
 }

@@ -31,6 +31,7 @@ mod insert;
 mod literal_rows;
 mod moved;
 mod parts;
+mod projection;
 mod retries;
 mod returning;
 mod select;
@@ -48,6 +49,7 @@ pub(super) use defaults::{
 pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};
 pub(super) use parts::{ChangedKeys, PendingWrites};
+pub(super) use projection::RowFrame;
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
@@ -61,7 +63,7 @@ use crate::result::{ResultColumn, RowSet};
 use crate::stop::StopFlag;
 use crate::syntax::literal;
 pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
-use model::{Code, ColumnType, Error, Result, Table, Value};
+use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,6 +88,7 @@ impl Default for DmlLimits {
 /// One execution of a statement that changes rows.
 pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
+    pub executor: ExecutorChoice,
     /// Runs the interpreted functions that the statement calls.
     pub caller: &'a dyn FunctionCaller,
     pub calls: CallMark<'a>,

@@ -6,13 +6,14 @@
 use crate::front::dml::DmlExecution;
 use crate::front::dml::extra_columns::join_relations;
 use crate::front::dml::literal_rows::{self, column};
-use crate::front::dml::select::{columns_read, query_of_items};
+use crate::front::dml::select::columns_read;
 use crate::front::expand::views;
 use crate::front::params::substitute;
 use crate::front::statement::returning::ExtraColumn;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
 use crate::syntax::interpreted::expanded_row;
+use crate::syntax::parts::select;
 use model::{Code, ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
@@ -144,7 +145,7 @@ impl Returning {
         };
         let own = rows.iter().map(|row| &row[..row.len().min(self.table.columns.len())]);
         let relation = literal_rows::relation(&self.table, &self.qualifier, own)?;
-        let mut query = query_of_items(self.outputs.iter().map(item).collect(), vec![relation], None)?;
+        let mut query = Box::new(select(self.outputs.iter().map(item).collect(), vec![relation], None));
         if !self.supplied.is_empty() {
             join_relations(&mut query, &self.table, &self.qualifier, &self.supplied, rows)?;
         }

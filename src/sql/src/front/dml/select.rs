@@ -11,7 +11,6 @@ use crate::front::expand::views;
 use crate::front::locking::table_references;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
-use crate::front::parse::template::parse_query_template;
 use crate::front::queries::QueryEngine;
 use crate::front::row_identity;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
@@ -23,8 +22,8 @@ use crud::change::ChangeColumns;
 use generics::walk;
 use model::{Error, Result, Table, Value};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
-    SetExpr, TableAlias, TableFactor, TableWithJoins, With,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
+    TableWithJoins, With,
 };
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -224,7 +223,7 @@ impl DmlExecution<'_> {
         let column = |at: &usize| crate::front::dml::literal_rows::column(&qualifier.text, &table.columns[*at].name);
         let extra = returning.iter().filter(|_| !parts.others.is_empty()).flat_map(|returning| &returning.extra);
         let items = table.primary_key.iter().chain(&read).map(column).chain(values).chain(extra.map(|it| it.to_expr()));
-        let mut from = vec![target_table_from_item(&table, parts.alias.map(|alias| alias.text.as_str()))?];
+        let mut from = vec![target_table_from_item(&table, parts.alias.map(|alias| alias.text.as_str()))];
         if parts.with.is_some() {
             views::qualify(&mut from[0].relation, &table.name);
         }
@@ -233,7 +232,7 @@ impl DmlExecution<'_> {
             substitute(&mut other, self.params);
             from.push(other);
         }
-        let mut query = query_of(items.collect(), from, selection.clone())?;
+        let mut query = query_of(items.collect(), from, selection.clone());
         query.with = parts.with.cloned();
         substitute(&mut query.with, self.params);
         let set = matches!(statement, Statement::Update(_)).then_some(set);
@@ -335,43 +334,20 @@ fn may_take_row(expr: &Expr, table: &Table, qualifier: &str) -> bool {
 }
 
 /// Builds the FROM item for the target table.
-pub(super) fn target_table_from_item<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result<TableWithJoins> {
-    let query = parse_query_template("SELECT 1 FROM t")?;
-    let SetExpr::Select(select) = *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
-    let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("generated SQL has no FROM"))?;
-    if let TableFactor::Table { name, alias: known_as, .. } = &mut from.relation {
-        let mut parts = vec![ObjectNamePart::Identifier(quoted(&table.name))];
-        if !table.are_all_columns_visible() {
-            parts.insert(0, ObjectNamePart::Identifier(quoted(HIDDEN_COLUMNS_SCHEMA)));
-            alias = alias.or(Some(&table.name));
-        }
-        *name = ObjectName(parts);
-        *known_as =
-            alias.map(|alias| TableAlias { explicit: true, name: quoted(alias), columns: Vec::new(), at: None });
+pub(super) fn target_table_from_item(table: &Table, alias: Option<&str>) -> TableWithJoins {
+    let known_as = alias.unwrap_or(&table.name);
+    if !table.are_all_columns_visible() {
+        return parts::table(&[HIDDEN_COLUMNS_SCHEMA, &table.name], known_as);
     }
-    Ok(from)
+    let mut from = parts::table(&[&table.name], known_as);
+    if let (TableFactor::Table { alias: unwanted, .. }, None) = (&mut from.relation, alias) {
+        *unwanted = None;
+    }
+    from
 }
 
 /// Builds a SELECT whose columns are named by position, so that their names cannot collide.
-pub(in crate::front) fn query_of(
-    items: Vec<Expr>,
-    from: Vec<TableWithJoins>,
-    selection: Option<Expr>,
-) -> Result<Box<Query>> {
+pub(in crate::front) fn query_of(items: Vec<Expr>, from: Vec<TableWithJoins>, selection: Option<Expr>) -> Box<Query> {
     let number = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("c{at}")) };
-    query_of_items(items.into_iter().enumerate().map(number).collect(), from, selection)
-}
-
-/// A SELECT of these parts.
-pub(super) fn query_of_items(
-    items: Vec<SelectItem>,
-    from: Vec<TableWithJoins>,
-    selection: Option<Expr>,
-) -> Result<Box<Query>> {
-    let mut query = parse_query_template("SELECT 1")?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
-    select.projection = items;
-    select.selection = selection;
-    select.from = from;
-    Ok(query)
+    Box::new(parts::select(items.into_iter().enumerate().map(number).collect(), from, selection))
 }

@@ -419,6 +419,7 @@ impl Execution<'_> {
             zone: schema.time_zone(),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
+            executor: self.context.executor,
             caller: self,
             calls: self.context.call.effects.mark(),
             cluster: self.cluster,
@@ -537,8 +538,8 @@ impl Execution<'_> {
                 if selected.moves {
                     lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());
                 }
-                let is_by_key =
-                    fires_triggers(other, &*schema) && KeyedChange::of(&selected, schema.time_zone()).is_some();
+                let is_by_key = fires_triggers(other, &*schema)
+                    && KeyedChange::of(&selected, &self.dml_execution(statement)).is_some();
                 lines.extend(is_by_key.then(|| "  reads its row by key, without a query".to_owned()));
                 (!is_by_key).then_some(selected.query)
             }

@@ -6,13 +6,16 @@
 //! | | |
 //! |---|---|
 //! | `binder` | replaces the names in expressions |
+//! | `arrays` | reads elements and lengths without a copy of the array |
 //! | `queries` | walks statements and queries, and tracks the columns that each part sees |
 //! | `records` | rewrites the operations on whole records, for which the engine has no type |
 
+mod arrays;
 mod binder;
 mod queries;
 mod records;
 
+pub(in crate::front) use arrays::Measure;
 pub(in crate::front) use binder::{Binder, Environment, Input, Reads, RecordView, TransitionTables};
 pub(in crate::front) use records::{Computation, Expected};
 

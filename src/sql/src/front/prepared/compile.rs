@@ -255,7 +255,7 @@ impl Compiler<'_> {
         };
         let rows = rows.iter().map(|row| row.iter().zip(targets).map(&mut cell).collect()).collect::<Result<_>>()?;
         let computed = (!computed.is_empty())
-            .then(|| self.plan(query_of(computed, Vec::new(), None)?, &computed_targets, None))
+            .then(|| self.plan(query_of(computed, Vec::new(), None), &computed_targets, None))
             .transpose()?;
         Ok(Source::Values { rows, computed: computed.map(|(plan, _, casts)| ValuesQuery { plan, casts }) })
     }

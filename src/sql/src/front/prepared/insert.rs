@@ -1,7 +1,7 @@
 //! Executes a prepared INSERT, on a fiber. The steps are those of `dml::insert`: get the given values, fill in the
 //! defaults, look up conflicting rows, compute RETURNING, and write.
 
-use super::run::{RowFrame, write_changes};
+use super::run::write_changes;
 use super::{Host, Returning};
 use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::front::statement::OnConflict;
@@ -225,7 +225,7 @@ impl Update {
     ) -> Outcome<Vec<ChangedRow>> {
         let repeated = self.arbiter.repeated_keys(&rows);
         let (found, budget) = (self.lookup.find(&rows, host)?, Budget::default());
-        let mut frame = RowFrame::new(arguments);
+        let mut frame = dml::RowFrame::new(arguments);
         let mut changed = Vec::with_capacity(rows.len());
         (0..found.len()).filter(|at| found[*at].is_none()).try_for_each(|at| repeated.check_may_write(at))?;
         for (at, (row, old)) in rows.into_iter().zip(found).enumerate() {

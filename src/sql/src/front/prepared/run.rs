@@ -2,11 +2,10 @@
 
 use super::{Action, Change, Prepared, Returning};
 use crate::cluster::{LockRequest, RowChange};
-use crate::front::dml::{Attempts, keep_first_of_each};
+use crate::front::dml::{Attempts, RowFrame, keep_first_of_each};
 use crate::result::{ResultColumns, ResultType, RowSet, StatementResult};
 use crud::change::coerce_to_column;
 use light::executor::{Changes, Row};
-use light::value::to_expression_value;
 use light::{Abort, Budget, Outcome, Plan, Transport};
 use model::msgpack::write_array_len;
 use model::value::parse_uuid;
@@ -127,28 +126,6 @@ impl Change {
         let count =
             if handled == Changes::Applied { changes.len() as u64 } else { write_changes(&self.table, changes, host)? };
         Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
-    }
-}
-
-/// The frame of a `Projection`. The arguments are copied once, for all rows.
-pub(super) struct RowFrame {
-    values: Vec<Value>,
-    argument_count: usize,
-}
-
-impl RowFrame {
-    pub fn new(arguments: &[Value]) -> Self {
-        Self { values: arguments.to_vec(), argument_count: arguments.len() }
-    }
-
-    /// Returns the frame for these rows. Each has a row number before the table's columns.
-    pub fn with(&mut self, rows: &[&[Value]]) -> &[Value] {
-        self.values.truncate(self.argument_count);
-        for row in rows {
-            self.values.push(Value::Null);
-            self.values.extend(row.iter().cloned().map(to_expression_value));
-        }
-        &self.values
     }
 }
 

@@ -7,17 +7,18 @@ use super::compiled::Variants;
 use super::values::{PADDED_SCALE, record_json, record_text};
 use crate::expression::plan_in_zone;
 use crate::front::body::datum::{Datum, Record, Scalar};
-use crate::front::expand::variables::{Input, RecordView};
-use crate::front::program::{AllowedSteps, compile_over_variables, plan_over_variables};
+use crate::front::expand::variables::{Input, Measure, RecordView};
+use crate::front::program::{AllowedSteps, compile_over_variables, plan_over_variables, variable_of_placeholder};
 use crate::front::statement::Statement;
 use crate::syntax::parts::select;
 use crate::syntax::time_zone::defer_instant_literal;
 use crate::syntax::types::is_plain_numeric;
 use crate::syntax::{fold_case, literal};
 use generics::walk::{self, ReadingVisitor};
+use light::expr::Operator;
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Error, Result, Value};
-use sqlparser::ast::{self, Expr, SelectItem};
+use sqlparser::ast::{self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem};
 use std::sync::Arc;
 use zones::TimeZone;
 
@@ -33,10 +34,10 @@ pub(in crate::front) struct Inputs {
 }
 
 impl Inputs {
-    pub fn read(inputs: &[Input], variables: &[Datum], zone: TimeZone) -> Result<Self> {
+    pub fn read<'i>(inputs: impl IntoIterator<Item = &'i Input>, variables: &[Datum], zone: TimeZone) -> Result<Self> {
         let mut read = Self::default();
         for input in inputs {
-            let Scalar { value, ty } = read_input(*input, variables, zone)?;
+            let Scalar { value, ty } = read_input(input, variables, zone)?;
             read.values.push(value);
             read.types.push(ty);
         }
@@ -66,25 +67,71 @@ impl Inputs {
     }
 }
 
-fn read_input(input: Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
-    let missing = || Error::internal("a body reads a variable that does not exist");
-    let scalar = |at: usize| variables.get(at).and_then(Datum::as_scalar).ok_or_else(missing);
-    let record = |at: usize| variables.get(at).and_then(Datum::as_record).ok_or_else(missing);
+fn missing_variable() -> Error {
+    Error::internal("a body reads a variable that does not exist")
+}
+
+/// The value of a scalar variable or of a field, and its type.
+pub(in crate::front) fn stored_value<'v>(input: &Input, variables: &'v [Datum]) -> Result<(&'v Value, ColumnType)> {
+    static NULL: Value = Value::Null;
+    let found = match *input {
+        Input::Variable(variable) => variables.get(variable).and_then(Datum::as_scalar).map(|it| (&it.value, it.ty)),
+        Input::Field { record, position } => variables.get(record).and_then(Datum::as_record).map(|record| {
+            let value = record.values.as_ref().and_then(|values| values.get(position)).unwrap_or(&NULL);
+            (value, record.fields().get(position).map_or(ColumnType::Text, |field| field.ty.ty))
+        }),
+        _ => None,
+    };
+    found.ok_or_else(missing_variable)
+}
+
+fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
+    let integer = |input: &Input| -> Result<Option<i64>> {
+        Ok(if let Value::Integer(number) = read_input(input, variables, zone)?.value { Some(number) } else { None })
+    };
+    let bigint =
+        |number: Option<i64>| Scalar { value: number.map_or(Value::Null, Value::Integer), ty: ColumnType::BigInt };
     Ok(match input {
-        Input::Variable(variable) => scalar(variable)?.clone(),
-        Input::Field { record: variable, position } => record(variable)?.field(position),
-        Input::Element { array, index, offset } => {
-            let subscript = match index.map(scalar).transpose()?.map(|index| &index.value) {
-                None => Some(offset),
-                Some(Value::Integer(number)) => number.checked_add(offset),
-                Some(_) => None,
-            };
-            let (array, position) = (scalar(array)?, subscript.and_then(|at| usize::try_from(at).ok()?.checked_sub(1)));
-            let items: &[Value] = if let Value::Array(items) = &array.value { items } else { &[] };
-            Scalar::new(position.and_then(|at| items.get(at)).cloned().unwrap_or(Value::Null), array.ty.scalar())
+        Input::Variable(_) | Input::Field { .. } => {
+            let (value, ty) = stored_value(input, variables)?;
+            Scalar::new(value.clone(), ty)
         }
-        Input::Record(variable, view) => view_of(record(variable)?, view, zone)?,
+        Input::Element { array, subscript } => {
+            let (array, ty) = stored_value(array, variables)?;
+            let position = integer(subscript)?.and_then(|at| usize::try_from(at).ok()?.checked_sub(1));
+            let items: &[Value] = if let Value::Array(items) = array { items } else { &[] };
+            let item = position.and_then(|at| items.get(at)).filter(|item| !matches!(item, Value::Array(_)));
+            Scalar::new(item.cloned().unwrap_or(Value::Null), ty.scalar())
+        }
+        Input::Length { array, measure } => bigint(measured(stored_value(array, variables)?.0, *measure)),
+        Input::Integer(number) => bigint(Some(*number)),
+        Input::Arithmetic(left, operator, right) => {
+            bigint(integer(left)?.zip(integer(right)?).and_then(|(left, right)| match operator {
+                Operator::Add => left.checked_add(right),
+                Operator::Subtract => left.checked_sub(right),
+                Operator::Multiply => left.checked_mul(right),
+                Operator::Divide => left.checked_div(right),
+                Operator::Remainder => left.checked_rem(right),
+            }))
+        }
+        Input::Empty(ty @ ColumnType::Array(_)) => Scalar::new(Value::Array(Vec::new()), *ty),
+        Input::Empty(ty @ ColumnType::Varbinary) => Scalar::new(Value::Bytes(Vec::new()), *ty),
+        Input::Empty(ty) => Scalar::new(Value::Text(String::new()), *ty),
+        Input::Record(variable, view) => {
+            view_of(variables.get(*variable).and_then(Datum::as_record).ok_or_else(missing_variable)?, *view, zone)?
+        }
     })
+}
+
+fn measured(array: &Value, measure: Measure) -> Option<i64> {
+    let Value::Array(items) = array else { return None };
+    let length = items.len() as i64;
+    match measure {
+        // A field of a query's row may have several dimensions.
+        Measure::Cardinality => Some(length * items.first().and_then(|first| measured(first, measure)).unwrap_or(1)),
+        Measure::Lower => (length > 0).then_some(1),
+        Measure::Upper => (length > 0).then_some(length),
+    }
 }
 
 fn view_of(record: &Record, view: RecordView, zone: TimeZone) -> Result<Scalar> {
@@ -104,6 +151,7 @@ fn view_of(record: &Record, view: RecordView, zone: TimeZone) -> Result<Scalar> 
 #[derive(Debug)]
 pub(in crate::front) struct Formula {
     expr: Expr,
+    extended_input: Option<usize>,
     programs: Variants<Program>,
 }
 
@@ -128,7 +176,14 @@ pub(in crate::front) enum BodyKind {
 
 impl Formula {
     pub fn new(expr: Expr) -> Self {
-        Self { expr, programs: Variants::default() }
+        let extended_input =
+            extended_operand(&expr).and_then(variable_of_placeholder).filter(|input| count_reads(&expr, *input) == 1);
+        Self { expr, extended_input, programs: Variants::default() }
+    }
+
+    /// The position of the input that the formula appends to, if it reads it in no other place.
+    pub fn extended_input(&self) -> Option<usize> {
+        self.extended_input
     }
 
     pub fn is(&self, expr: &Expr) -> bool {
@@ -174,6 +229,39 @@ impl Formula {
         }
         Some((steps, ty))
     }
+}
+
+/// The first operand of a chain of `||`, `array_append` and `array_cat`.
+fn extended_operand(expr: &Expr) -> Option<&Expr> {
+    let first = match expr {
+        Expr::Nested(inner) => return extended_operand(inner),
+        Expr::BinaryOp { left, op: BinaryOperator::StringConcat, .. } => &**left,
+        Expr::Function(function) => {
+            let ([name], FunctionArguments::List(list)) = (&function.name.0[..], &function.args) else { return None };
+            let appends = matches!(fold_case(name.as_ident()?).text.as_str(), "array_append" | "array_cat");
+            match list.args.first() {
+                Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) if appends => first,
+                _ => return None,
+            }
+        }
+        _ => return None,
+    };
+    Some(extended_operand(first).unwrap_or(first))
+}
+
+fn count_reads(expr: &Expr, input: usize) -> usize {
+    struct Counter {
+        input: usize,
+        count: usize,
+    }
+    impl ReadingVisitor for Counter {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.count += usize::from(variable_of_placeholder(expr) == Some(self.input));
+            Ok(())
+        }
+    }
+    let mut counter = Counter { input, count: 0 };
+    walk::read(expr, &mut counter).map_or(0, |()| counter.count)
 }
 
 /// Finds the parts of an expression that a program would evaluate otherwise than a query does.

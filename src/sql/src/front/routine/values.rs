@@ -39,6 +39,18 @@ pub(in crate::front) fn as_column(value: Value, ty: ColumnType) -> Result<Value>
     if matches!(ty, ColumnType::Char { .. } | ColumnType::Decimal { .. }) { value.coerce(ty) } else { Ok(value) }
 }
 
+/// Whether an assignment leaves a value as it is. Only the most common cases are recognised.
+pub(in crate::front) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
+    let is_kept = match (&source.value, to.ty) {
+        (Value::Null, _) | (Value::Boolean(_), ColumnType::Boolean) => true,
+        (Value::Integer(number), ColumnType::Integer) => i32::try_from(*number).is_ok(),
+        (Value::Integer(_), ColumnType::BigInt) => true,
+        (Value::Text(_), ColumnType::Text) => source.ty == ColumnType::Text,
+        _ => false,
+    };
+    is_kept && to.domain.is_none()
+}
+
 /// Converts a value that is assigned.
 ///
 /// Errors: `WrongType`, `ValueOutOfRange`; those of a domain's constraints.

@@ -10,6 +10,7 @@ use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::Statement;
 use crate::front::submission::as_task_insert;
+use crate::syntax::server_functions::is_unexplainable;
 use model::routine::{Routine, RoutineKind};
 use model::{Code, ColumnType, Decimal, Error, Result, Value, sqlstate};
 use sqlparser::ast::Expr;
@@ -82,7 +83,7 @@ impl Execution<'_> {
                 continue;
             }
             match inner.explain(statement, false).await {
-                Err(error) if is_static_error(error.code) => return Err(error),
+                Err(error) if is_static_error(error.code) && !is_unexplainable(&error) => return Err(error),
                 _ => {}
             }
         }

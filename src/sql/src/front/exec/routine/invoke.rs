@@ -194,11 +194,11 @@ fn bind_condition(text: &str, table: &Table, trigger: &Trigger, schema: &dyn Sch
     let is_computed = |position: usize| {
         table.visible_positions().nth(position).is_some_and(|at| table.columns[at].expression.is_some())
     };
-    for input in &binder.reads.inputs {
+    for input in binder.reads.inputs.iter().flat_map(Input::sources) {
         let (record, reads_computed) = match *input {
             Input::Field { record, position } => (record, is_computed(position)),
             Input::Record(record, _) => (record, (0..table.columns.len()).any(is_computed)),
-            Input::Variable(_) | Input::Element { .. } => continue,
+            _ => continue,
         };
         let (is_new, events) = (record == new_row, &trigger.events);
         let message = match () {

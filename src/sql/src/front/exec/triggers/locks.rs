@@ -45,8 +45,12 @@ async fn find_and_lock(
     target: &TargetRowsQuery,
     attempts: &mut Attempts,
 ) -> Result<LockedRows> {
-    let mut rows = match KeyedChange::of(target, dml.zone) {
+    let by_key = match KeyedChange::of(target, dml) {
         Some(change) => dml.target_row_by_key(target, change).await?,
+        None => None,
+    };
+    let mut rows = match by_key {
+        Some(rows) => rows,
         None => dml.target_rows(target, target.query.clone(), None).await?,
     };
     attempts.keep_first_pass_rows(&target.table, &mut rows);

@@ -3,6 +3,7 @@
 //! The placeholders that the binder generates have no position in the text. That tells them from those that the user
 //! wrote, which are still to be renumbered.
 
+use super::arrays::Measure;
 use super::queries::Relation;
 use crate::cluster::Schema;
 use crate::front::body::datum::{Datum, Record, RowType};
@@ -12,7 +13,8 @@ use crate::front::program::variable_of_placeholder;
 use crate::syntax::parts::select;
 use crate::syntax::{fold_case, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::{Code, Error, Result, Value, sqlstate};
+use light::expr::Operator;
+use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use sqlparser::ast::{self, AccessExpr, BinaryOperator, Expr, Ident, Query, Subscript, ValueWithSpan};
 use sqlparser::tokenizer::Span;
 
@@ -30,20 +32,41 @@ pub(in crate::front) struct Environment<'a> {
 }
 
 /// The value of a placeholder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(in crate::front) enum Input {
     Variable(usize),
     Field {
         record: usize,
         position: usize,
     },
-    /// The element of an array whose subscript is `offset`, plus the variable `index`. Reading it copies no others.
+    /// An element of a variable or of a field. Reading it copies no others.
     Element {
-        array: usize,
-        index: Option<usize>,
-        offset: i64,
+        array: Box<Input>,
+        subscript: Box<Input>,
     },
+    Length {
+        array: Box<Input>,
+        measure: Measure,
+    },
+    /// These two are parts of subscripts. The result of an operation that fails is NULL.
+    Integer(i64),
+    Arithmetic(Box<Input>, Operator, Box<Input>),
+    /// An empty array or string of this type.
+    Empty(ColumnType),
     Record(usize, RecordView),
+}
+
+impl Input {
+    /// The inputs that this one is computed from, or else itself.
+    pub fn sources(&self) -> Vec<&Self> {
+        match self {
+            Self::Element { array: left, subscript: right } | Self::Arithmetic(left, _, right) => {
+                [left.sources(), right.sources()].concat()
+            }
+            Self::Length { array, .. } => array.sources(),
+            other => vec![other],
+        }
+    }
 }
 
 /// A scalar that is computed from a whole record.
@@ -83,13 +106,23 @@ pub(in crate::front) struct Binder<'a> {
     pub(super) with_queries: Vec<Relation>,
     /// Bound subqueries. The walk sees empty ones in their places, so that it does not bind them again.
     detached: Vec<Query>,
+    /// Whether the lengths of arrays become inputs.
+    pub(super) measures_arrays: bool,
 }
 
 impl<'a> Binder<'a> {
     /// A binder that numbers the placeholders in the order of their first use.
     pub fn new(environment: Environment<'a>, scope: Scope) -> Self {
         let reads = Reads::default();
-        Self { environment, scope, reads, levels: Vec::new(), with_queries: Vec::new(), detached: Vec::new() }
+        Self {
+            environment,
+            scope,
+            reads,
+            levels: Vec::new(),
+            with_queries: Vec::new(),
+            detached: Vec::new(),
+            measures_arrays: false,
+        }
     }
 
     /// A binder for a body that does not run yet, in which `$1` is the first variable.
@@ -234,9 +267,9 @@ impl<'a> Binder<'a> {
             }
         }
         let array = self.variable(root);
-        let element = match (array, &access_chain[..]) {
-            (_, []) => Some(Expr::Nested(root.clone())),
-            (Some(array), [AccessExpr::Subscript(Subscript::Index { index })]) => self.element(array, index),
+        let element = match &access_chain[..] {
+            [] => Some(Expr::Nested(root.clone())),
+            [AccessExpr::Subscript(Subscript::Index { index })] => self.element(root, index),
             _ => None,
         };
         match element {
@@ -245,19 +278,6 @@ impl<'a> Binder<'a> {
             None => {}
         }
         Ok(())
-    }
-
-    /// The placeholder of an array's element, if its subscript is a constant or a variable.
-    fn element(&mut self, array: usize, subscript: &Expr) -> Option<Expr> {
-        let variables = self.environment.variables;
-        let type_of = |variable: usize| variables.get(variable)?.as_scalar().map(|scalar| scalar.ty);
-        type_of(array)?.element()?;
-        let (index, offset) = match literal::constant_value(subscript) {
-            Some(Ok(Value::Integer(number))) => (None, number),
-            _ => (Some(self.variable(subscript).filter(|it| type_of(*it).is_some_and(|ty| ty.is_integer()))?), 0),
-        };
-        let offset = offset.saturating_add(self.is_trigger_arguments(array).into());
-        Some(self.placeholder(Input::Element { array, index, offset }))
     }
 }
 
@@ -298,6 +318,11 @@ impl RewritingVisitor for Binder<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if self.measures_arrays
+            && let Some(length) = self.length_input(expr)
+        {
+            *expr = self.placeholder(length);
+        }
         self.lower_record_operation(expr)?;
         self.bind_access(expr)?;
         if !matches!(expr, Expr::Nested(_)) && self.record_named(expr).is_some() {

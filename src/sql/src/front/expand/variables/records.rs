@@ -7,6 +7,7 @@
 //! | `r IS DISTINCT FROM s`, `r = s`         | comparisons of the fields                                |
 //! | `coalesce(r, s)`, CASE of records       | a CASE of whatever is needed of each                     |
 
+use super::arrays::is_self_contained;
 use super::binder::{Binder, Input, RecordView, shifted};
 use super::queries::name_parts;
 use crate::front::body::datum::{RowType, row_type_of};
@@ -87,7 +88,7 @@ fn argument_value(argument: &FunctionArg) -> Option<Expr> {
 }
 
 /// The arguments of a call of this built-in function.
-fn arguments_of(expr: &Expr, name: &str) -> Option<Vec<Expr>> {
+pub(super) fn arguments_of(expr: &Expr, name: &str) -> Option<Vec<Expr>> {
     let Expr::Function(function @ Function { args: FunctionArguments::List(list), .. }) = expr else { return None };
     if built_in_name(function) == name { list.args.iter().map(argument_value).collect() } else { None }
 }
@@ -112,7 +113,7 @@ fn cast(expr: Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr: Box::new(expr), data_type, array: false, format: None }
 }
 
-fn case(operand: Option<Box<Expr>>, conditions: Vec<CaseWhen>, otherwise: Expr) -> Expr {
+pub(super) fn case(operand: Option<Box<Expr>>, conditions: Vec<CaseWhen>, otherwise: Expr) -> Expr {
     let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
     Expr::Case { case_token, end_token, operand, conditions, else_result: Some(Box::new(otherwise)) }
 }
@@ -170,6 +171,7 @@ impl Binder<'_> {
             return self.statement(&mut statement).map(|()| Computation::Call(statement));
         }
         let mut value = expr.clone();
+        self.measures_arrays = is_self_contained(expr);
         self.expression(&mut value).map(|()| Computation::Scalar(compile(value)))
     }
 

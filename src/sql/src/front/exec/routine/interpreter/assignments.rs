@@ -8,7 +8,7 @@ use super::memory::{check_value_size, datum_bytes, row_bytes};
 use crate::front::body::datum::{Datum, Record, Scalar, plain_type};
 use crate::front::body::{Expression, Target};
 use crate::front::routine::compiled::StoredType;
-use crate::front::routine::values::{convert, convert_record, settle_record};
+use crate::front::routine::values::{convert, convert_record, needs_no_conversion, settle_record};
 use crate::front::statement::DeclaredType;
 use light::value::heap_bytes;
 use model::array::{ELEMENTS_MAX, too_many_elements};
@@ -50,7 +50,7 @@ impl Interpreter<'_> {
     }
 
     /// The position of the field that a target names, if it names one.
-    fn field_position(&self, target: &Target) -> Result<Option<usize>> {
+    pub(super) fn field_position(&self, target: &Target) -> Result<Option<usize>> {
         let (Some(field), name) = (&target.field, self.name_of(target.variable)) else { return Ok(None) };
         let scalar = || Error::new(Code::NoSuchColumn, format!("variable \"{name}\" has no fields"));
         self.variables[target.variable].as_record().ok_or_else(scalar)?.position(name, field).map(Some)
@@ -68,12 +68,17 @@ impl Interpreter<'_> {
         }
     }
 
+    /// Converts a value that is assigned, and looks up the session's time zone only if that may matter.
+    pub(super) fn assigned_value(&self, source: Scalar, to: &DeclaredType) -> Result<Value> {
+        if needs_no_conversion(&source, to) { Ok(source.value) } else { convert(source, to, self.zone()) }
+    }
+
     fn change(&self, target: &Target, datum: Datum) -> Result<Change> {
-        let (variable, zone) = (target.variable, self.zone());
+        let variable = target.variable;
         let converted = if self.is_whole_record(target) {
             let record = record_of_datum(datum)?;
             Datum::Record(match &self.compiled.types[variable] {
-                StoredType::Row(ty) => settle_record(convert_record(record, ty, zone)?),
+                StoredType::Row(ty) => settle_record(convert_record(record, ty, self.zone())?),
                 // After NULL is assigned, the fields that the record had read as NULL.
                 _ if record.ty.is_none() => {
                     Record { ty: self.variables[variable].as_record().and_then(|old| old.ty.clone()), values: None }
@@ -82,7 +87,7 @@ impl Interpreter<'_> {
             })
         } else {
             let declared = self.scalar_type(target)?;
-            let value = convert(self.scalar_of(datum)?, declared, zone)?;
+            let value = self.assigned_value(self.scalar_of(datum)?, declared)?;
             if let Some(position) = self.field_position(target)? {
                 return Ok(Change::Field { record: variable, position, value });
             }
@@ -136,7 +141,7 @@ impl Interpreter<'_> {
     }
 
     /// The value of a scalar variable or of a field. A record that is NULL becomes a row of NULLs.
-    fn place(&mut self, variable: usize, field: Option<usize>) -> Result<&mut Value> {
+    pub(super) fn place(&mut self, variable: usize, field: Option<usize>) -> Result<&mut Value> {
         let missing = || Error::internal("a body assigns a field that does not exist");
         match (&mut self.variables[variable], field) {
             (Datum::Scalar(scalar), _) => Ok(&mut scalar.value),
@@ -158,7 +163,7 @@ impl Interpreter<'_> {
         let element = declared.ty.element().ok_or_else(|| no_elements_error(declared.ty))?;
         let subscript = self.integer(index, "the subscript of an assignment").await?;
         let item = self.scalar(value).await?;
-        let item = convert(item, &plain_type(element), self.zone())?;
+        let item = self.assigned_value(item, &plain_type(element))?;
         let field = self.field_position(to)?;
         let length = if let Value::Array(items) = self.place(to.variable, field)? { items.len() } else { 0 };
         let position = usize::try_from(subscript - 1).ok().filter(|position| length > 0 || *position == 0);

@@ -4,7 +4,7 @@ use super::{Flow, Interpreter};
 use crate::front::body::datum::{Datum, Scalar};
 use crate::front::body::{Action, Block, Expression, Jump, Step, Target};
 use crate::front::exec::routine::scope::TransactionEnd;
-use crate::front::expand::variables::Expected;
+use crate::front::expand::variables::{Computation, Expected};
 use crate::front::routine::compiled::StoredType;
 use futures::future::BoxFuture;
 use model::{Code, Error, Result, Value, sqlstate};
@@ -119,7 +119,14 @@ impl Interpreter<'_> {
 
     async fn assign_value_of(&mut self, target: &Target, value: &Expression) -> Result<()> {
         let expected = if self.is_whole_record(target) { Expected::Record } else { Expected::Any };
-        let value = self.evaluate(value, expected).await?;
+        let (bound, zone) = self.bind(value, expected)?;
+        if let Computation::Scalar(formula) = &bound.tree
+            && formula.extended_input().is_some()
+            && Box::pin(self.try_append(target, formula, &bound.reads.inputs, zone)).await?
+        {
+            return Ok(());
+        }
+        let value = self.evaluate_bound(&bound, zone).await?;
         self.assign(target, value)
     }
 

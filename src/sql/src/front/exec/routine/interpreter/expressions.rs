@@ -7,15 +7,19 @@ use crate::front::body::Expression;
 use crate::front::body::datum::{Datum, Record, Scalar, plain_type};
 use crate::front::body::raise::display_text;
 use crate::front::expand::variables::{Computation, Environment, Expected, TransitionTables};
+use crate::front::routine::compiled::Bound;
 use crate::front::routine::formula::{Formula, Inputs};
-use crate::front::routine::values::{convert, convert_record, first_row, record_of, record_text};
+use crate::front::routine::values::{convert_record, first_row, record_of, record_text};
 use crate::front::statement::Statement;
 use crate::result::StatementResult;
 use light::value::heap_bytes;
 use model::jsonb::TOO_MANY_PARTS;
 use model::program::EvalContext;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
+use std::sync::Arc;
 use zones::TimeZone;
+
+type BoundExpression = Bound<Computation<Formula>>;
 
 /// The operands of a program.
 struct Operands<'a> {
@@ -63,9 +67,20 @@ impl Interpreter<'_> {
         bind(Environment { body: &self.compiled.body, schema: &*schema, variables: &self.variables, transition_tables })
     }
 
+    /// Also returns the session's time zone, because looking at the schema twice would cost more than a sum.
+    pub(super) fn bind(&self, expression: &Expression, expected: Expected) -> Result<(Arc<BoundExpression>, TimeZone)> {
+        self.with_environment(|environment| {
+            let bound = self.compiled.expression(expression, expected, environment)?;
+            Ok((bound, environment.schema.time_zone()))
+        })
+    }
+
     pub(super) async fn evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
-        let bound = self.with_environment(|environment| self.compiled.expression(expression, expected, environment))?;
-        let zone = self.zone();
+        let (bound, zone) = self.bind(expression, expected)?;
+        self.evaluate_bound(&bound, zone).await
+    }
+
+    pub(super) async fn evaluate_bound(&self, bound: &BoundExpression, zone: TimeZone) -> Result<Datum> {
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, zone)?;
         Ok(match &bound.tree {
             Computation::Variable(variable) => self.variables[*variable].clone(),
@@ -96,7 +111,7 @@ impl Interpreter<'_> {
         })
     }
 
-    async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
+    pub(super) async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
         match self.compute_locally(formula, inputs, zone) {
             // A query has the same limit on a `jsonb` value.
             Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
@@ -162,7 +177,7 @@ impl Interpreter<'_> {
     /// Evaluates an expression as an INTEGER. `place` names it in the error for NULL.
     pub(super) async fn integer(&self, expression: &Expression, place: &str) -> Result<i64> {
         let value = self.scalar(expression).await?;
-        match convert(value, &plain_type(ColumnType::Integer), self.zone())? {
+        match self.assigned_value(value, &plain_type(ColumnType::Integer))? {
             Value::Integer(number) => Ok(number),
             _ => Err(Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, format!("{place} is NULL"))),
         }

@@ -6,7 +6,7 @@
 //! | | |
 //! |---|---|
 //! | `control`, `loops` | blocks, conditions and jumps; all loops |
-//! | `expressions`, `assignments` | read and write variables |
+//! | `expressions`, `assignments`, `appends` | read and write variables |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
 //! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
 //! | `errors` | RAISE, handlers and diagnostics |
@@ -14,6 +14,7 @@
 //! | `triggers` | the variables and the transition tables of a trigger |
 //! | `memory` | the limits on what a call holds |
 
+mod appends;
 mod assignments;
 mod control;
 mod cursors;

@@ -168,7 +168,7 @@ impl Interpreter<'_> {
                 |(name, _): &&(Option<Name>, Expr)| name.as_ref().is_some_and(|it| it.text == parameter.name);
             let argument = call.arguments.iter().find(is_named).or(call.arguments.get(at).filter(|it| it.0.is_none()));
             let input = argument.and_then(|(_, value)| bound.reads.inputs.get(variable_of_placeholder(value)?));
-            targets.push(input.and_then(|input| self.target_of(*input)).ok_or_else(|| {
+            targets.push(input.and_then(|input| self.target_of(input)).ok_or_else(|| {
                 let message = format!("the argument of the output parameter \"{}\" must be a variable", parameter.name);
                 Error::new(Code::Syntax, message).with_hint("pass a variable or a field that is not CONSTANT")
             })?);
@@ -176,14 +176,14 @@ impl Interpreter<'_> {
         Ok(targets)
     }
 
-    fn target_of(&self, input: Input) -> Option<Target> {
-        let target = match input {
+    fn target_of(&self, input: &Input) -> Option<Target> {
+        let target = match *input {
             Input::Variable(variable) => Target::whole(variable),
             Input::Field { record, position } => {
                 let field = self.variables[record].as_record()?.fields().get(position)?;
                 Target { variable: record, field: Some(field.name.clone()) }
             }
-            Input::Element { .. } | Input::Record(..) => return None,
+            _ => return None,
         };
         (!self.compiled.body.variables[target.variable].is_constant).then_some(target)
     }

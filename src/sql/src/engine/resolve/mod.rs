@@ -38,6 +38,7 @@ mod row_uses;
 mod scope;
 mod search_and_cycle;
 mod select;
+mod set_returning;
 mod table_functions;
 mod ties;
 mod whole_rows;
@@ -145,7 +146,7 @@ impl Resolver<'_> {
                 outputs
             }
         };
-        self.sort_above_set_returning_call(query, &outputs);
+        self.compute_above_set_returning_call(query, &outputs);
         self.resolve_exprs(&mut query.limit_clause)?;
         self.check_no_aggregate_or_window("LIMIT", &query.limit_clause)?;
         self.resolve_exprs(&mut query.fetch)?;
@@ -157,7 +158,14 @@ impl Resolver<'_> {
 
     fn body(&mut self, body: &mut SetExpr, naming: OutputNaming<'_>) -> Result<Vec<Output>> {
         match body {
-            SetExpr::Select(select) => self.select(select, None, naming),
+            SetExpr::Select(select) => {
+                let outputs = self.select(select, None, naming)?;
+                let empty = SetExpr::Values(outputs::empty_values());
+                let mut query = crate::syntax::parts::query(std::mem::replace(body, empty));
+                self.compute_above_set_returning_call(&mut query, &outputs);
+                *body = *query.body;
+                Ok(outputs)
+            }
             SetExpr::Query(query) => self.query(query, naming),
             SetExpr::SetOperation { left, right, .. } => {
                 let outputs = self.body(left, naming)?;

@@ -5,12 +5,9 @@
 //! like `array_agg` and windows without their own order also read rows in this order. A join with another table
 //! discards the order.
 
-use crate::engine::resolve::Resolver;
-use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{QueryLevel, Relation};
-use crate::syntax::call::ExprRewriteHazards;
 use crate::syntax::fold_case;
-use crate::syntax::parts::{self, alias, column, derived_table, quoted, without_joins};
+use crate::syntax::parts::{column, quoted};
 use sqlparser::ast::{
     Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, ObjectNamePart, OrderByExpr, OrderByKind,
     OrderByOptions, Query, SelectItem, SetExpr, WindowType,
@@ -66,38 +63,6 @@ pub fn sort_columns_of(query: &mut Query) -> Vec<SortColumn> {
         found.push((name, sort.options));
     }
     found
-}
-
-impl Resolver<'_> {
-    /// Moves the ORDER BY of a resolved SELECT with a set-returning function to an enclosing query, if it has keys that
-    /// are not in the result. The planner cannot add columns above such a function.
-    pub fn sort_above_set_returning_call(&self, query: &mut Query, outputs: &[Output]) {
-        let (SetExpr::Select(select), Some(_)) = (&*query.body, &query.order_by) else { return };
-        let returns_rows = |item: &SelectItem| match item {
-            SelectItem::ExprWithAlias { expr, .. } => ExprRewriteHazards::of(expr, self.is_aggregate).returns_rows,
-            _ => false,
-        };
-        if select.distinct.is_some() || !select.projection.iter().any(returns_rows) {
-            return;
-        }
-        let mut inner = Query { order_by: query.order_by.clone(), ..parts::query((*query.body).clone()) };
-        let sorts = sort_columns_of(&mut inner);
-        if sorts.iter().all(|(name, _)| outputs.iter().any(|output| output.planned == *name)) {
-            return;
-        }
-        let table = self.unique_table_name("__rows", &[]);
-        let items = outputs.iter().map(|output| SelectItem::UnnamedExpr(column(&table, &output.planned))).collect();
-        let sort = |(name, options): &SortColumn| OrderByExpr {
-            expr: column(&table, name),
-            options: *options,
-            with_fill: None,
-        };
-        if let Some(order_by) = &mut query.order_by {
-            order_by.kind = OrderByKind::Expressions(sorts.iter().map(sort).collect());
-        }
-        inner.order_by = None;
-        query.body = parts::select(items, vec![without_joins(derived_table(inner, alias(&table)))], None).body;
-    }
 }
 
 impl Relation {

@@ -10,7 +10,7 @@ use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::projection::Assigned;
 use crate::front::dml::select::{columns_read, computed_defaults, query_of};
 use crate::front::dml::whole_rows::with_values;
-use crate::front::dml::{DmlExecution, Returning, coerce_to_column, null_violation, target_types};
+use crate::front::dml::{ChangedKeys, DmlExecution, Returning, coerce_to_column, null_violation, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, OnConflict};
@@ -98,17 +98,20 @@ impl ConflictUpdate {
 }
 
 impl DmlExecution<'_> {
-    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
+    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys, except with `deleted` rows.
     pub(super) async fn insert_non_conflicting_rows(
         &self,
         table: &Arc<Table>,
         arbiters: &[Arbiter],
         rows: Vec<Vec<Value>>,
+        deleted: &ChangedKeys,
     ) -> Result<Vec<ChangedRow>> {
         let mut exists_already = vec![false; rows.len()];
         for arbiter in arbiters {
             let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
-            exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
+            for (exists, found) in exists_already.iter_mut().zip(found) {
+                *exists |= found.is_some_and(|row| !deleted.has_row(table, &row));
+            }
         }
         Ok(inserts_for_absent_rows(arbiters, rows, exists_already))
     }

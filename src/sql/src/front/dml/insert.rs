@@ -4,7 +4,7 @@ use crate::cluster::{RowChange, Schema};
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::returning::Returning;
 use crate::front::dml::values::{GivenRow, ValuesLayout};
-use crate::front::dml::{ConflictUpdate, DmlExecution, WritePlan, apply_time_zone, target_types};
+use crate::front::dml::{ChangedKeys, ConflictUpdate, DmlExecution, WritePlan, apply_time_zone, target_types};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::program::variable_of_placeholder;
@@ -32,7 +32,8 @@ pub(in crate::front) enum InsertRows {
 }
 
 impl DmlExecution<'_> {
-    pub(super) async fn plan_insert(&self, insert: &Insert) -> Result<WritePlan> {
+    /// DO NOTHING finds no conflict with the `deleted` rows, which earlier parts of the statement remove.
+    pub(super) async fn plan_insert(&self, insert: &Insert, deleted: &ChangedKeys) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let inserted = self.resolve_insert(insert, &*schema)?;
         let table = inserted.table;
@@ -56,7 +57,7 @@ impl DmlExecution<'_> {
             }
             // RETURNING shows only the inserted rows, so they must be known before the write.
             OnConflict::Skip if returning.is_some() || looks_for_keys => {
-                self.insert_non_conflicting_rows(&table, &arbiters, rows).await?
+                self.insert_non_conflicting_rows(&table, &arbiters, rows, deleted).await?
             }
             other => rows.into_iter().map(|row| (unconditional_insert_change(other, row.clone()), row)).collect(),
         };

@@ -177,7 +177,7 @@ impl DmlExecution<'_> {
 
     async fn plan(&self, statement: &Statement, attempts: &mut Attempts) -> Result<WritePlan> {
         match statement {
-            Statement::Insert(insert) => self.plan_insert(insert).await,
+            Statement::Insert(insert) => self.plan_insert(insert, &ChangedKeys::default()).await,
             Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement, attempts, None).await,
             other => Err(Error::internal(format!("expected INSERT, UPDATE or DELETE, found {}", other.kind()))),
         }

@@ -20,6 +20,8 @@ pub(in crate::front) struct PendingWrites {
     pub changed: ChangedKeys,
     /// Whether the keys of new rows were looked up in secondary unique indexes.
     has_looked_up_keys: bool,
+    /// The names of the tables that an INSERT or an UPDATE writes.
+    with_new_rows: HashSet<String>,
 }
 
 /// The rows that a statement has changed so far.
@@ -112,8 +114,8 @@ impl PendingWrites {
 impl DmlExecution<'_> {
     /// Adds the changes of one part to `pending`, and returns the rows of its RETURNING.
     ///
-    /// Errors: `Unsupported` for ON CONFLICT after a change of the same table; `LimitExceeded` if the parts together
-    /// change too many rows; those of the statement.
+    /// Errors: `Unsupported` for ON CONFLICT after a change of the same table, except DO NOTHING after DELETE;
+    /// `LimitExceeded` if the parts together change too many rows; those of the statement.
     pub(in crate::front) async fn plan_part(
         &self,
         statement: &Statement,
@@ -122,19 +124,26 @@ impl DmlExecution<'_> {
     ) -> Result<Option<RowSet>> {
         let plan = match statement {
             Statement::Insert(insert) => {
-                // The lookups of ON CONFLICT would miss the rows that the earlier parts insert, and find those that
-                // they delete.
+                // The lookups of ON CONFLICT would miss the rows that the earlier parts insert. Only DO NOTHING knows
+                // to disregard those that they delete.
                 let name = &insert.table.text;
-                if insert.on_conflict != OnConflict::Fail && pending.writes.iter().any(|(table, _)| table.name == *name)
-                {
+                let is_refused = match insert.on_conflict {
+                    OnConflict::Fail => false,
+                    OnConflict::Skip => pending.with_new_rows.contains(name),
+                    _ => pending.writes.iter().any(|(table, _)| table.name == *name),
+                };
+                if is_refused {
                     let message = format!("ON CONFLICT is not supported after another part has changed \"{name}\"");
                     return Err(Error::new(Code::Unsupported, message).with_hint("use two statements in a transaction"));
                 }
-                self.plan_insert(insert).await?
+                self.plan_insert(insert, &pending.changed).await?
             }
             _ => self.plan_update_or_delete(statement, &mut Attempts::default(), Some(&pending.changed)).await?,
         };
         pending.has_looked_up_keys |= plan.has_looked_up_keys;
+        if !matches!(statement, Statement::Delete(_)) {
+            pending.with_new_rows.insert(plan.table.name.clone());
+        }
         pending.add(plan.table, plan.changes, is_main);
         self.check_row_count(pending.writes.iter().map(|(_, changes)| changes.len()).sum())?;
         Ok(plan.returned)

@@ -185,7 +185,8 @@ impl DmlExecution<'_> {
         retries: &mut Retries,
     ) -> Result<Option<Vec<Vec<Value>>>> {
         self.catch_up(table).await?;
-        let absent = self.insert_non_conflicting_rows(table, arbiters, rows.to_vec()).await?;
+        let absent =
+            self.insert_non_conflicting_rows(table, arbiters, rows.to_vec(), &super::ChangedKeys::default()).await?;
         let (insertions, rows): (Vec<_>, Vec<_>) = absent.into_iter().unzip();
         Ok(self.try_reserve(table, arbiters, insertions, retries).await?.then_some(rows))
     }

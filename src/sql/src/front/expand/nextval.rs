@@ -8,7 +8,7 @@
 //! all its calls matters.
 
 use crate::cluster::{Cluster, Schema, SequenceCall, require_sequence};
-use crate::syntax::call::called_function_body;
+use crate::syntax::call::{ExprRewriteHazards, called_function_body};
 use crate::syntax::literal;
 use crate::syntax::nextval::{named_sequence, sequence_function_of};
 use crate::syntax::parts::quoted;
@@ -115,10 +115,32 @@ fn for_each_row() -> Error {
 fn is_computed_once(body: &SetExpr) -> bool {
     match body {
         SetExpr::Values(_) => true,
-        SetExpr::Select(select) => select.from.is_empty() && select.selection.is_none(),
+        SetExpr::Select(select) => select.from.is_empty() && select.selection.is_none() && !numbers_set_of_rows(select),
         SetExpr::Query(query) => is_computed_once(&query.body),
         _ => false,
     }
+}
+
+/// Whether a select list calls `nextval` beside a function that returns rows.
+fn numbers_set_of_rows(select: &Select) -> bool {
+    struct Numbers(bool);
+    impl walk::ReadingVisitor for Numbers {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.0 |= matches!(sequence_function_of(expr), Some((SequenceFunction::Next, _)));
+            Ok(())
+        }
+    }
+    let (mut has_set, mut numbers) = (false, Numbers(false));
+    for item in &select.projection {
+        let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else { continue };
+        let found = ExprRewriteHazards::of(expr, &|_| false);
+        has_set |= found.returns_rows;
+        if found.is_volatile && !found.returns_rows && !found.has_subquery {
+            // This visitor never fails.
+            walk::read(expr, &mut numbers).unwrap_or_default();
+        }
+    }
+    has_set && numbers.0
 }
 
 struct Call {

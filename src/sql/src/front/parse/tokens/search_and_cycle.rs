@@ -84,10 +84,7 @@ impl Reader<'_> {
 
     /// Reads a literal with an optional sign or type, and the word after it.
     fn constant_before(&mut self, end: &str) -> Option<Vec<Token>> {
-        // `pg_dump` writes a cast, and a type may have two words.
-        let has_cast = self.tokens.get(self.at + 1).is_some_and(|token| token.token == Token::DoubleColon);
-        let length =
-            (1..=if has_cast { 4 } else { 2 }).find(|length| word_is(self.tokens.get(self.at + length), end))?;
+        let length = (1..=2).find(|length| word_is(self.tokens.get(self.at + length), end))?;
         let constant = self.tokens[self.at..self.at + length].iter().map(|token| token.token.clone()).collect();
         self.at += length + 1;
         Some(constant)

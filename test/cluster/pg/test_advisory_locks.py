@@ -194,3 +194,22 @@ def test_a_lock_outlives_the_leader_and_ends_with_its_own_instance(factory):
 
     first.kill()
     b.execute("SELECT pg_advisory_lock(3)")
+
+
+def test_a_basic_procedure_waits_for_its_lock_and_holds_it_until_the_commit(sessions):
+    a, b, _ = sessions
+    a.execute("CREATE TABLE turns (id INT PRIMARY KEY, n INT)")
+    a.execute("INSERT INTO turns VALUES (1, 0)")
+    create = "CREATE PROCEDURE take_turn(k INT) LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_advisory_xact_lock({}); {}; END $$"
+    with pytest.raises(psycopg.errors.UndefinedColumn):
+        a.execute(create.format("absent", "NULL"))
+    a.execute(create.format("k", "UPDATE turns SET n = n + 1 WHERE id = k"))
+    a.execute("BEGIN")
+    a.execute("CALL take_turn(1)")
+    waiter = Background(b, "CALL take_turn(1)", sessions[2], "advisory")
+    a.execute("COMMIT")
+    waiter.result()
+    assert value(a, "SELECT n FROM turns") == 2
+    assert b.execute(HELD).fetchall() == []
+    a.execute("DROP PROCEDURE take_turn")
+    a.execute("DROP TABLE turns")

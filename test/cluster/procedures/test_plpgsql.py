@@ -17,6 +17,29 @@ def test_a_value_that_doubles_in_a_loop_is_an_error_that_writes_nothing(db):
     assert db.sql("SELECT id FROM tick WHERE id < 0") == []
 
 
+@pytest.mark.parametrize(
+    ("declaration", "step"),
+    [
+        ("JSONB := jsonb_build_array(repeat('x', 5000000))", "v || v"),
+        ("JSON := json_build_array(repeat('x', 5000000))", "json_build_array(v, v)"),
+        ("JSONB := '[0]'", "jsonb_build_array(v)"),
+        ("BYTEA := convert_to(repeat('x', 5000000), 'UTF8')", "v || v"),
+        ("INT[] := array_fill(1, ARRAY[300000])", "v || v"),
+        ("TEXT := ''", "v || repeat('x', 5000000)"),
+        ("INT[] := '{}'", "v || array_fill(1, ARRAY[350000])"),
+    ],
+)
+def test_a_growing_value_of_any_type_reaches_a_limit_and_writes_nothing(db, declaration, step):
+    body = f"DECLARE v {declaration}; BEGIN INSERT INTO tick VALUES (-1); LOOP v := {step}; END LOOP; END"
+    expect_error("LIMIT_EXCEEDED", lambda: db.sql(f"DO $$ {body} $$", timeout=60))
+    assert db.sql("SELECT id FROM tick WHERE id < 0") == []
+
+
+def test_the_error_for_deep_json_names_the_limit(db):
+    for name in ("json", "jsonb"):
+        assert "128 levels" in error_of(db.sql, f"SELECT (repeat('[', 200) || repeat(']', 200))::{name}").message
+
+
 def test_an_endless_loop_ends_at_the_timeout_and_writes_nothing(db):
     body = "BEGIN INSERT INTO tick VALUES (-2); LOOP BEGIN NULL; EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END"
     expect_error("TIMEOUT", lambda: db.sql(f"DO $$ {body} $$", timeout=1))

@@ -226,6 +226,7 @@ def test_cached_plans_notice_a_trigger_and_explain_lists_it(db, keys, watch):
     assert plan[0] == "executor: DataFusion, because it fires triggers"
     assert '  trigger "audited" on "t": AFTER UPDATE FOR EACH ROW' in plan
     assert "  reads its row by key, without a query" in plan
+    assert ["  reads its row by key, without a query"] in db.sql("EXPLAIN UPDATE t SET v = v + 1 WHERE id = ?", keys[0])
 
 
 @pytest.mark.parametrize(("held", "count"), [("UPDATE t SET v = 100", 1), ("DELETE FROM t", 0)])

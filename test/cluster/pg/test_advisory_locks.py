@@ -200,7 +200,9 @@ def test_a_basic_procedure_waits_for_its_lock_and_holds_it_until_the_commit(sess
     a, b, _ = sessions
     a.execute("CREATE TABLE turns (id INT PRIMARY KEY, n INT)")
     a.execute("INSERT INTO turns VALUES (1, 0)")
-    create = "CREATE PROCEDURE take_turn(k INT) LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_advisory_xact_lock({}); {}; END $$"
+    create = (
+        "CREATE PROCEDURE take_turn(k INT) LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_advisory_xact_lock({}); {}; END $$"
+    )
     with pytest.raises(psycopg.errors.UndefinedColumn):
         a.execute(create.format("absent", "NULL"))
     a.execute(create.format("k", "UPDATE turns SET n = n + 1 WHERE id = k"))

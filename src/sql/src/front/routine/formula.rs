@@ -114,6 +114,10 @@ fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scal
                 Operator::Remainder => left.checked_rem(right),
             }))
         }
+        Input::ArrayOf(element) => {
+            let Scalar { value, ty } = read_input(element, variables, zone)?;
+            Scalar::new(Value::Array(vec![value]), ty.array())
+        }
         Input::Empty(ty @ ColumnType::Array(_)) => Scalar::new(Value::Array(Vec::new()), *ty),
         Input::Empty(ty @ ColumnType::Varbinary) => Scalar::new(Value::Bytes(Vec::new()), *ty),
         Input::Empty(ty) => Scalar::new(Value::Text(String::new()), *ty),

@@ -33,14 +33,18 @@ impl Binder<'_> {
     /// The replacement of `array[subscript]`, if the subscript is arithmetic on integer variables.
     pub(super) fn element(&mut self, array: &Expr, subscript: &Expr) -> Option<Expr> {
         let (input, _) = self.element_input(array, subscript, 0)?;
-        let is_guarded = may_fail(&input);
-        let result = self.placeholder(input);
-        if !is_guarded {
-            return Some(result);
+        if !may_fail(&input) {
+            return Some(self.placeholder(input));
         }
-        // Inputs are read in advance. So the engine computes the subscript too, and fails only if it reaches it.
+        // Inputs are read in advance. So the engine computes the subscript too, and fails only if it reaches it. It
+        // takes the element from an array, because a CASE would lose a type such as UUID.
         let condition = Expr::IsNotNull(Box::new(Expr::Nested(Box::new(subscript.clone()))));
-        Some(case(None, vec![CaseWhen { condition, result }], literal::expression(&Value::Null)))
+        let first = CaseWhen { condition, result: literal::expression(&Value::Integer(1)) };
+        let index = case(None, vec![first], literal::expression(&Value::Integer(0)));
+        Some(Expr::CompoundFieldAccess {
+            root: Box::new(self.placeholder(Input::ArrayOf(Box::new(input)))),
+            access_chain: vec![AccessExpr::Subscript(Subscript::Index { index })],
+        })
     }
 
     /// The input for a call that measures the first dimension of an array.

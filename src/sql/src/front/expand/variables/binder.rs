@@ -51,6 +51,8 @@ pub(in crate::front) enum Input {
     /// These two are parts of subscripts. The result of an operation that fails is NULL.
     Integer(i64),
     Arithmetic(Box<Input>, Operator, Box<Input>),
+    /// An array that has only this element.
+    ArrayOf(Box<Input>),
     /// An empty array or string of this type.
     Empty(ColumnType),
     Record(usize, RecordView),
@@ -63,7 +65,7 @@ impl Input {
             Self::Element { array: left, subscript: right } | Self::Arithmetic(left, _, right) => {
                 [left.sources(), right.sources()].concat()
             }
-            Self::Length { array, .. } => array.sources(),
+            Self::Length { array: inner, .. } | Self::ArrayOf(inner) => inner.sources(),
             other => vec![other],
         }
     }

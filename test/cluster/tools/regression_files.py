@@ -5,6 +5,9 @@ python -m tools.regression_files FOLDER [NAME ...]     FOLDER is src/test/regres
 A statement that picodata refuses is undone in PostgreSQL, so that both keep the same tables and rows. After each write
 and each end of a transaction, all tables must have the same rows. A table that stays different is reported once.
 With --port, which triggers.sql needs, they go through the PostgreSQL port, and writes must send the same messages.
+
+Each file also runs whole on a second PostgreSQL. The reported share is that of the statements which succeed there, so
+one that fails only because an earlier one was refused counts against picodata.
 """
 
 import argparse
@@ -49,8 +52,11 @@ WITHOUT_SESSION = [Adaptation("a temporary table is a plain one", r"^CREATE TEMP
 SCHEMA_CHANGE = "CREATE|ALTER|DROP|TRUNCATE|COMMENT"
 # If these differ, so does the reason for which an application would handle the error.
 DATA_ERRORS = {"FOREIGN_KEY_VIOLATION", "DUPLICATE_KEY", "NULL_VIOLATION", "CHECK_VIOLATION", "TRANSACTION_ABORTED"}
-VERDICTS = ("same", "same error", "both reject", "no such table", "after a refusal", "refused", "reordered", "WRONG")
-SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE, AFTER_REFUSAL, REFUSED, REORDERED, WRONG = VERDICTS
+AGREEMENTS = SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE = "same", "same error", "both reject", "no such table"
+GAPS = AFTER_REFUSAL, REFUSED, REORDERED = "after a refusal", "refused", "reordered"
+# LENIENT: picodata accepts a statement that PostgreSQL rejects.
+DIFFERENCES = LENIENT, WRONG = "LENIENT", "WRONG"
+VERDICTS = (*AGREEMENTS, *GAPS, *DIFFERENCES)
 
 
 def statements_of(path, used, *, is_on_port):
@@ -133,6 +139,8 @@ class Comparison:
             return REFUSED, expected, found
         if is_refused and expected != found:
             return REFUSED if kind_of(expected) in DATA_ERRORS else BOTH_REJECT, expected, found
+        if kind_of(expected) and not kind_of(found) and kind_of(expected) not in DATA_ERRORS:
+            return LENIENT, expected, found
         if expected != found:
             return REORDERED if differ_in_ties(statement, expected, found) else WRONG, expected, found
         if kind_of(found):
@@ -150,25 +158,39 @@ class Comparison:
         return SAME, expected, found
 
 
-def run_file(comparison, path, is_verbose):
+def run_file(comparison, whole, path, is_verbose):
     """Prints the report of a file, and returns the number of wrong answers."""
     counts, refusals, adaptations = collections.Counter(), collections.defaultdict(list), set()
     print(path.name)
-    for statement in statements_of(path, adaptations, is_on_port=comparison.is_on_port):
+    statements = statements_of(path, adaptations, is_on_port=comparison.is_on_port)
+    validity, accepted = [not kind_of(whole.run(statement)) for statement in statements], 0
+    for statement, is_valid in zip(statements, validity, strict=True):
         verdict, expected, found = comparison.run(statement)
         counts[verdict] += 1
+        accepted += is_valid and not kind_of(found)
         if verdict == REFUSED:
             refusals[f"{found.kind}: {found.message.splitlines()[0][:150]}"].append(statement)
-        if verdict == WRONG or is_verbose:
+        if verdict in DIFFERENCES or is_verbose:
             print(f"  {verdict}: {statement}", flush=True)
-        if verdict == WRONG or (is_verbose and expected != found):
+        if verdict in DIFFERENCES or (is_verbose and expected != found):
             print(f"    PostgreSQL: {str(expected)[:400]}\n    picodata: {str(found)[:400]}")
-    comparison.drop_tables()
-    for message, statements in sorted(refusals.items()):
-        print(f"  refused {len(statements)}: {message}\n    {statements[0][:200]}")
+    for message, refused in sorted(refusals.items()):
+        print(f"  refused {len(refused)}: {message}\n    {refused[0][:200]}")
     print(f"  adaptations: {'; '.join(sorted(adaptations))}; a schema change commits and begins a new transaction")
     print(f"  {counts.total()} statements: {', '.join(f'{counts[verdict]} {verdict}' for verdict in VERDICTS)}")
+    print(f"  accepted {accepted} of the {sum(validity)} statements that succeed in PostgreSQL")
     return counts[WRONG]
+
+
+def run_on_new_servers(path, options):
+    """The files leave functions, types and temporary tables behind, whose names other files use too."""
+    theirs, ours = (WithMessages, on_port) if options.port else (OnPostgres, OnPicodata)
+    with contextlib.ExitStack() as stack:
+        server, second = postgres.Server(), postgres.Server()
+        stack.callback(server.stop)
+        stack.callback(second.stop)
+        comparison = Comparison(theirs(server.start()), ours(stack.enter_context(running_cluster(2))[0]))
+        return run_file(comparison, theirs(second.start()), path, options.verbose)
 
 
 def main():
@@ -178,12 +200,7 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="print each statement with its verdict")
     parser.add_argument("--port", action="store_true", help="use the PostgreSQL port instead of IPROTO")
     options = parser.parse_args()
-    with contextlib.ExitStack() as stack:
-        server = postgres.Server()
-        stack.callback(server.stop)
-        theirs, ours = (WithMessages, on_port) if options.port else (OnPostgres, OnPicodata)
-        comparison = Comparison(theirs(server.start()), ours(stack.enter_context(running_cluster(2))[0]))
-        wrong = sum(run_file(comparison, options.folder / f"{name}.sql", options.verbose) for name in options.names)
+    wrong = sum(run_on_new_servers(options.folder / f"{name}.sql", options) for name in options.names)
     return 1 if wrong else 0
 
 

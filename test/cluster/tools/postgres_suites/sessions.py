@@ -103,7 +103,9 @@ class OnPostgres(PostgresSession):
         return Failure("TRANSACTION_ABORTED") if is_failed_commit else result
 
     def tables(self):
-        return [row[0] for row in self.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1")]
+        """Returns the names of the tables in `public`, and of the session's temporary ones."""
+        is_own = "schemaname IN ('public', pg_my_temp_schema()::regnamespace::text)"
+        return [row[0] for row in self.sql(f"SELECT DISTINCT tablename FROM pg_tables WHERE {is_own} ORDER BY 1")]
 
 
 class WithMessages(OnPostgres):
@@ -131,7 +133,8 @@ class WithMessages(OnPostgres):
 
 def on_port(instance):
     """Returns a `WithMessages` on the PostgreSQL port of an instance."""
-    connection = pg.connect(instance)
+    # The catalog shows the name of the database, so it must be that of the reference.
+    connection = pg.connect(instance, dbname="postgres")
     pg_text.register(connection.adapters)
     return WithMessages(types.SimpleNamespace(connect=lambda: connection))
 

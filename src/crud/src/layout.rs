@@ -4,10 +4,19 @@ use crate::column_codec::ColumnCodec;
 use crate::compare::field_of;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
+use model::temporary::is_temporary;
 use model::{Code, Durability, Error, Result, Table, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
+
+fn has_only_lost_foreign_keys(new: &Table, old: &Table) -> bool {
+    let (new, old) = (&new.constraints, &old.constraints);
+    new.key_added_at <= old.key_added_at
+        && new.global_unique == old.global_unique
+        && new.foreign_keys.iter().all(|key| old.foreign_keys.contains(key))
+        && new.referenced_by.iter().all(|child| old.referenced_by.contains(child))
+}
 
 /// A table definition compiled for reading and writing rows.
 #[derive(Debug)]
@@ -112,7 +121,9 @@ impl Layout {
             && new.columns[old.columns.len()..].iter().all(|column| column.nullable && column.expression.is_none())
             && !new.indexes.iter().any(is_new_unique)
             && new.checks.iter().all(|check| old.checks.contains(check))
-            && (&new.rewrites, &new.location, &new.constraints) == (&old.rewrites, &old.location, &old.constraints)
+            && (&new.rewrites, &new.location) == (&old.rewrites, &old.location)
+            // A transaction may itself drop the table at the other end of a temporary table's foreign key.
+            && (new.constraints == old.constraints || is_temporary(&new.name) && has_only_lost_foreign_keys(new, old))
     }
 
     /// Whether scans show a stored tuple.

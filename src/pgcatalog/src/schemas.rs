@@ -54,9 +54,11 @@ impl Catalog {
         self.state.schema.namespaces.split_name(stored).1
     }
 
-    /// Prints a stored name with its schema.
+    /// Prints a stored name with its schema, which is `pg_temp` for the session's temporary one.
     pub(crate) fn qualified_name(&self, stored: &str) -> String {
-        format!("{}.{}", identifier(self.schema_of(stored)), identifier(self.bare_name(stored)))
+        let schema = self.schema_of(stored);
+        let schema = if self.path.temporary() == Some(schema) { temporary::ALIAS } else { schema };
+        format!("{}.{}", identifier(schema), identifier(self.bare_name(stored)))
     }
 
     /// Prints the stored name of a relation or a type, with its schema unless the search path finds it.

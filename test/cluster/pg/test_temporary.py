@@ -228,6 +228,83 @@ def test_one_text_means_the_table_of_each_session(pg_cluster):
     wait_until(lambda: db.eval("return box.space[...] == nil", f"{schema}.note"), "the space to be dropped")
 
 
+def test_a_transaction_can_drop_either_end_of_a_foreign_key(both):
+    for drop, left in [("DROP TABLE child", "parent"), ("DROP TABLE parent CASCADE", "child")]:
+        both.query(
+            "BEGIN",
+            "CREATE TEMP TABLE parent (id INT PRIMARY KEY)",
+            "CREATE TEMP TABLE child (id INT REFERENCES parent)",
+            "INSERT INTO parent VALUES (1), (2), (3)",
+            "INSERT INTO child VALUES (1), (2), (3)",
+            drop,
+            f"UPDATE {left} SET id = 7 WHERE id = 1",
+            "COMMIT",
+            f"SELECT * FROM {left} ORDER BY 1",
+            "DISCARD TEMP",
+        )
+
+
+def test_numbering_rows_does_not_commit_within_a_trigger(conn):
+    conn.execute("CREATE TABLE watched (id INT); CREATE TEMP TABLE own AS SELECT 1 AS id")
+    conn.execute("""CREATE FUNCTION renumber() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN ALTER TABLE own ADD n SERIAL; RETURN NEW; END'""")
+    conn.execute("CREATE TRIGGER renumber AFTER INSERT ON watched FOR EACH ROW EXECUTE FUNCTION renumber()")
+    assert sqlstate(conn, "INSERT INTO watched VALUES (1)") == "0A000"
+    assert value(conn, "SELECT count(*) FROM watched") == 0
+    conn.execute("DO $$ BEGIN ALTER TABLE own ADD n SERIAL; END $$")
+    assert value(conn, "SELECT n FROM own") == 1
+
+
+def test_definitions_call_the_schema_pg_temp(both):
+    both.query(
+        "CREATE TEMP TABLE own (id SERIAL PRIMARY KEY)",
+        "CREATE FUNCTION pg_temp.one() RETURNS INT LANGUAGE sql AS 'SELECT 1'",
+        "CREATE TEMP VIEW calling AS SELECT pg_temp.one(), id FROM own",
+        "CREATE TEMP VIEW nested AS SELECT id FROM own WHERE id IN (SELECT id FROM own) ORDER BY id",
+        "SELECT pg_get_indexdef('own_pkey'::regclass), pg_get_viewdef('calling')",
+        "SELECT pg_get_functiondef('pg_temp.one'::regproc), pg_get_viewdef('nested') ~ 'pg_temp_'",
+        "SELECT pg_get_serial_sequence('own', 'id'), setval(pg_get_serial_sequence('own', 'id'), 7)",
+    )
+
+
+def test_sequences_and_tasks_do_not_reach_into_a_session(pg_cluster, conn):
+    db = pg_cluster[0]
+    conn.execute("CREATE TEMP TABLE own (id SERIAL PRIMARY KEY); INSERT INTO own DEFAULT VALUES")
+    conn.execute("CREATE PROCEDURE pg_temp.empty() LANGUAGE sql AS 'DELETE FROM own'")
+    schema = value(conn, "SELECT pg_my_temp_schema()::regnamespace::text")
+    listed = f"SELECT count(*) FROM pg_sequences WHERE schemaname = '{schema}'"
+    assert value(conn, "SELECT is_called FROM own_id_seq") is True and value(conn, listed) == 1
+    with pg.connect(db) as other:
+        assert sqlstate(other, f'SELECT * FROM "{schema}.own_id_seq"') == "0A000" and value(other, listed) == 0
+
+    db.sql("CREATE TABLE home (id INT PRIMARY KEY)")
+    db.sql(f"CREATE PROCEDURE intrude(k INT) LANGUAGE sql AS 'DELETE FROM \"{schema}.own\" WHERE id = k'")
+    intrusion = {"task": "intrude", "table": "home", "key": 1, "args": [1], "attempts": 1}
+    assert "another session" in db.call("task.run", intrusion)["error"]
+    for task in [intrusion | {"table": f"{schema}.own"}, {"task": f"{schema}.empty"}]:
+        expect_error("UNSUPPORTED", db.call, "task.submit", task)
+        expect_error("UNSUPPORTED", db.call, "schedule.set", "hourly", task | {"every": 3600})
+    assert value(conn, "SELECT count(*) FROM own") == 1
+
+
+def test_cascade_and_drop_owned_reach_other_sessions(pg_cluster, conn):
+    conn.execute(f"CREATE USER maker PASSWORD '{PASSWORD}'; GRANT CREATE ON SCHEMA public TO maker")
+    login = {"user": "maker", "password": PASSWORD}
+    with pg.connect(pg_cluster[0], **login) as first, pg.connect(pg_cluster[1], **login) as second:
+        for dropper in (second, conn):
+            first.execute("CREATE TABLE made (id INT)")
+            first.execute("CREATE FUNCTION pg_temp.all_made() RETURNS SETOF made LANGUAGE sql AS 'SELECT * FROM made'")
+            first.execute("CREATE TEMP TABLE a (id SERIAL PRIMARY KEY); CREATE TEMP TABLE b (id INT REFERENCES a)")
+            dropper.execute("DROP TABLE made CASCADE")
+            assert sqlstate(first, "SELECT * FROM pg_temp.all_made()") == "42883"
+            dropper.execute("DROP OWNED BY maker")
+            assert first.execute(OWN_TABLES).fetchall() == []
+            conn.execute("GRANT CREATE ON SCHEMA public TO maker")
+        conn.execute("CREATE TEMP TABLE own (id INT)")
+        schema = value(conn, "SELECT pg_my_temp_schema()::regnamespace::text")
+        assert sqlstate(first, f"DROP TABLE {schema}.own") == "42501"
+
+
 def test_privileges(pg_cluster, conn):
     conn.execute(f"CREATE USER visitor PASSWORD '{PASSWORD}'")
     conn.execute("CREATE TABLE allowed AS SELECT 'real' AS who")

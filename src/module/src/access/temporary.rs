@@ -30,21 +30,19 @@ pub fn check_needs(client: Option<&ClientSession>, needs: &[RequiredRights]) -> 
     })
 }
 
-/// Like `check_use`, for a schema change. A CASCADE may drop the views and triggers of other sessions, and an
-/// administrator all their objects.
-pub fn check_change(client: Option<&ClientSession>, change: &SchemaChange, is_admin: bool) -> Result<()> {
+/// Like `check_use`, for a schema change. Drops are exempt, so that CASCADE and DROP OWNED reach the objects of other
+/// sessions; the catalog still requires their ownership.
+pub fn check_change(client: Option<&ClientSession>, change: &SchemaChange) -> Result<()> {
     change.parts().iter().try_for_each(|part| match part {
-        SchemaChange::DropView { .. }
-        | SchemaChange::AlterTable { alteration: Alteration::Trigger(TriggerChange::Drop { .. }), .. }
-            if is_admin || change.parts().len() > 1 =>
-        {
-            Ok(())
-        }
-        SchemaChange::DropTable { .. } | SchemaChange::DropSequence { .. } | SchemaChange::DropRoutine { .. }
-            if is_admin =>
-        {
-            Ok(())
-        }
+        SchemaChange::DropTable { .. }
+        | SchemaChange::DropView { .. }
+        | SchemaChange::DropSequence { .. }
+        | SchemaChange::DropRoutine { .. } => Ok(()),
+        // In a batch, these accompany the drop of the trigger's function, or of both tables of the foreign key.
+        SchemaChange::AlterTable {
+            alteration: Alteration::Trigger(TriggerChange::Drop { .. }) | Alteration::DropForeignKey { .. },
+            ..
+        } if change.parts().len() > 1 => Ok(()),
         _ => check_use(client, part.object_name(), Rights::NONE),
     })
 }

@@ -3,6 +3,7 @@
 
 use super::arguments::Arguments;
 use super::{point, point_plan, schema, scripts};
+use crate::access::temporary;
 use crate::crud::atomic;
 use crate::host::lua::script::LuaError;
 use crate::host::session::Settings;
@@ -44,6 +45,7 @@ pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     };
     let compiled = point_plan(None, text, snapshot.schema_version).ok_or_else(not_by_key)?;
     let plan = compiled.as_ref().as_ref().ok_or_else(not_by_key)?;
+    temporary::check_use(None, &plan.layout.table.name, Rights::NONE)?;
     if by != ADMIN {
         let state = node::get()?.state();
         state.check_table_privileges(&state.caller_identity(by)?, &plan.layout.table, point::required_rights(plan))?;
@@ -116,6 +118,7 @@ impl ProcedureCall {
             )
         })?;
         for (role, needs) in &script.needs {
+            temporary::check_needs(None, needs)?;
             state.check_privileges(&state.caller_identity(id_of(role.as_deref())?)?, needs)?;
         }
         let uuids = (0..script.uuid_count()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();

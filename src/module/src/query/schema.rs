@@ -265,8 +265,9 @@ impl Schema for CatalogSchema {
             _ => {}
         }
         if matches!(self.system_columns(schema, name), Some(SystemColumns::Sequence)) {
-            let name = name.to_owned();
+            let (name, client) = (name.to_owned(), self.client.clone());
             return Box::pin(bridge::on_tx_fiber(move || {
+                crate::access::temporary::check_use(client.as_deref(), &name, model::Rights::NONE)?;
                 // Catch up first: another instance may have used values of a lease that is not applied here yet.
                 let node = node::get()?;
                 node.catch_up(Deadline::NEVER)?;

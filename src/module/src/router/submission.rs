@@ -41,6 +41,14 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s TaskPolicy> {
     }
 }
 
+/// Errors: `Unsupported` if the handler or the table is temporary.
+pub fn check_permanent(submission: &Submission) -> Result<()> {
+    let mut names = submission.place.iter().map(|(table, _)| table).chain([&submission.task]);
+    let Some(name) = names.find(|name| model::temporary::is_temporary(name)) else { return Ok(()) };
+    let message = format!("a task runs outside of any session, so it cannot use the temporary object \"{name}\"");
+    Err(Error::new(Code::Unsupported, message).with_hint("use a permanent table and a permanent procedure"))
+}
+
 impl Router {
     /// Locates the key of a submission, if it has one. Errors: `NoSuchTable`, `Argument`, errors for an invalid key.
     pub fn hash_sharding_key(&self, submission: &Submission) -> Result<Option<HashedShardingKey>> {
@@ -66,9 +74,10 @@ impl Router {
 
     /// Builds the task row from the MessagePack options of `submit`. Does not yield.
     ///
-    /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
+    /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`, `Unsupported`.
     pub fn build_task(&self, options: &[u8], caller: RoleId) -> Result<Task> {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
+        check_permanent(&submission)?;
         let (policy, home) = (policy_of(&state, &submission.task)?, self.hash_sharding_key(&submission)?);
         state.check_execute(caller, &submission.task)?;
         // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.

@@ -4,7 +4,8 @@ use crate::access;
 use crate::host::{Call, Deadline, Session, clock};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::roles;
-use crate::router::{self, submission::policy_of};
+use crate::router;
+use crate::router::submission::{check_permanent, policy_of};
 use catalog::op::FORMAT_7;
 use catalog::programs::ProgramChange;
 use crud::request::Args;
@@ -47,6 +48,7 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     args.end()?;
     node.catch_up(deadline)?;
     let state = node.state();
+    check_permanent(&schedule.submission)?;
     policy_of(&state, &schedule.submission.task)?;
     state.check_execute(schedule.owner, &schedule.submission.task)?;
     let in_force = schedule.as_replacement_for(state.programs.schedules.get(name).map(|earlier| &**earlier));

@@ -130,6 +130,9 @@ pub fn fill_pg_sequence(catalog: &Catalog, rows: &mut Rows) {
 
 pub fn fill_pg_sequences(catalog: &Catalog, rows: &mut Rows) {
     for (class, sequence, ty) in all_sequences(catalog) {
+        if catalog.is_other_temporary_schema(class.schema()) {
+            continue;
+        }
         let last = catalog.state.sequences.running.get(&sequence.id).and_then(last_value);
         let may_read = !catalog.rights(&catalog.by, class).and(rights_to_read_sequence()).is_empty();
         row!(rows,

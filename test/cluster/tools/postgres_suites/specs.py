@@ -53,14 +53,14 @@ OF_ONE_SPEC = {
     "multiple-row-versions": [Adaptation("10,000 rows instead of a million", r"\b(10|5)00000\b", r"\g<1>000")],
     "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],
 }
-# The features that picodata lacks. A permutation that uses one of these is left out.
+# The features that picodata lacks over IPROTO, which the specs use. A permutation with one of these is left out.
 MISSING = {
     "triggers": r"\bCREATE (CONSTRAINT )?TRIGGER\b",
     "partitions": r"\b(ATTACH|DETACH) PARTITION\b|\bpg_partition",
     "inheritance": r"\bINHERITS?\b|\b(FROM|UPDATE) p\b",
     "LOCK TABLE": r"^LOCK\b",
     "VACUUM, ANALYZE, CLUSTER and REINDEX": r"^(VACUUM|ANALYZE|CLUSTER|REINDEX)\b",
-    "LISTEN and NOTIFY": r"^(LISTEN|NOTIFY)\b",
+    "LISTEN, which needs the PostgreSQL port": r"^(UN)?LISTEN\b",
     "PREPARE and PREPARE TRANSACTION": r"^PREPARE\b",
     "temporary tables and schemas": r"^CREATE (TEMP|TEMPORARY|SCHEMA)\b",
     "GIN and GiST indexes": r"\bUSING (gin|gist)\b",

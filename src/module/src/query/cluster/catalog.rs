@@ -32,7 +32,7 @@ impl CatalogWriter for ClusterAdapter {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
         let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
-        access::temporary::check_change(client.as_deref(), &change, self.admission.is_admin())?;
+        access::temporary::check_change(client.as_deref(), &change)?;
         let change = move || {
             let propose = || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);

@@ -162,7 +162,7 @@ impl Printer<'_> {
         let arguments = list.iter().map(argument).collect::<Option<Vec<_>>>()?.join(", ");
         // In a stored query, only the users' functions have a schema.
         let name = if call.name.0.len() > 1 {
-            self.names.print(&name)
+            self.names.print_function(&name)
         } else if ["coalesce", "greatest", "least", "nullif"].iter().chain(&KEYWORDS).any(|known| *known == name) {
             name.to_uppercase()
         } else {

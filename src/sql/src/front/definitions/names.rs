@@ -5,8 +5,8 @@ use crate::front::expand::views::walk_tables;
 use crate::syntax::extension_calls::function_name_in_public_schema;
 use crate::syntax::types::{array_type, dimensions_and_element, user_type_name};
 use generics::walk::{self, RewritingVisitor};
-use model::Result;
 use model::namespace::{PUBLIC_SCHEMA, SearchPath};
+use model::{Result, temporary};
 use pgcatalog::names::identifier;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, TableFactor};
 
@@ -19,7 +19,7 @@ pub struct NamePrinter<'a> {
 }
 
 impl NamePrinter<'_> {
-    /// Prints the name of a relation or a function, with its schema unless the search path finds it first.
+    /// Prints the name of a relation, with its schema unless the search path finds it first.
     pub fn print(&self, stored: &str) -> String {
         let (namespace, name) = self.schema.split_name(stored);
         let exists =
@@ -27,14 +27,27 @@ impl NamePrinter<'_> {
         let is_visible = self.path.find(name, exists).is_some_and(|found| found == stored);
         match is_visible && !(self.qualifies_public && namespace == PUBLIC_SCHEMA) {
             true => identifier(name),
-            false => format!("{}.{}", identifier(namespace), identifier(name)),
+            false => format!("{}.{}", self.schema_name(namespace), identifier(name)),
         }
+    }
+
+    /// Like `print`, for a function. The search path never finds a temporary one.
+    pub fn print_function(&self, stored: &str) -> String {
+        let (namespace, name) = self.schema.split_name(stored);
+        match temporary::is_temporary(stored) {
+            true => format!("{}.{}", self.schema_name(namespace), identifier(name)),
+            false => self.print(stored),
+        }
+    }
+
+    fn schema_name(&self, namespace: &str) -> String {
+        identifier(if self.path.temporary() == Some(namespace) { temporary::ALIAS } else { namespace })
     }
 
     /// Writes the tables, functions and types of other schemas than `public` as `schema.name`. Returns whether there
     /// were any.
     pub fn spell_out_schemas(&self, tree: &mut impl walk::Tree) -> Result<bool> {
-        let mut speller = Speller { schema: self.schema, has_found: false };
+        let mut speller = Speller { names: *self, has_found: false };
         walk_tables(tree, |factor, stored| {
             if let TableFactor::Table { name, .. } = factor {
                 speller.spell(name, &stored);
@@ -47,15 +60,15 @@ impl NamePrinter<'_> {
 }
 
 struct Speller<'a> {
-    schema: &'a dyn Schema,
+    names: NamePrinter<'a>,
     has_found: bool,
 }
 
 impl Speller<'_> {
     fn spell(&mut self, name: &mut ObjectName, stored: &str) {
-        let (namespace, bare) = self.schema.split_name(stored);
+        let (namespace, bare) = self.names.schema.split_name(stored);
         if namespace != PUBLIC_SCHEMA {
-            *name = ObjectName::from(vec![Ident::new(identifier(namespace)), Ident::new(identifier(bare))]);
+            *name = ObjectName::from(vec![Ident::new(self.names.schema_name(namespace)), Ident::new(identifier(bare))]);
             self.has_found = true;
         }
     }
@@ -79,7 +92,7 @@ impl RewritingVisitor for Speller<'_> {
                 }
             }
             Expr::Cast { data_type, .. } => {
-                let stored = user_type_name(data_type).filter(|it| self.schema.split_name(it).0 != PUBLIC_SCHEMA);
+                let stored = user_type_name(data_type).filter(|it| self.names.schema.split_name(it).0 != PUBLIC_SCHEMA);
                 if let Some(stored) = stored {
                     let mut name = ObjectName(Vec::new());
                     self.spell(&mut name, &stored);

@@ -27,6 +27,7 @@ mod tests;
 pub mod transaction;
 mod trigger_changes;
 mod triggers;
+mod unfinished;
 mod validation;
 
 use crate::cluster::{Cluster, Schema};

@@ -5,13 +5,14 @@
 //! empty table gets a NOT NULL column in one batch, which fails if a row arrives meanwhile.
 
 use crate::cluster::TransactionBoundary;
+use crate::front::ddl::constraints::alter_table_change;
 use crate::front::exec::Execution;
 use crate::front::parse::parse;
 use crate::front::statement::{SchemaAction, Statement, TableAlterationDraft};
 use crate::syntax::Name;
 use crate::syntax::parts::quoted_text;
 use model::trigger::TriggerEvent;
-use model::{Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights};
+use model::{Alteration, Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights};
 use std::time::Instant;
 
 struct NumberedColumn<'a> {
@@ -74,11 +75,22 @@ impl Execution<'_> {
         }
     }
 
+    /// Whether a statement begins by numbering rows, which commits the transaction even if the table is temporary.
+    pub(super) async fn numbers_existing_rows(&self, statement: &Statement) -> Result<bool> {
+        let Statement::Schema(statement) = statement else { return Ok(false) };
+        let Some(added) = statement.actions.first().and_then(NumberedColumn::of) else { return Ok(false) };
+        let table = self.cluster.schema().table(&added.table.text);
+        let is_new = table.is_some_and(|table| table.column_position(&added.column.name).is_none());
+        Ok(is_new && self.has_rows(&added.table.text).await?)
+    }
+
     /// Adds the column, numbers the rows and applies `rest`. Drops the column again after a failure.
     async fn add_in_steps(&self, added: &NumberedColumn<'_>, rest: &[SchemaAction], deadline: Instant) -> Result<()> {
         let column = Column { nullable: true, ..added.column.clone() };
         let first = TableAlterationDraft::AddColumn { column, if_not_exists: false, constraints_after: 0 };
         self.apply_schema_action(&added.action(first), None, deadline).await?;
+        let drop_column = Alteration::DropColumn { column: added.column.name.clone() };
+        let undo = self.undo_if_stopped(alter_table_change(&added.table.text, drop_column));
         // This action keeps the positions of the others, by which USING finds the table before the statement.
         let nullability = added.action(match added.column.nullable {
             true => TableAlterationDraft::DropNotNull { column: added.name() },
@@ -89,10 +101,16 @@ impl Execution<'_> {
             Ok(()) => self.apply_as_batch(&last, deadline).await,
             failed => failed,
         };
-        let Err(error) = finished else { return Ok(()) };
+        let Err(error) = finished else {
+            undo.dismiss();
+            return Ok(());
+        };
         let dropped = TableAlterationDraft::DropColumn { column: added.name(), if_exists: true, cascade: false };
         match self.apply_schema_action(&added.action(dropped), None, deadline).await {
-            Ok(_) => Err(error),
+            Ok(_) => {
+                undo.dismiss();
+                Err(error)
+            }
             Err(_) => {
                 let message =
                     format!("column \"{}\" was added, but not completed: {}", added.column.name, error.message);

@@ -22,6 +22,7 @@ use crate::syntax::types::{column_type, is_plain_numeric};
 use crate::syntax::{self, Name};
 use model::namespace::SearchPath;
 use model::schema::BATCH_CHANGES_MAX;
+use model::temporary::is_temporary;
 use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
@@ -354,6 +355,9 @@ impl Execution<'_> {
         if !with_data {
             return Ok(0);
         }
+        // The rollback of its session's transaction drops a temporary table.
+        let undo = (!is_temporary(&name.text))
+            .then(|| self.undo_if_stopped(SchemaChange::DropTable { table: name.text.clone(), cascade: false }));
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
         let insert = Statement::Insert(Insert {
@@ -369,14 +373,16 @@ impl Execution<'_> {
             default_positions: Vec::new(),
             returning: None,
         });
-        match self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await {
-            Ok(changed) => Ok(changed.count),
-            Err(error) => {
-                let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
-                self.apply_schema_action(&dropped, None, deadline).await?;
-                Err(error)
-            }
+        let inserted = self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await;
+        let count = inserted.map(|changed| changed.count);
+        if count.is_err() {
+            let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
+            self.apply_schema_action(&dropped, None, deadline).await?;
         }
+        if let Some(undo) = undo {
+            undo.dismiss();
+        }
+        count
     }
 }
 

@@ -135,6 +135,9 @@ pub fn next_round(node: &LogicalPlan, name: String) -> DfResult<Option<Round>> {
     let misplaced = |place: &str| -> DfResult<Option<Round>> {
         Err(misplaced_call_error(&find_call_in_plan(node, is_server_call)?.unwrap_or_default(), place))
     };
+    if matches!(node, LogicalPlan::Values(_)) {
+        return misplaced("in VALUES");
+    }
     let [input] = node.inputs()[..] else { return misplaced("in this condition of a FULL, semi or anti join") };
     let mut extractor = Extractor { name: &name, found: Vec::new(), is_closed: false };
     let is_filter = matches!(node, LogicalPlan::Filter(_));

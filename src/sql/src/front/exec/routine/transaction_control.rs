@@ -125,7 +125,8 @@ impl Execution<'_> {
 
     /// Runs a change of the schema, of privileges or of placement between two transactions of the call.
     pub(super) async fn change_catalog_in_routine(&self, statement: &Statement) -> Result<StatementResult> {
-        if keeps_transaction_in_routine(statement, &*self.cluster.schema()) {
+        let is_temporary = keeps_transaction_in_routine(statement, &*self.cluster.schema());
+        if is_temporary && !Box::pin(self.numbers_existing_rows(statement)).await? {
             return self.change_temporary_objects(statement).await;
         }
         let call = &self.context.call;

@@ -132,6 +132,8 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         self.namespaces().has_only_public()
             && self.path_overrides().setting.is_none()
             && self.client_session().is_none_or(|client| client.has_plain_path())
+            // Without the catalog, this word is a keyword before the name of a table.
+            && !self.has_relation("only")
     }
     /// The name of the database that the caller has connected to.
     fn database_name(&self) -> &str {

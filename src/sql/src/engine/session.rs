@@ -21,6 +21,7 @@ use crate::engine::plan::semantics::catalog_types;
 use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
 use crate::engine::plan::semantics::expressions;
+use crate::engine::plan::semantics::json_values;
 use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
@@ -64,7 +65,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
 use model::{Code, Error, Result, Value};
-use postgres::dialect::Dialect;
 use sqlparser::ast::{Query, Statement};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -252,7 +252,7 @@ impl Session {
             .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
+        Ok((self.apply_semantics(plan, &**schema).map_err(from_datafusion_error)?, outputs))
     }
 
     /// Computes the only column of a query without tables, which has the type text.
@@ -268,10 +268,13 @@ impl Session {
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
-    fn apply_semantics(&self, plan: LogicalPlan, client: Option<Dialect>) -> DfResult<LogicalPlan> {
-        let Some(client) = client else { return expressions::apply_type_rules(plan) };
-        let plan =
-            dialect::check_text_formats(expressions::apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
+    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+        let apply_type_rules = |plan: LogicalPlan| match schema.is_for_stored_expression() {
+            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?),
+            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan)?),
+        };
+        let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
+        let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
         if client.time_zone.is_utc() {
             return Ok(plan);
         }

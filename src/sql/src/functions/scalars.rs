@@ -179,7 +179,7 @@ make_array, make_list | value, ... | array | the same as `ARRAY[value, ...]`
 ";
 
 pub const JSON_FUNCTIONS: &str = "
-array_to_json | array | JSON | the same as `to_json`
+array_to_json | array [, TRUE or FALSE] | JSON | the same as `to_json`; with TRUE, each element is on its own line
 json_array_length | json | INTEGER | the number of elements in a JSON array
 json_build_array | value, ... | JSON | builds a JSON array from the values
 json_build_object | name, value, ... | JSON | builds a JSON object from the names and values
@@ -198,7 +198,7 @@ jsonb_pretty | jsonb | TEXT | the value with a line for each element and member
 jsonb_set | jsonb, path, jsonb [, create] | JSONB | replaces the value at the path, or creates it
 jsonb_set_lax | jsonb, path, jsonb [, create [, treatment]] | JSONB | like `jsonb_set`; for a NULL, the treatment is `use_json_null`, `delete_key`, `return_target` or `raise_exception`
 msgpack_to_json | bytes | JSON | converts MessagePack to JSON; NULL if the bytes are not valid MessagePack
-row_to_json | table | JSON | the whole row of a table or a subquery as an object
+row_to_json | table [, TRUE or FALSE] | JSON | the whole row of a table or a subquery as an object; with TRUE, each member is on its own line
 to_json | value | JSON | converts the value to JSON; `to_jsonb` converts it to JSONB
 ";
 

@@ -21,6 +21,9 @@ pub const AS_NUMERIC: &str = "as_numeric";
 pub const CAST_TO_MARKED: &str = "cast_to_marked";
 /// `single_row_value(value, rows)`: the value if `rows` is at most 1, otherwise an error.
 pub const SINGLE_ROW_FUNCTION: &str = "only_row";
+pub const TYPE_OF: &str = "pg_typeof";
+/// `with_type_23(value)`: the value, marked as one of the PostgreSQL type that has this OID.
+pub const WITH_TYPE_PREFIX: &str = "with_type_";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
 

@@ -2,7 +2,8 @@
 //!
 //! It is parsed as an expression with a prefix, which is printed as it was written.
 
-use sqlparser::ast::{Expr, Ident};
+use crate::syntax::fold_case;
+use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectNamePart};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
@@ -27,6 +28,22 @@ pub(super) fn parse(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         parser.advance_token();
         parser.parse_expr().map(|array| Expr::Prefixed { prefix: Ident::new(PREFIX), value: Box::new(array) })
     })
+}
+
+/// Lists the steps in `jsonb_extract_path(a, VARIADIC ARRAY[b, c])` and its kin, which is how `pg_dump` writes them.
+pub fn list_steps_of_path(function: &mut Function) {
+    const FUNCTIONS: [&str; 4] =
+        ["json_extract_path", "json_extract_path_text", "jsonb_extract_path", "jsonb_extract_path_text"];
+    if let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+        (&function.name.0[..], &mut function.args)
+        && let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(last))] = &list.args[..]
+        && let Some(Expr::Array(steps)) = variadic_array(last)
+        && FUNCTIONS.contains(&fold_case(name).text.as_str())
+    {
+        let steps = steps.elem.clone();
+        list.args.truncate(1);
+        list.args.extend(steps.into_iter().map(|step| FunctionArg::Unnamed(FunctionArgExpr::Expr(step))));
+    }
 }
 
 /// Returns the array of `VARIADIC array`; None for any other expression.

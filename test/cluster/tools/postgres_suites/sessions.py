@@ -133,8 +133,7 @@ class WithMessages(OnPostgres):
 
 def on_port(instance):
     """Returns a `WithMessages` on the PostgreSQL port of an instance."""
-    # The catalog shows the name of the database, so it must be that of the reference.
-    connection = pg.connect(instance, dbname="postgres")
+    connection = pg.connect(instance)
     pg_text.register(connection.adapters)
     return WithMessages(types.SimpleNamespace(connect=lambda: connection))
 
@@ -161,7 +160,8 @@ class OnPicodata(Session):
 @contextlib.contextmanager
 def running_cluster(replicasets):
     with tempfile.TemporaryDirectory(prefix="picodata-suite-") as folder:
-        cluster = Cluster(pathlib.Path(folder), replicasets, bucket_count=BUCKET_COUNT)
+        # The catalog shows the cluster's name as that of the database, so it must be the reference's.
+        cluster = Cluster(pathlib.Path(folder), replicasets, cluster="postgres", bucket_count=BUCKET_COUNT)
         try:
             yield pg.start(cluster, tls=False).wait_balanced()
         except Exception:

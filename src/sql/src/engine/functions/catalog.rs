@@ -10,6 +10,7 @@ use crate::engine::functions::{arrays, nullable, wrong_types_error};
 use crate::engine::limits::function_memory;
 use crate::engine::limits::value_size::{BYTES_MAX, check_allocation};
 use crate::engine::types::postgres_type;
+use crate::syntax::call::{TYPE_OF, WITH_TYPE_PREFIX};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
@@ -26,7 +27,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 const CAST_PREFIX: &str = "convert_to_";
-const TYPE_OF: &str = "pg_typeof";
 
 /// The catalog of one query. It is opened when a row or a function first needs it.
 pub struct QueryCatalog {
@@ -68,7 +68,10 @@ impl QueryCatalog {
         let operation = match name.strip_prefix(CAST_PREFIX) {
             Some(to) => Operation::Cast { from: None, to: TYPES.iter().find(|info| info.name == to)?.ty },
             None if name == TYPE_OF => Operation::TypeOf(None),
-            None => Operation::Call(FUNCTIONS.iter().find(|function| function.name == name)?),
+            None => match name.strip_prefix(WITH_TYPE_PREFIX) {
+                Some(oid) => Operation::Mark(Type(oid.parse().ok()?)),
+                None => Operation::Call(FUNCTIONS.iter().find(|function| function.name == name)?),
+            },
         };
         self.mark_used();
         Some(self.bind(operation))
@@ -83,7 +86,7 @@ impl QueryCatalog {
             Operation::Call(function) => function.name.to_owned(),
             Operation::Cast { to, .. } => cast_function_name(to),
             Operation::TypeOf(_) => TYPE_OF.to_owned(),
-            Operation::Mark(_) => "with_type_mark".to_owned(),
+            Operation::Mark(ty) => format!("{WITH_TYPE_PREFIX}{}", ty.0),
         };
         let signature = Signature::user_defined(Volatility::Stable);
         Arc::new(ScalarUDF::from(CatalogFunction { name, operation, catalog: Arc::clone(self), signature }))

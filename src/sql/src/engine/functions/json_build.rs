@@ -8,7 +8,7 @@ use crate::engine::functions::{Function, arrays, each_row, nullable, wrong_types
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{column_type_from_metadata, parse_type, with_type_mark};
 use crate::syntax::whole_rows::JSON_LINE_BREAK;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
@@ -27,7 +27,7 @@ pub const OBJECT_FUNCTION: &str = "json_object_of";
 
 /// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
 /// lost when a plan is sent to another instance.
-const JSON: DataType = DataType::LargeUtf8;
+pub const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
 pub fn converts_arguments_to_json(function: &str) -> bool {
@@ -48,7 +48,7 @@ pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Whether a value is JSON or an array of it. An array that is built or cast here has no mark.
-fn holds_json(value: &Expr, schema: &DFSchema) -> bool {
+pub fn holds_json(value: &Expr, schema: &DFSchema) -> bool {
     let mark = match value {
         Expr::ScalarFunction(call) if call.name() == "make_array" => {
             return call.args.iter().any(|element| holds_json(element, schema));
@@ -123,6 +123,9 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
             }),
         ));
     }
+    if let Some(rows) = array.as_struct_opt() {
+        return Ok(with_nulls(array.clone(), row_writer(rows)?));
+    }
     let is_number = ty.is_numeric();
     let is_plain =
         matches!(*ty, DataType::Boolean | JSON) || column_type_from_metadata(field).is_some_and(ColumnType::is_json);
@@ -141,6 +144,28 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
         }
     };
     Ok(with_nulls(array.clone(), Box::new(write)))
+}
+
+/// Returns the writer of rows as objects. The fields of `ROW(...)` are `c0` and so on in a plan, and `f1` for users.
+fn row_writer(rows: &StructArray) -> DfResult<Writer> {
+    let is_unnamed = rows.fields().iter().enumerate().all(|(at, field)| *field.name() == format!("c{at}"));
+    let mut members: Vec<(String, Writer)> = Vec::with_capacity(rows.num_columns());
+    for (at, (field, column)) in rows.fields().iter().zip(rows.columns()).enumerate() {
+        let mut key = String::from(if at > 0 { "," } else { "" });
+        write_string(&if is_unnamed { format!("f{}", at + 1) } else { field.name().clone() }, &mut key);
+        key.push(':');
+        // A column of untyped NULLs does not report them.
+        let column = if column.data_type().is_null() { cast(column, &DataType::Utf8View)? } else { column.clone() };
+        members.push((key, writer(&column, field)?));
+    }
+    Ok(Box::new(move |row, out| {
+        out.push('{');
+        for (key, write) in &members {
+            out.push_str(key);
+            write(row, out);
+        }
+        out.push('}');
+    }))
 }
 
 fn writers(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<Vec<Writer>> {

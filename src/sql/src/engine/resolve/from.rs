@@ -228,9 +228,6 @@ impl Resolver<'_> {
             return Error::new(Code::NoSuchTable, format!("table \"{schema}.{name}\" does not exist"));
         }
         let error = Error::new(Code::NoSuchTable, format!("table \"{name}\" does not exist"));
-        if name == "only" {
-            return error.with_hint("ONLY is not supported, and tables do not inherit: leave it out");
-        }
         let known = self.schema.table_names();
         with_name_hint(error, name, known.iter().map(String::as_str))
     }

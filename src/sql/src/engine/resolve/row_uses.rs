@@ -9,6 +9,8 @@ use crate::engine::resolve::scope::Column;
 use crate::engine::resolve::whole_rows::{Row, only_if, row_as_value};
 use crate::engine::rewrite::{binary, call, chain_conditions, negated_if, text};
 use crate::syntax::fold_case;
+use crate::syntax::json_rows::{ELEMENTS, JSON_ROWS, JsonRows};
+use crate::syntax::set_functions::UNNEST;
 use crate::syntax::types::{array_type, column_type};
 use crate::syntax::whole_rows::{ARRAY_TO_JSON, JSON_LINE_BREAK, ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
 use model::{Code, Error, Result, sqlstate};
@@ -34,6 +36,7 @@ impl Resolver<'_> {
     pub(super) fn take_row_use(&mut self, expr: &mut Expr) -> Result<Option<Expr>> {
         use BinaryOperator::{Eq, NotEq};
         let resolved = match &mut *expr {
+            Expr::Function(function) if pretty_flag(function).is_some() => self.resolve_call_with_flag(function)?,
             Expr::Cast { expr: operand, data_type, .. } => {
                 let Some(table) = self.row_named(operand) else { return Ok(None) };
                 if !column_type(data_type).is_ok_and(model::text::is_text) {
@@ -89,13 +92,54 @@ impl Resolver<'_> {
         Ok(Some(resolved))
     }
 
-    /// Returns the columns of `(row).*`; None unless it is a whole row or a row constructor.
+    /// Returns the columns of `(row).*`; None unless it is a whole row, a row constructor or a call of `jsonb_each`.
     pub(super) fn all_fields_of_row(&mut self, row: &Expr) -> Result<Option<Vec<Column>>> {
         match self.row_named(row) {
             Some(table) => self.fields_of_row(&table).map(Some),
             None if is_constructor(row) => Ok(Some(self.resolve_row(row)?.fields)),
-            None => Ok(None),
+            None => self.members_of_call(row),
         }
+    }
+
+    /// Resolves `row_to_json(row, flag)` or `array_to_json(array, flag)`. The flag puts each part on its own line.
+    ///
+    /// Errors: `Unsupported` in a stored expression, which instances of earlier builds must plan from its text.
+    fn resolve_call_with_flag(&mut self, function: &Function) -> Result<Expr> {
+        let (name, mut values) = (built_in_name(function), arguments(function));
+        if self.schema.is_for_stored_expression() {
+            return Err(Error::new(Code::Unsupported, format!("{name} with a flag is supported only in queries")));
+        }
+        values.truncate(1);
+        let (is_pretty, separator) = (pretty_flag(function) == Some(true), format!(",{JSON_LINE_BREAK}"));
+        if is_pretty && name == ROW_TO_JSON {
+            let row = values.first().filter(|row| self.row_named(row).is_some() || is_constructor(row));
+            return Ok(self.resolve_row(row.ok_or_else(not_a_row)?)?.into_json_with(&separator));
+        }
+        let mut plain = call(&name, values);
+        self.resolve_exprs(&mut plain)?;
+        if !is_pretty {
+            return Ok(plain);
+        }
+        self.copies.take(&plain, 1)?;
+        let elements = call(JSON_ROWS, vec![plain.clone(), text(ELEMENTS)]);
+        let lines =
+            call("concat", vec![text("["), call("array_to_string", vec![elements, text(&separator)]), text("]")]);
+        Ok(cast(only_if(Expr::IsNotNull(Box::new(plain)), lines), DataType::JSON))
+    }
+
+    /// Returns the key and the value of `jsonb_each(a)` and its kin; None for any other expression. Each is a function
+    /// that returns rows, and a select list takes the rows of such functions side by side.
+    fn members_of_call(&mut self, row: &Expr) -> Result<Option<Vec<Column>>> {
+        let Expr::Function(function) = without_parentheses(row) else { return Ok(None) };
+        let name = built_in_name(function);
+        let Some(rows) = JsonRows::of(&name).filter(|rows| rows.column_names(&name).len() > 1) else { return Ok(None) };
+        let mut plain = function.clone();
+        let Some(object) = only_argument(&mut plain) else { return Ok(None) };
+        self.resolve_exprs(object)?;
+        self.copies.take(&*object, 2)?;
+        let parts = rows.column_names(&name).into_iter().zip(rows.arrays(std::slice::from_ref(&*object))).enumerate();
+        let column = |(at, (name, array))| Column { name, expr: rows.typed(at, call(UNNEST, vec![array])) };
+        Ok(Some(parts.map(column).collect()))
     }
 
     /// Resolves an item of a select list, which may be a whole row.
@@ -194,17 +238,18 @@ impl Resolver<'_> {
         Ok(Row::of_values(values))
     }
 
-    /// Returns None unless `row` is a whole row or a row constructor with such a field.
+    /// Returns None unless `row` is a whole row, a row constructor with such a field, or a call of `jsonb_each`.
     ///
     /// Errors: `NoSuchColumn` if a whole row lacks the field.
     fn field_of_row(&mut self, row: &Expr, name: &str) -> Result<Option<Expr>> {
         if let Some(table) = self.row_named(row) {
             return self.qualified_column(&[Ident::with_quote('"', table), Ident::with_quote('"', name)]).map(Some);
         }
-        if !name.starts_with('f') || !is_constructor(row) {
+        if is_constructor(row) && !name.starts_with('f') {
             return Ok(None);
         }
-        let field = self.resolve_row(row)?.fields.into_iter().find(|field| field.name == name);
+        let Some(fields) = self.all_fields_of_row(row)? else { return Ok(None) };
+        let field = fields.into_iter().find(|field| field.name == name);
         let field = field.ok_or_else(|| Error::new(Code::NoSuchColumn, format!("the row has no field \"{name}\"")))?;
         Ok(Some(Expr::Nested(Box::new(field.expr))))
     }
@@ -234,6 +279,18 @@ fn convert_selected_row(body: &mut SetExpr) -> Result<()> {
     };
     *row = call(ROW_TO_JSON, vec![row.clone()]);
     Ok(())
+}
+
+/// Returns the second argument of `row_to_json` or `array_to_json`, if it is TRUE or FALSE and the call has no clauses.
+fn pretty_flag(function: &Function) -> Option<bool> {
+    let FunctionArguments::List(list) = &function.args else { return None };
+    let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(flag)))] = &list.args[..] else { return None };
+    let Value::Boolean(flag) = flag.value else { return None };
+    let has_clauses = !list.clauses.is_empty()
+        || list.duplicate_treatment.is_some()
+        || function.over.is_some()
+        || function.filter.is_some();
+    (!has_clauses && (is_call_of(function, ROW_TO_JSON) || is_call_of(function, ARRAY_TO_JSON))).then_some(flag)
 }
 
 fn not_a_row() -> Error {

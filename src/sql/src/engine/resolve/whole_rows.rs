@@ -37,7 +37,12 @@ impl Row {
     }
 
     pub fn into_json(self) -> Expr {
-        self.into_value(|fields| object_of(&fields), Some(DataType::JSON))
+        self.into_json_with(",")
+    }
+
+    /// Like `into_json`, with this text between the members.
+    pub fn into_json_with(self, separator: &str) -> Expr {
+        self.into_value(|fields| object_of(&fields, separator), Some(DataType::JSON))
     }
 
     /// `format` prints a value as a record does, in the session's time zone.
@@ -155,10 +160,10 @@ pub(super) fn columns_of_row(relation: &Relation) -> Vec<(&Column, bool)> {
 }
 
 /// Returns the text of a row's object.
-fn object_of(fields: &[Column]) -> Expr {
+fn object_of(fields: &[Column], separator: &str) -> Expr {
     let mut pieces = Vec::new();
     for Column { name, expr } in fields {
-        let mut key = String::from(if pieces.is_empty() { "{" } else { "," });
+        let mut key = String::from(if pieces.is_empty() { "{" } else { separator });
         model::json::write_string(name, &mut key);
         key.push(':');
         let value = cast(call("to_json", vec![expr.clone()]), DataType::Text);

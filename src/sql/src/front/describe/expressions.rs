@@ -108,8 +108,9 @@ impl Inference<'_> {
         }
         // PostgreSQL prefers the type of ELSE, which is NULL if it is left out.
         let results: Vec<&Expr> = otherwise.into_iter().chain(branches.iter().map(|branch| &branch.result)).collect();
-        self.unify(&results)
-            .map(|typed| if otherwise.is_some() { typed } else { InferredType { modifier: NO_MODIFIER, ..typed } })
+        self.unify(&results).map(|typed| {
+            if otherwise.is_some() { typed } else { InferredType { modifier: NO_MODIFIER, domain: None, ..typed } }
+        })
     }
 
     /// Infers the operands of a predicate. Returns false for any other expression.

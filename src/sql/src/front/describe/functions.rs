@@ -7,7 +7,7 @@ use super::rules::{
     InferredType, NOT_INFERRED, UNTYPED, array_type, common_inferred_type, element_type, is_date_or_timestamp,
     is_float, is_integer, is_known, operand_type, text_if_untyped,
 };
-use crate::front::expand::probe::probed_call;
+use crate::front::expand::probe::{probed_call, probes_type_of};
 use crate::syntax::array_assignment::ASSIGN_FUNCTION;
 use crate::syntax::fold_case;
 use crate::syntax::interpreted::typed_result;
@@ -201,7 +201,8 @@ fn values_of(arguments: &[FunctionArg]) -> impl Iterator<Item = &Expr> {
 impl Inference<'_> {
     pub fn function(&mut self, function: &Function) -> Result<InferredType> {
         if let Some((number, arguments)) = probed_call(function) {
-            let types = arguments.into_iter().map(|argument| Ok(self.expr(argument)?.ty)).collect::<Result<_>>()?;
+            let shown = |typed: InferredType| typed.domain.filter(|_| probes_type_of(function)).unwrap_or(typed.ty);
+            let types = arguments.into_iter().map(|argument| self.expr(argument).map(shown)).collect::<Result<_>>()?;
             self.probed_calls.insert(number, types);
             return Ok(InferredType::of(NOT_INFERRED));
         }
@@ -297,7 +298,7 @@ impl Inference<'_> {
             "coalesce" | "greatest" | "least" if is_known(same.ty) => same,
             "min" | "max" | "nullif" if same.ty == Type::VARCHAR => InferredType::of(TEXT),
             "nullif" if typed.first().is_some_and(|first| is_known(first.ty)) => {
-                InferredType { source: None, ..typed[0] }
+                InferredType { source: None, domain: None, ..typed[0] }
             }
             "sum" | "min" | "max" | "abs" | "first_value" | "last_value" | "lag" | "lead" => InferredType {
                 is_padded: typed.first().is_some_and(|first| first.is_padded),

@@ -45,7 +45,8 @@ fn stored_columns(table: &Table) -> Columns {
         let source = numbered.iter().position(|known| *known == at).map(|index| (oid, index as i16 + 1));
         let is_padded = matches!(column.spelling, Some(TypeSpelling::Numeric));
         let (ty, modifier) = Type::of_declared(column);
-        (column.name.clone(), InferredType { source, is_padded, ..InferredType::with_modifier(ty, modifier) })
+        let domain = column.domain.as_ref().map(|domain| Type::of_user_type(&domain.name));
+        (column.name.clone(), InferredType { source, is_padded, domain, ..InferredType::with_modifier(ty, modifier) })
     };
     table.columns.iter().enumerate().map(column).collect()
 }

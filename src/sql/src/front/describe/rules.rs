@@ -24,19 +24,21 @@ pub struct InferredType {
     pub source: Option<(u32, i16)>,
     /// See `Field::is_padded`.
     pub is_padded: bool,
+    /// The domain whose base type is `ty`. Only `pg_typeof` shows it.
+    pub domain: Option<Type>,
 }
 
 impl InferredType {
     pub fn of(ty: Type) -> Self {
-        Self { ty, modifier: NO_MODIFIER, source: None, is_padded: false }
+        Self { ty, modifier: NO_MODIFIER, source: None, is_padded: false, domain: None }
     }
 
     pub fn with_modifier(ty: Type, modifier: i32) -> Self {
-        Self { ty, modifier, source: None, is_padded: false }
+        Self { modifier, ..Self::of(ty) }
     }
 
     pub fn of_field(field: &Field) -> Self {
-        Self { ty: field.ty, modifier: field.modifier, source: field.source, is_padded: field.is_padded }
+        Self { source: field.source, is_padded: field.is_padded, ..Self::with_modifier(field.ty, field.modifier) }
     }
 }
 
@@ -99,17 +101,21 @@ pub fn literal_type(expr: &Expr) -> Option<Type> {
 pub fn cast_target_type(written: &DataType, schema: &dyn Schema) -> InferredType {
     let (dimensions, element) = dimensions_and_element(written);
     let name = element.to_string().to_lowercase();
+    let mut domain = None;
     let (ty, modifier) = match (element, column_type(element)) {
         (DataType::Interval { .. }, _) => (Type::INTERVAL, NO_MODIFIER),
         (DataType::Custom(..), _) if name == "bpchar" => (Type::BPCHAR, NO_MODIFIER),
         (_, Ok(ty)) => Type::of_spelling(ty, spelling(element)),
         _ => match user_type_name(element).and_then(|name| schema.user_type(&name)) {
             Some(UserType::Enum(definition)) => (Type::of_user_type(&definition.name), NO_MODIFIER),
-            Some(UserType::Domain(domain)) => Type::of_spelling(domain.ty, domain.spelling),
+            Some(UserType::Domain(definition)) => {
+                domain = (dimensions == 0).then(|| Type::of_user_type(&definition.name));
+                Type::of_spelling(definition.ty, definition.spelling)
+            }
             None => (Type::by_name(&name).unwrap_or(NOT_INFERRED), NO_MODIFIER),
         },
     };
-    InferredType::with_modifier(if dimensions > 0 { array_type(ty) } else { ty }, modifier)
+    InferredType { domain, ..InferredType::with_modifier(if dimensions > 0 { array_type(ty) } else { ty }, modifier) }
 }
 
 /// Returns the type to which CASE, UNION and the like convert two values.
@@ -134,7 +140,11 @@ pub fn common_type(first: Type, second: Type) -> Type {
 pub fn common_inferred_type(values: impl IntoIterator<Item = InferredType>) -> InferredType {
     let both =
         |first: InferredType, second: InferredType| match (first.ty, first.modifier) == (second.ty, second.modifier) {
-            true => InferredType { is_padded: first.is_padded || second.is_padded, ..first },
+            true => InferredType {
+                is_padded: first.is_padded || second.is_padded,
+                domain: first.domain.filter(|_| first.domain == second.domain),
+                ..first
+            },
             false => InferredType {
                 is_padded: first.is_padded || second.is_padded,
                 ..InferredType::of(common_type(first.ty, second.ty))

@@ -142,15 +142,16 @@ impl DmlExecution<'_> {
 
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.
     ///
-    /// Errors: those of `missing_defaults`, of the defaults, and of `complete_rows`.
+    /// Errors: those of `missing_defaults`, `coerce_given_values`, the defaults and `complete_rows`.
     pub(super) async fn fill_defaults(
         &self,
         table: &Table,
         columns: &[usize],
-        given: Vec<Vec<Option<Value>>>,
+        mut given: Vec<Vec<Option<Value>>>,
     ) -> Result<Vec<Vec<Value>>> {
-        let mut generated = Vec::new();
-        for (position, count) in missing_defaults(table, columns, &given, self.overrides)? {
+        let (missing, mut generated) = (missing_defaults(table, columns, &given, self.overrides)?, Vec::new());
+        coerce_given_values(table, columns, &mut given)?;
+        for (position, count) in missing {
             generated.push((position, self.defaults(table, position, count).await?));
         }
         complete_rows(table, columns, given, generated)
@@ -211,17 +212,51 @@ pub(in crate::front) fn missing_defaults(
     Ok(missing)
 }
 
-/// Builds complete rows from the given values, the values generated for `missing_defaults`, and constant defaults.
+/// Converts the given values to the types of their columns. As in PostgreSQL, this precedes the defaults, so that a
+/// value which does not fit uses up no numbers of sequences.
 ///
-/// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`.
+/// Errors: `WrongType`, `ValueOutOfRange`.
+pub(in crate::front) fn coerce_given_values(
+    table: &Table,
+    columns: &[usize],
+    given: &mut [Vec<Option<Value>>],
+) -> Result<()> {
+    for (value, column) in given.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+        *value = value.take().map(|value| coerce_to_column(table, *column, value)).transpose()?;
+    }
+    Ok(())
+}
+
+/// Builds complete rows from the coerced values, the values generated for `missing_defaults`, and constant defaults.
+///
+/// Errors: `NullViolation`, `CheckViolation`.
 pub(in crate::front) fn complete_rows(
     table: &Table,
     columns: &[usize],
     given: Vec<Vec<Option<Value>>>,
     generated: Vec<(usize, Vec<Value>)>,
 ) -> Result<Vec<Vec<Value>>> {
-    let rows = default_rows(table, columns, &given, generated);
-    rows.into_iter().zip(given).map(|(row, given)| assign_given_values(table, columns, row, given)).collect()
+    let mut rows = merged_rows(table, columns, given, generated);
+    rows.iter_mut().try_for_each(|row| check_complete_row(table, row))?;
+    Ok(rows)
+}
+
+/// Like `complete_rows`, without the checks.
+pub(super) fn merged_rows(
+    table: &Table,
+    columns: &[usize],
+    given: Vec<Vec<Option<Value>>>,
+    generated: Vec<(usize, Vec<Value>)>,
+) -> Vec<Vec<Value>> {
+    let mut rows = default_rows(table, columns, &given, generated);
+    for (row, given) in rows.iter_mut().zip(given) {
+        for (column, value) in columns.iter().zip(given) {
+            if let Some(value) = value {
+                row[*column] = value;
+            }
+        }
+    }
+    rows
 }
 
 /// Returns for each given row the defaults that it needs, in a row of the table's width.
@@ -240,7 +275,9 @@ pub(super) fn default_rows(
     rows
 }
 
-/// Puts the given values into a row of `default_rows`, and checks it. Errors: as `complete_rows`.
+/// Puts the given values into a row of `default_rows`, and checks it.
+///
+/// Errors: those of `coerce_given_values` and `complete_rows`.
 pub(super) fn assign_given_values(
     table: &Table,
     columns: &[usize],

@@ -4,7 +4,7 @@
 //! rows and reserves its keys first. The new rows are not checked yet, because BEFORE triggers may still change them.
 
 use crate::cluster::{LockRequest, RowChange, RowLock, RowVersions};
-use crate::front::dml::defaults::default_rows;
+use crate::front::dml::defaults::{coerce_given_values, merged_rows};
 use crate::front::dml::moved::row_to_reinsert;
 use crate::front::dml::values::GivenRow;
 use crate::front::dml::{
@@ -97,21 +97,14 @@ impl DmlExecution<'_> {
         &self,
         table: &Table,
         columns: &[usize],
-        given: Vec<GivenRow>,
+        mut given: Vec<GivenRow>,
     ) -> Result<Vec<Vec<Value>>> {
-        let mut generated = Vec::new();
-        for (position, count) in missing_defaults(table, columns, &given, self.overrides)? {
+        let (missing, mut generated) = (missing_defaults(table, columns, &given, self.overrides)?, Vec::new());
+        coerce_given_values(table, columns, &mut given)?;
+        for (position, count) in missing {
             generated.push((position, self.defaults(table, position, count).await?));
         }
-        let mut rows = default_rows(table, columns, &given, generated);
-        for (row, given) in rows.iter_mut().zip(given) {
-            for (column, value) in columns.iter().zip(given) {
-                if let Some(value) = value {
-                    row[*column] = coerce_to_column(table, *column, value)?;
-                }
-            }
-        }
-        Ok(rows)
+        Ok(merged_rows(table, columns, given, generated))
     }
 
     /// Locks the rows that the query of `target` has returned, and applies its assignments to their newest versions.

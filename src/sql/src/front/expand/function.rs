@@ -11,6 +11,7 @@ use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
+use crate::front::expand::type_of;
 use crate::front::expand::{cast_calls, row_arguments, row_outputs, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
@@ -195,6 +196,8 @@ struct Expansion<'a> {
     depth: usize,
     /// The number of enclosing queries.
     query_depth: usize,
+    /// Whether the current outermost query calls `pg_typeof`.
+    has_type_of: bool,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -207,8 +210,14 @@ impl RewritingVisitor for Expansion<'_> {
         Ok(())
     }
 
-    fn leave_query(&mut self, _: &mut Query) -> Result<()> {
+    fn leave_query(&mut self, query: &mut Query) -> Result<()> {
         self.query_depth -= 1;
+        if (self.depth, self.query_depth, self.budget.probe_depth) == (0, 0, 0)
+            && std::mem::take(&mut self.has_type_of)
+            && self.schema.client_session().is_some()
+        {
+            type_of::add_inferred_types(query, self.schema)?;
+        }
         Ok(())
     }
 
@@ -230,6 +239,7 @@ impl RewritingVisitor for Expansion<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.has_type_of |= type_of::argument(expr).is_some();
         let Some(call) = WrittenCall::of_expr(expr, self.schema) else { return self.lower_or_check_name(expr) };
         let (function, arguments) = self.bind(call)?;
         if let (Some(_), Returns::Value(ty), Expr::Function(written)) = (&function.aggregate, &function.returns, &*expr)
@@ -301,7 +311,7 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0 }
+        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false }
     }
 
     /// Handles an expression that calls no user-defined function.

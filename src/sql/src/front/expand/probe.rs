@@ -14,7 +14,7 @@ use crate::front::expand::calls::{TableCall, WrittenCall, marked, with_mark};
 use crate::front::expand::function::{ExpansionBudget, cast};
 use crate::front::expand::function_tables::shown_columns;
 use crate::front::expand::overloads::{self, candidates};
-use crate::front::expand::views;
+use crate::front::expand::{type_of, views};
 use crate::syntax::call::builtin_call;
 use crate::syntax::literal;
 use crate::syntax::parts::{alias, lateral_table_if, quoted, select};
@@ -74,7 +74,7 @@ pub(in crate::front) fn value_types(
 }
 
 /// The stand-in keeps the function's name, because an output column is named after it.
-fn stand_in(name: &str, number: usize, arguments: Vec<Expr>) -> Expr {
+pub(super) fn stand_in(name: &str, number: usize, arguments: Vec<Expr>) -> Expr {
     let number = literal::expression(&Value::Integer(number as i64));
     let mut call = builtin_call(name, std::iter::once(number).chain(arguments));
     if let Expr::Function(function) = &mut call {
@@ -93,6 +93,11 @@ pub(in crate::front) fn probed_call(function: &Function) -> Option<(usize, Vec<&
     });
     let Value::Integer(number) = literal::constant_value(values.next()?)?.ok()? else { return None };
     Some((usize::try_from(number).ok()?, values.collect()))
+}
+
+/// Whether this is the stand-in for the argument of `pg_typeof`.
+pub(in crate::front) fn probes_type_of(function: &Function) -> bool {
+    function.name == with_mark(PROBE_MARK, type_of::PROBED_NAME)
 }
 
 struct StandIns<'a> {

@@ -12,6 +12,7 @@ use crate::syntax::locks::misplaced_lock_error;
 use crate::syntax::operators::replace_named_operator;
 use crate::syntax::parts::quoted;
 use crate::syntax::types::{column_type, limit_cast_precision};
+use crate::syntax::variadic::list_steps_of_path;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
@@ -195,6 +196,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Expr::Function(function) = expr {
             self.calls.qualify_if_shadowed(&mut function.name);
+            list_steps_of_path(function);
         }
         replace_named_operator(expr);
         if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {

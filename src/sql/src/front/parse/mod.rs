@@ -229,7 +229,7 @@ pub(super) fn parse_tokens(
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     tokens::table_queries::tables_to_selects(&mut tokens);
-    remove_only(&mut tokens);
+    remove_only(&mut tokens, names);
     tokens::array_targets::move_subscripts(&mut tokens);
     tokens::frame_offsets::enclose_casts(&mut tokens);
     catalog_names::remove_schemas(&mut tokens);

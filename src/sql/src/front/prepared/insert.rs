@@ -199,8 +199,14 @@ impl Insert {
     ) -> Outcome<Vec<Vec<Value>>> {
         let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
+        let abort = |error: model::Error| match &self.source {
+            Source::Values { computed: None, .. } => Abort::from(error),
+            _ => Abort::from_assignment_error(error),
+        };
+        let missing = dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)?;
+        dml::coerce_given_values(&self.table, &self.columns, &mut given).map_err(abort)?;
         let mut generated = Vec::new();
-        for (position, count) in dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)? {
+        for (position, count) in missing {
             let numbers = match dml::sequence_of(&self.table, position) {
                 Some(sequence) => host.next_sequence_values(sequence, count)?,
                 None => Vec::new(),
@@ -208,10 +214,7 @@ impl Insert {
             let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };
             generated.push((position, inputs.values(&self.table, position, count)?));
         }
-        dml::complete_rows(&self.table, &self.columns, given, generated).map_err(|error| match &self.source {
-            Source::Values { computed: None, .. } => error.into(),
-            _ => Abort::from_assignment_error(error),
-        })
+        dml::complete_rows(&self.table, &self.columns, given, generated).map_err(abort)
     }
 }
 

@@ -4,6 +4,7 @@
 //! a time zone and the types of its inputs. Any other runs as a query.
 
 use super::compiled::Variants;
+use super::embedded_json;
 use super::values::{PADDED_SCALE, record_json, record_text};
 use crate::expression::plan_in_zone;
 use crate::front::body::datum::{Datum, Record, Scalar};
@@ -217,7 +218,7 @@ impl Formula {
         let is_as_script = kind == BodyKind::Basic && zone.is_utc();
         let mut needs = SessionNeeds::default();
         walk::read(&expr, &mut needs).ok()?;
-        if needs.reads_state || needs.has_client_types && !is_as_script {
+        if needs.reads_state || !is_as_script && (needs.has_client_types || embedded_json::needs_query(&expr, inputs)) {
             return None;
         }
         let Some((mut steps, ty)) = plan_over_variables(&expr, inputs) else {

@@ -7,6 +7,7 @@
 
 mod compile;
 pub(super) mod compiled;
+mod embedded_json;
 pub(super) mod formula;
 pub mod lua;
 mod script;

@@ -227,8 +227,8 @@ impl Inference<'_> {
             UNTYPED_FUNCTION => Some(Type::UNKNOWN),
             ANCESTORS_ARRAY => Some(Type::REGCLASS_ARRAY),
             "coalesce" | "greatest" | "least" => self.common_type_of(args.iter(), inputs),
-            "make_array" => self.common_type_of(args.iter(), inputs).filter(|ty| !ty.is_vector())?.array(),
-            "array_agg" => first().filter(|ty| !ty.is_vector())?.array(),
+            "make_array" => self.common_type_of(args.iter(), inputs)?.array(),
+            "array_agg" => first()?.array(),
             "array_element" => element_type(first()?),
             "min" | "max" => first().filter(|ty| is_oid(*ty)).map(|_| Type::OID),
             // A row of `unnest ... WITH ORDINALITY` counts as a value of the type of its first field.
@@ -287,7 +287,9 @@ impl Inference<'_> {
         let vector = || from().filter(|ty| ty.is_vector());
         Ok(match (Operation::of(&call.func), call.func.name(), rest) {
             (Some(Operation::Cast { to, .. }), ..) => Some(bound(Operation::Cast { from: from(), to })),
-            (Some(Operation::TypeOf(_)), ..) => Some(bound(Operation::TypeOf(from().or_else(|| small_integer(first))))),
+            (Some(Operation::TypeOf(_)), ..) => {
+                Some(bound(Operation::TypeOf(given_type(first).or_else(from).or_else(|| small_integer(first)))))
+            }
             (Some(Operation::Call(called)), ..) if called.name == NAME_SUBSCRIPT.name && from() != Some(Type::NAME) => {
                 let error = Error::new(Code::WrongType, "a string has no subscripts");
                 return Err(to_datafusion_error(error.with_hint("use substr")));
@@ -323,6 +325,12 @@ fn element_type(array: Type) -> Inferred {
 
 fn is_oid(ty: Type) -> bool {
     ty == Type::OID || ty.is_oid_alias()
+}
+
+/// Returns the type that the front end has inferred for the argument of `pg_typeof`.
+fn given_type(argument: &Expr) -> Inferred {
+    let Expr::ScalarFunction(call) = argument else { return None };
+    if let Operation::Mark(ty) = Operation::of(&call.func)? { Some(ty) } else { None }
 }
 
 /// Returns INTEGER for a literal that fits in it, as PostgreSQL does. The engine reads every integer literal as a

@@ -9,6 +9,7 @@ pub mod dialect;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;
+pub mod json_values;
 pub mod marked_types;
 pub mod materialize;
 pub mod range_frames;

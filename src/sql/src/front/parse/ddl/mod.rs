@@ -323,6 +323,9 @@ fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
         } else if source.take_word("DISTRIBUTED") {
             let distribution = distribution(source)?;
             set_once(source, &mut clauses.distribution, distribution, "DISTRIBUTED")?;
+        } else if source.take_word("WITHOUT") {
+            // No table has OIDs.
+            source.expect_word("OIDS")?;
         } else if source.is_word("WITH") {
             let options = options::parse_with_options(source)?;
             set_once(source, &mut clauses.storage_parameters, options.storage_parameters, "WITH")?;

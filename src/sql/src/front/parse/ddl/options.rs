@@ -67,6 +67,10 @@ pub(super) fn table_options(source: &StatementParser, options: &[SqlOption]) -> 
         };
         match key.value.to_lowercase() {
             name if STORAGE_PARAMETERS.contains(&name.as_str()) => parsed.storage_parameters.push(name),
+            name if name == "oids" => {
+                let is_off = ["false", "off", "0"].contains(&value.to_string().to_lowercase().trim_matches('\''));
+                source.reject_if(!is_off, "a table with OIDs")?;
+            }
             _ if parsed.durability.is_some() => return Err(refuse(format!("unexpected extra option \"{option}\""))),
             name if name != "durability" => return Err(refuse(format!("unknown table option \"{}\"", key.value))),
             _ => {

@@ -103,7 +103,9 @@ class OnPostgres(PostgresSession):
         return Failure("TRANSACTION_ABORTED") if is_failed_commit else result
 
     def tables(self):
-        return [row[0] for row in self.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1")]
+        """Returns the names of the tables in `public`, and of the session's temporary ones."""
+        is_own = "schemaname IN ('public', pg_my_temp_schema()::regnamespace::text)"
+        return [row[0] for row in self.sql(f"SELECT DISTINCT tablename FROM pg_tables WHERE {is_own} ORDER BY 1")]
 
 
 class WithMessages(OnPostgres):
@@ -158,7 +160,8 @@ class OnPicodata(Session):
 @contextlib.contextmanager
 def running_cluster(replicasets):
     with tempfile.TemporaryDirectory(prefix="picodata-suite-") as folder:
-        cluster = Cluster(pathlib.Path(folder), replicasets, bucket_count=BUCKET_COUNT)
+        # The catalog shows the cluster's name as that of the database, so it must be the reference's.
+        cluster = Cluster(pathlib.Path(folder), replicasets, cluster="postgres", bucket_count=BUCKET_COUNT)
         try:
             yield pg.start(cluster, tls=False).wait_balanced()
         except Exception:

@@ -27,6 +27,7 @@ mod tests;
 pub mod transaction;
 mod trigger_changes;
 mod triggers;
+mod unfinished;
 mod validation;
 
 use crate::cluster::{Cluster, Schema};
@@ -377,7 +378,9 @@ impl Execution<'_> {
             }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
             Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
-            Statement::LockTables(names) => self.lock_tables(names),
+            Statement::LockTables { tables, has_one_holder, waits } => {
+                self.lock_tables(tables, *has_one_holder, *waits).await
+            }
             Statement::SetConstraints(setting) => {
                 self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
                 Ok(StatementResult::Count(0))

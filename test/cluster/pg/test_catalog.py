@@ -63,6 +63,10 @@ SELECT indkey, indkey[0], indkey[2], indkey::text, array_lower(indkey, 1), array
     FROM pg_index WHERE indexrelid = 'orders_by_customer'::regclass
 SELECT pg_typeof(1), pg_typeof(name), pg_typeof(born), pg_typeof('x'::name), pg_typeof(ARRAY[id]), pg_typeof(NULL)
     FROM (VALUES (1)) AS one (n) LEFT JOIN customers ON false
+SELECT pg_typeof(1 + 1), pg_typeof(coalesce(4::int, 7)), pg_typeof('{{1}}'::int[] || 2), pg_typeof('a'::varchar),
+    pg_typeof(ARRAY['a']::varchar[]), pg_typeof(array_agg('1'::json)), pg_typeof(sum(1))
+SELECT ARRAY['1 2'::oidvector], ARRAY(SELECT '3 4'::int2vector), unnest(ARRAY['5 6'::int2vector]),
+    pg_typeof(ARRAY['1 2'::oidvector])
 SELECT tableoid, tableoid::regclass, nspname FROM pg_namespace WHERE oid IN ('11', 2200) ORDER BY oid
 SELECT ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = 'orders'::regclass AND attnum > 0 ORDER BY attnum)
 SELECT has_table_privilege('reader', 'customers', 'SELECT'), has_table_privilege('reader', 'orders', 'SELECT, INSERT'),

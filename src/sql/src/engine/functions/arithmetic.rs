@@ -382,6 +382,8 @@ pub fn unify_case_branches(expr: Expr, schema: &DFSchema) -> DfResult<Transforme
     let settle = |(branch, ty): (&mut Box<Expr>, &DataType)| {
         **branch = match dimensions_and_element_type(&common).1.is_floating() {
             true => floats::as_float(branch.as_ref().clone(), ty, &common),
+            // A cast of JSON to its own Arrow type would mean its text.
+            false if *ty == common && dimensions_and_element_type(ty).1.is_string() => return,
             false => cast(branch.as_ref().clone(), common.clone()),
         };
     };

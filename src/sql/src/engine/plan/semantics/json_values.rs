@@ -7,6 +7,7 @@
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::array_rows::{ARRAY_OR_EMPTY, NUMBERED_ROWS};
 use crate::engine::functions::arrays::{self, array_of, dimensions_and_element_type};
+use crate::engine::functions::convert;
 use crate::engine::functions::json_build::{JSON, converts_arguments_to_json, holds_json};
 use crate::engine::functions::markers::{ARGUMENT_FUNCTION, WITH_ARGUMENTS_FUNCTION};
 use crate::engine::plan::replace::{map_keeping_names, rewrite_expressions};
@@ -30,6 +31,8 @@ const OF_FIRST_ARGUMENT: &str = "any_value array_agg array_agg_over array_distin
 #[derive(Clone, Debug, PartialEq)]
 enum Content {
     Json,
+    /// JSON that is cast to text. Beside JSON, that is the conversion of a set operation to its common type.
+    JsonText,
     /// NULL, an empty array, or a string literal that is valid JSON: it takes the type of the values beside it.
     Untyped,
     /// A placeholder of a cached plan, which may stand for such a literal.
@@ -50,6 +53,8 @@ impl Content {
             }
             (Self::Other | Self::Row(_), _) | (_, Self::Other | Self::Row(_)) => Self::Other,
             (first, second) if first == second => first,
+            (Self::JsonText, Self::Placeholder) | (Self::Placeholder, Self::JsonText) => Self::JsonText,
+            (Self::JsonText, other) | (other, Self::JsonText) => other,
             _ => Self::Undecided,
         })
     }
@@ -79,7 +84,7 @@ pub fn rows_to_texts(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// Casts the arguments whose JSON has lost its mark. The type rules must have been applied, but not yet DataFusion's
-/// coercion, whose casts look like those that make text of JSON.
+/// coercion, whose casts would pass for those that make text of JSON.
 ///
 /// Errors: `Unsupported` for a cached plan in which that depends on the value of a placeholder.
 pub fn embed_json_arguments(plan: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -191,7 +196,7 @@ impl Inference {
             Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => Some(find(&self.visible, column)),
             Expr::Literal(value, _) if is_untyped(value) => Some(Content::Untyped),
             Expr::Placeholder(_) => Some(Content::Placeholder),
-            Expr::Cast(cast) if is_empty_array(&cast.expr, expr, schema) => Some(Content::Untyped),
+            Expr::Cast(cast) => Some(self.converted_content(&cast.expr, expr, schema)),
             Expr::ScalarSubquery(_) => subquery_of(expr).and_then(|own| {
                 let found = self.subqueries.iter().find(|(known, _)| Arc::ptr_eq(known, &own.subquery));
                 found.map(|(_, content)| content.clone())
@@ -201,7 +206,7 @@ impl Inference {
                 return self.common_content(results.chain(case.else_expr.as_deref()), schema);
             }
             Expr::ScalarFunction(call) => match (call.name(), call.args.first()) {
-                (arrays::NAME, Some(text)) if is_empty_array(text, expr, schema) => Some(Content::Untyped),
+                (arrays::NAME | convert::NAME, Some(value)) => Some(self.converted_content(value, expr, schema)),
                 ("make_array", _) => return self.common_content(call.args.iter(), schema),
                 (name, _) => self.content_of_call(name, &call.args, schema),
             },
@@ -210,6 +215,17 @@ impl Inference {
             _ => None,
         };
         if holds_json(expr, schema) { Content::Json } else { inferred.unwrap_or(Content::Other) }
+    }
+
+    /// The contents of `result`, which is a cast of `value`, unless that is a cast to JSON.
+    fn converted_content(&self, value: &Expr, result: &Expr, schema: &DFSchema) -> Content {
+        let Ok(ty) = result.get_type(schema) else { return Content::Other };
+        match (self.content(value, schema), dimensions_and_element_type(&ty).1) {
+            (row @ Content::Row(_), DataType::Struct(_)) => row,
+            (Content::Json | Content::JsonText | Content::Undecided, _) => Content::JsonText,
+            (same @ (Content::Untyped | Content::Placeholder), _) => same,
+            _ => Content::Other,
+        }
     }
 
     fn common_content<'e>(&self, values: impl Iterator<Item = &'e Expr>, schema: &DFSchema) -> Content {
@@ -264,12 +280,6 @@ fn is_untyped(literal: &ScalarValue) -> bool {
         ScalarValue::List(lists) => lists.values().is_empty(),
         _ => literal.try_as_str().flatten().is_some_and(model::json::is_json),
     }
-}
-
-/// Whether `converted` makes an array of the literal `'{}'`.
-fn is_empty_array(text: &Expr, converted: &Expr, schema: &DFSchema) -> bool {
-    text.as_literal().and_then(ScalarValue::try_as_str) == Some(Some("{}"))
-        && matches!(converted.get_type(schema), Ok(DataType::List(_)))
 }
 
 /// Returns the type in which exactly the strings that are JSON have the type `JSON`.

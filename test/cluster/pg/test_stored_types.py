@@ -33,6 +33,8 @@ DESCRIPTIONS = [
     "SELECT typtype, typnotnull, typdefault, typbasetype FROM pg_type WHERE typname = 'percent'",
     "SELECT conname FROM pg_constraint WHERE contypid = 'percent'::regtype",
     "SELECT *, is_open(s), pg_typeof(s)::text, pg_typeof(past)::text, pg_typeof(ip)::text FROM jobs",
+    """SELECT pg_typeof(ready)::text, pg_typeof(ready + 1)::text, pg_typeof(coalesce(ready, 7))::text,
+    pg_typeof(coalesce(ready, 7::percent))::text FROM (VALUES (1)) AS one (n) LEFT JOIN jobs ON false""",
 ]
 
 

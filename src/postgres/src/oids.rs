@@ -7,6 +7,7 @@
 use model::access::{ADMIN, MONITOR, READ_ALL, WRITE_ALL};
 use model::namespace::NamespaceId;
 use model::table::ROW_ID;
+use model::temporary::is_temporary;
 use model::{Extension, RoleId, RoutineId, SequenceId, Table};
 
 pub const PG_CATALOG: u32 = 11;
@@ -18,6 +19,8 @@ pub const DATABASE: u32 = 16_384;
 /// Each table has a block of OIDs, for itself, its row type and its indexes.
 const TABLE_BLOCK: u32 = 256;
 const TABLES: u32 = DATABASE + TABLE_BLOCK;
+/// Temporary tables use up ids so fast that their OIDs wrap around, which must not lead to those of permanent tables.
+const TEMPORARY_TABLES: u32 = 0x3000_0000;
 /// Each enum and domain has two OIDs, for itself and its array type.
 pub const USER_TYPES: std::ops::Range<u32> = SEQUENCES - 2 * model::user_type::OID_NUMBER_COUNT..SEQUENCES;
 const SEQUENCES: u32 = 0x4000_0000;
@@ -35,7 +38,8 @@ fn block(number: u64, size: u32, range: std::ops::Range<u32>) -> u32 {
 }
 
 pub fn of_table(table: &Table) -> u32 {
-    block(table.stable_id().into(), TABLE_BLOCK, TABLES..USER_TYPES.start)
+    let range = if is_temporary(&table.name) { TEMPORARY_TABLES..USER_TYPES.start } else { TABLES..TEMPORARY_TABLES };
+    block(table.stable_id().into(), TABLE_BLOCK, range)
 }
 
 /// The OID of a table's index by its number in Tarantool, which is 0 for the primary key and at most 127.

@@ -229,6 +229,7 @@ def test_one_text_means_the_table_of_each_session(pg_cluster):
 
 
 def test_a_transaction_can_drop_either_end_of_a_foreign_key(both):
+    both.query("SET client_min_messages = warning")
     for drop, left in [("DROP TABLE child", "parent"), ("DROP TABLE parent CASCADE", "child")]:
         both.query(
             "BEGIN",
@@ -352,6 +353,11 @@ def test_nothing_permanent_can_depend_on_them(conn):
         assert sqlstate(conn, text) == "42P16", text
     conn.execute("CREATE TEMP VIEW numbers AS SELECT nextval('counter')")
     assert sqlstate(conn, "CREATE TYPE pg_temp.mood AS ENUM ('calm')") == "0A000"
+
+
+def test_their_oids_are_apart_from_those_of_permanent_tables(conn):
+    conn.execute("CREATE TEMP TABLE earlier (id INT); CREATE TABLE later (id INT)")
+    assert value(conn, "SELECT 'earlier'::regclass::oid > 'later'::regclass::oid") is True
 
 
 def test_the_objects_of_a_session_are_limited(conn):

@@ -1,0 +1,36 @@
+"""A schema statement that writes rows leaves nothing behind when it is stopped between its steps."""
+
+import concurrent.futures
+
+import psycopg
+import pytest
+
+from harness import pg, wait_until
+
+
+@pytest.mark.parametrize(
+    ("statement", "first_step"),
+    [
+        ("ALTER TABLE held ADD n SERIAL", "pg_attribute WHERE attrelid = 'held'::regclass AND attname = 'n'"),
+        (
+            "CREATE TABLE copied AS SELECT pg_advisory_xact_lock(id)::text FROM held",
+            "pg_class WHERE relname = 'copied'",
+        ),
+    ],
+)
+def test_the_first_step_is_undone(pg_instance, statement, first_step):
+    db = pg_instance
+    db.sql("DROP TABLE IF EXISTS held")
+    db.sql("CREATE TABLE held AS SELECT 1 AS id")
+    with concurrent.futures.ThreadPoolExecutor() as threads, pg.connect(db) as client, pg.connect(db) as holder:
+        holder.execute("BEGIN; UPDATE held SET id = 2; SELECT pg_advisory_xact_lock(1)")
+        running = threads.submit(client.execute, statement)
+        wait_until(lambda: db.sql(f"SELECT 1 FROM pg_catalog.{first_step}"), "the first step")
+        # Once the second step waits, the first one has returned.
+        waits = "SELECT 1 FROM pg_catalog.pg_stat_activity WHERE query = ? AND wait_event IS NOT NULL"
+        wait_until(lambda: db.sql(waits, statement), "the second step")
+        [query] = [query for query in db.call("queries")["queries"] if query["text"] == statement]
+        db.call("cancel", query["id"])
+        assert isinstance(running.exception(), psycopg.Error)
+        wait_until(lambda: not db.sql(f"SELECT 1 FROM pg_catalog.{first_step}"), "the first step to be undone")
+        holder.execute("ROLLBACK")

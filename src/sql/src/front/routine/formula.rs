@@ -4,6 +4,7 @@
 //! a time zone and the types of its inputs. Any other runs as a query.
 
 use super::compiled::Variants;
+use super::embedded_json;
 use super::values::{PADDED_SCALE, record_json, record_text};
 use crate::expression::plan_in_zone;
 use crate::front::body::datum::{Datum, Record, Scalar};
@@ -114,6 +115,10 @@ fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scal
                 Operator::Remainder => left.checked_rem(right),
             }))
         }
+        Input::ArrayOf(element) => {
+            let Scalar { value, ty } = read_input(element, variables, zone)?;
+            Scalar::new(Value::Array(vec![value]), ty.array())
+        }
         Input::Empty(ty @ ColumnType::Array(_)) => Scalar::new(Value::Array(Vec::new()), *ty),
         Input::Empty(ty @ ColumnType::Varbinary) => Scalar::new(Value::Bytes(Vec::new()), *ty),
         Input::Empty(ty) => Scalar::new(Value::Text(String::new()), *ty),
@@ -217,7 +222,7 @@ impl Formula {
         let is_as_script = kind == BodyKind::Basic && zone.is_utc();
         let mut needs = SessionNeeds::default();
         walk::read(&expr, &mut needs).ok()?;
-        if needs.reads_state || needs.has_client_types && !is_as_script {
+        if needs.reads_state || !is_as_script && (needs.has_client_types || embedded_json::needs_query(&expr, inputs)) {
             return None;
         }
         let Some((mut steps, ty)) = plan_over_variables(&expr, inputs) else {

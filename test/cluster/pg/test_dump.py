@@ -146,6 +146,30 @@ def test_a_change_of_a_locked_table_fails_the_transaction(sample, ours, change, 
             other.execute("DROP TABLE IF EXISTS locked, unrelated")
 
 
+def test_share_update_exclusive_has_one_holder_and_blocks_no_writer(sample, ours):
+    lock = "LOCK TABLE keyless IN SHARE UPDATE EXCLUSIVE MODE"
+    with pg.connect(sample[1]) as other:
+        with ours.transaction():
+            ours.execute(lock)
+            assert other.execute("UPDATE keyless SET b = b").rowcount == 2
+            for text in (f"{lock} NOWAIT", f"SET LOCAL lock_timeout = 50; {lock}"):
+                with pytest.raises(psycopg.errors.LockNotAvailable), other.transaction():
+                    other.execute(text)
+        with other.transaction():
+            assert other.execute(lock).statusmessage == "LOCK TABLE"
+
+
+def test_a_default_reads_the_clock_and_not_the_time_of_the_transaction(ours):
+    ours.execute("CREATE TABLE timed (id INT PRIMARY KEY, at TIMESTAMPTZ DEFAULT clock_timestamp())")
+    try:
+        with ours.transaction():
+            (before,) = ours.execute("SELECT clock_timestamp()").fetchone()
+            (at,) = ours.execute("INSERT INTO timed (id) VALUES (1) RETURNING at").fetchone()
+            assert before < at < ours.execute("SELECT clock_timestamp()").fetchone()[0]
+    finally:
+        ours.execute("DROP TABLE timed")
+
+
 @pytest.mark.parametrize(
     "text, sqlstate",
     [
@@ -153,6 +177,7 @@ def test_a_change_of_a_locked_table_fails_the_transaction(sample, ours, change, 
         ("BEGIN; LOCK customers", "0A000"),
         ("BEGIN; LOCK customers IN SHARE MODE", "0A000"),
         ("BEGIN; LOCK orders IN ACCESS SHARE MODE NOWAIT", "42501"),
+        ("BEGIN; LOCK customers IN SHARE UPDATE EXCLUSIVE MODE", "42501"),
         ("BEGIN; LOCK nothing IN ACCESS SHARE MODE", "42P01"),
     ],
 )

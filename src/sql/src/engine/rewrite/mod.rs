@@ -264,12 +264,7 @@ impl QueryRewriter<'_> {
                 return Err(Error::new(Code::Unsupported, format!("operator {op} is not supported")));
             }
             Expr::BinaryOp { left, op, right } => self.rewrite_row_comparison(left, op, right)?,
-            Expr::Between { expr: row, negated, low, high } if !self.schema.is_for_stored_expression() => {
-                let from = self.rewrite_row_comparison(row, &BinaryOperator::GtEq, low)?;
-                let to = self.rewrite_row_comparison(row, &BinaryOperator::LtEq, high)?;
-                let both = |(from, to)| chain_conditions([from, to].into_iter(), BinaryOperator::And, true);
-                from.zip(to).map(both).map(|within| negated_if(*negated, within))
-            }
+            Expr::Between { expr: row, negated, low, high } => self.rewrite_row_between(row, low, high, *negated)?,
             Expr::InList { expr: row, list, negated } => {
                 rows::rewrite_row_in_list(row, list, *negated, &mut self.copies)?
             }

@@ -129,6 +129,17 @@ impl QueryRewriter<'_> {
         }
     }
 
+    /// Stored expressions keep their results, in which a NULL field is less than any value.
+    pub fn rewrite_row_between(&mut self, row: &Expr, low: &Expr, high: &Expr, negated: bool) -> Result<Option<Expr>> {
+        if self.schema.is_for_stored_expression() {
+            return Ok(None);
+        }
+        let from = self.rewrite_row_comparison(row, &BinaryOperator::GtEq, low)?;
+        let to = self.rewrite_row_comparison(row, &BinaryOperator::LtEq, high)?;
+        let both = |(from, to)| chain_conditions([from, to].into_iter(), BinaryOperator::And, true);
+        Ok(from.zip(to).map(both).map(|within| negated_if(negated, within)))
+    }
+
     pub fn rewrite_row_any(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), subquery_of(right)) {
             (Some(row), Some(subquery)) => self.compare_with_any_row(row, op, subquery, false).map(Some),

@@ -1,0 +1,71 @@
+"""Views whose stored queries have internal calls. Their dumps must load into both servers and give the same rows."""
+
+import subprocess
+
+import psycopg
+import pytest
+
+from harness import pg
+
+SETUP = """
+CREATE SCHEMA shop;
+SET search_path = shop;
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TABLE t (id INT PRIMARY KEY, parent INT, j JSON, b JSONB, a INT[]);
+INSERT INTO t VALUES (1, NULL, '{"x": 1, "m": "sad"}', '{"k": [1, {"x": 2}]}', '{3,4}'), (2, 1, '{}', '{"k": []}', '{}'),
+    (3, 1, '{"x": 5}', '{"k": [{"x": 6}]}', '{5}'), (4, 2, NULL, NULL, NULL)
+"""
+TREE = """WITH RECURSIVE r (id, parent) AS (SELECT id, parent FROM t WHERE parent IS NULL
+    UNION ALL SELECT t.id, t.parent FROM t JOIN r ON t.parent = r.id)"""
+QUERIES = [
+    "SELECT id, key, value FROM t, json_each(j)",
+    "SELECT id, e.* FROM t, jsonb_each_text(b) WITH ORDINALITY e",
+    "SELECT id, e.* FROM t LEFT JOIN jsonb_array_elements(b -> 'k') WITH ORDINALITY e ON true",
+    "SELECT id, e.* FROM t, jsonb_path_query(b, '$.k[*]') WITH ORDINALITY e",
+    "SELECT id, r.* FROM t, json_to_record(j) AS r (x INT, m mood)",
+    'SELECT r.id, r.a FROM jsonb_populate_recordset(NULL::t, \'[{"id": 1, "a": [2]}]\') r',
+    "SELECT id, u.* FROM t, unnest(a, a[2:]) WITH ORDINALITY u (x, y, n)",
+    "SELECT id, s, g.* FROM t, generate_subscripts(a, 1) s, generate_series(1, id) WITH ORDINALITY g",
+    "SELECT * FROM pg_options_to_table(ARRAY['a=b']), information_schema._pg_expandarray(ARRAY[7, 8]) e",
+    "SELECT id, ARRAY(SELECT c.id FROM t c WHERE c.parent = t.id ORDER BY -c.id) FROM t",
+    "SELECT t::text AS whole, to_jsonb(t) FROM t",
+    f"{TREE} SEARCH DEPTH FIRST BY id SET place SELECT id, rank() OVER (ORDER BY place) FROM r",
+    f"{TREE} SEARCH BREADTH FIRST BY id SET place SELECT id, rank() OVER (ORDER BY place) FROM r",
+    """WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n % 3 + 1 FROM r)
+    CYCLE n SET mark USING path SELECT n, mark FROM r""",
+]
+
+
+@pytest.fixture(scope="module")
+def addresses(shared_factory, server):
+    instance = pg.start(shared_factory.cluster(1), tls=False).wait_balanced()[0]
+    with server.connect() as connection:
+        connection.execute("CREATE DATABASE dumped_views")
+        info = connection.info
+        theirs = f"host={info.host} port={info.port} user={info.user} dbname=dumped_views"
+        yield {"picodata": pg.uri(instance), "postgresql": theirs}
+        connection.execute("DROP DATABASE dumped_views")
+
+
+def run(*command, script=None):
+    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def load(address, script):
+    """Replaces the schema with that of a script, and returns the rows of its views."""
+    run("psql", "-X", "-v", "ON_ERROR_STOP=1", address, script=f"DROP SCHEMA IF EXISTS shop CASCADE;\n{script}")
+    with psycopg.connect(address) as connection:
+        texts = (f"SELECT v::text FROM shop.v{number} v" for number in range(len(QUERIES)))
+        return [sorted(connection.execute(text).fetchall()) for text in texts]
+
+
+@pytest.mark.parametrize("source", ["picodata", "postgresql"])
+def test_both_servers_load_a_dump_of_views(addresses, source):
+    script = ";\n".join([SETUP, *(f"CREATE VIEW v{number} AS {query}" for number, query in enumerate(QUERIES))])
+    expected = load(addresses[source], script)
+    assert all(expected)
+    dump = run("pg_dump", "--no-owner", "--no-privileges", "--schema=shop", addresses[source])
+    for name, address in addresses.items():
+        assert load(address, dump) == expected, name

@@ -12,7 +12,8 @@ CREATE SCHEMA shop;
 SET search_path = shop;
 CREATE TYPE mood AS ENUM ('sad', 'glad');
 CREATE TABLE t (id INT PRIMARY KEY, parent INT, j JSON, b JSONB, a INT[]);
-INSERT INTO t VALUES (1, NULL, '{"x": 1, "m": "sad"}', '{"k": [1, {"x": 2}]}', '{3,4}'), (2, 1, '{}', '{"k": []}', '{}'),
+INSERT INTO t VALUES
+    (1, NULL, '{"x": 1, "m": "sad"}', '{"k": [1, {"x": 2}]}', '{3,4}'), (2, 1, '{}', '{"k": []}', '{}'),
     (3, 1, '{"x": 5}', '{"k": [{"x": 6}]}', '{5}'), (4, 2, NULL, NULL, NULL)
 """
 TREE = """WITH RECURSIVE r (id, parent) AS (SELECT id, parent FROM t WHERE parent IS NULL

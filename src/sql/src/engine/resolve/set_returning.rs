@@ -27,7 +27,7 @@ impl Resolver<'_> {
         let mut inner = Query { order_by: query.order_by.clone(), ..parts::query((*query.body).clone()) };
         let (sorts, table) = (sort_columns_of(&mut inner), self.unique_table_name("__rows", &[]));
         let SetExpr::Select(select) = &mut *inner.body else { return };
-        let volatile = self.take_volatile_items(select, &table);
+        let volatile = self.take_volatile_items(select, &sorts, &table);
         let is_output = |name: &String| outputs.iter().any(|output| output.planned == *name);
         if volatile.is_empty() && sorts.iter().all(|(name, _)| is_output(name)) {
             return;
@@ -37,13 +37,10 @@ impl Resolver<'_> {
             Some(expr) => SelectItem::ExprWithAlias { expr, alias: quoted(&output.planned) },
             None => SelectItem::UnnamedExpr(column(&table, &output.planned)),
         };
-        let sort = |(name, options): &SortColumn| {
-            let expr = match taken(name) {
-                Some(_) if is_output(name) => Expr::Identifier(quoted(name)),
-                Some(expr) => expr,
-                None => column(&table, name),
-            };
-            OrderByExpr { expr, options: *options, with_fill: None }
+        let sort = |(name, options): &SortColumn| OrderByExpr {
+            expr: column(&table, name),
+            options: *options,
+            with_fill: None,
         };
         if let Some(order_by) = &mut query.order_by {
             order_by.kind = OrderByKind::Expressions(sorts.iter().map(sort).collect());
@@ -54,14 +51,15 @@ impl Resolver<'_> {
     }
 
     /// Replaces the volatile items with the columns that they read. Returns their names, and their expressions for a
-    /// query that knows this one as `table`.
-    fn take_volatile_items(&self, select: &mut Select, table: &str) -> Vec<(String, Expr)> {
+    /// query that knows this one as `table`. Sort keys stay, because PostgreSQL too computes them before the function.
+    fn take_volatile_items(&self, select: &mut Select, sorts: &[SortColumn], table: &str) -> Vec<(String, Expr)> {
         let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         let (mut inputs, mut taken) = (Inputs { table, items: Vec::new() }, Vec::new());
         select.projection.retain(|item| {
             let SelectItem::ExprWithAlias { expr, alias } = item else { return true };
             let found = ExprRewriteHazards::of(expr, self.is_aggregate);
-            if !found.is_volatile || found.returns_rows || found.has_subquery || found.reads_other_rows {
+            let is_for_each_row = found.is_volatile && sorts.iter().all(|(key, _)| *key != alias.value);
+            if !is_for_each_row || found.returns_rows || found.has_subquery || found.reads_other_rows {
                 return true;
             }
             let (mut moved, count) = (expr.clone(), inputs.items.len());

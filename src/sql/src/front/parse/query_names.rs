@@ -282,6 +282,11 @@ impl RewritingVisitor for Resolver<'_> {
                 if let Some(bare) = self.function(name)? {
                     known_as.get_or_insert_with(|| alias(&bare));
                 }
+                let columns = known_as.iter_mut().flat_map(|known_as| &mut known_as.columns);
+                for ty in columns.filter_map(|column| column.data_type.as_mut()).filter(|_| self.pass == Pass::Rewrite)
+                {
+                    *ty = self.names.resolve_type(ty);
+                }
                 Ok(())
             }
             _ => Ok(()),

@@ -1,4 +1,4 @@
-"""Counts the instructions of put, get and TPC-B with Valgrind's callgrind, since 2% are below the noise of timing.
+"""Counts the instructions of short operations with Valgrind's callgrind, since 2% are below the noise of timing.
 
 Requests are sent in batches of a fixed size, so that the counts do not depend on how the processes are scheduled.
 """
@@ -31,6 +31,13 @@ def get(session, numbers):
     sessions.execute_batch(session, [Call("crud.get", ("t", n % KEYS)) for n in numbers])
 
 
+def statement(text):
+    def operation(session, numbers):
+        sessions.execute_batch(session, [Call("sql", (text, [n % KEYS])) for n in numbers])
+
+    return operation
+
+
 def transact(session, numbers):
     """Runs a transaction for each number, in lockstep. They change different rows, so that none waits."""
     begun = []
@@ -45,7 +52,14 @@ def transact(session, numbers):
 
 
 # Each runs a batch, and has the number of batches in a turn.
-OPERATIONS = {"put": (put, 60), "get": (get, 60), "TPC-B": (transact, 10)}
+OPERATIONS = {
+    "put": (put, 60),
+    "get": (get, 60),
+    "SELECT by key": (statement("SELECT v FROM t WHERE id = $1"), 40),
+    "the same with expressions": (statement("SELECT upper(v), id + 1 FROM t WHERE id = $1"), 40),
+    "UPDATE by key": (statement("UPDATE t SET v = upper(v) WHERE id = $1"), 40),
+    "TPC-B": (transact, 10),
+}
 
 
 class Counted:

@@ -17,9 +17,9 @@ const BEFORE_STATEMENT: [&str; 4] = ["begin", "then", "else", "loop"];
 const PLAIN_STATEMENTS: [&str; 12] =
     ["assert", "begin", "case", "else", "elseif", "elsif", "end", "if", "null", "raise", "return", "when"];
 /// The words that may precede a parenthesis without being a call.
-const KEYWORDS: [&str; 20] = [
-    "and", "any", "assert", "case", "cast", "char", "else", "elseif", "elsif", "from", "if", "in", "not", "numeric",
-    "or", "return", "row", "then", "varchar", "when",
+const KEYWORDS: [&str; 24] = [
+    "all", "and", "any", "assert", "between", "case", "cast", "char", "else", "elseif", "elsif", "from", "if", "ilike",
+    "in", "like", "not", "numeric", "or", "return", "row", "then", "varchar", "when",
 ];
 /// The levels of RAISE that send a message, whose place among other messages shows the order of the rows.
 const MESSAGE_LEVELS: [&str; 5] = ["debug", "info", "log", "notice", "warning"];
@@ -55,7 +55,9 @@ fn is_self_contained(text: &str) -> bool {
                 let is_other_statement = is_first && !is_assigned && !PLAIN_STATEMENTS.contains(&name);
                 // An expression of PL/pgSQL may have a FROM clause without SELECT.
                 let is_query = matches!(name, "select" | "table") || name == "from" && depth == 0 && last != "distinct";
-                let is_known = KEYWORDS.contains(&name) || is_callable_by_users(name) && effect_of(name).is_none();
+                let is_type = last == "as" || previous == Some(&Token::DoubleColon);
+                let is_pure_function = is_callable_by_users(name) && effect_of(name).is_none();
+                let is_known = is_type || KEYWORDS.contains(&name) || is_pure_function;
                 let is_other_call = next == Some(&Token::LParen) && (!is_known || previous == Some(&Token::Period));
                 if is_other_statement || is_query || is_other_call || last == "raise" && MESSAGE_LEVELS.contains(&name)
                 {
@@ -81,6 +83,7 @@ mod tests {
             "DECLARE n int := 1; BEGIN IF (NEW.a IS DISTINCT FROM OLD.a) THEN NEW.b := lower(NEW.b); END IF; END",
             "BEGIN /* SELECT */ IF NEW.a < 0 THEN RAISE EXCEPTION 'select'; END IF; RETURN NEW; END",
             "old.a <> new.a",
+            "CAST(old.a AS BIT(4)) = ALL (new.b) AND new.at::timestamp(3) BETWEEN (old.at) AND now()",
         ] {
             assert!(is_self_contained(body), "{body}");
         }

@@ -44,6 +44,7 @@ QUERIES = """
     SELECT string_agg(at::text, ',' ORDER BY id), min(at)::date FROM events
     SELECT * FROM (VALUES (TIMESTAMPTZ '2024-01-01'), ('2024-07-01')) AS t
     SELECT * FROM generate_series(TIMESTAMPTZ '2024-03-30', '2024-04-08', '1 day')
+    SELECT count(*) FROM generate_series(1, extract(hour FROM TIMESTAMPTZ '2024-07-01 12:00Z')::int)
     SELECT generate_series(DATE '2024-10-26', DATE '2024-10-28', INTERVAL '1 day')
     SELECT * FROM generate_series(TIMESTAMPTZ '2100-03-20', '2100-04-10', '1 day')
     SELECT TIMESTAMPTZ '2400-10-29 00:30Z', TIMESTAMPTZ '2400-10-29 01:30Z', TIMESTAMPTZ '9999-07-01 12:00'

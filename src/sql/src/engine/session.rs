@@ -226,6 +226,7 @@ impl Session {
                 scans,
                 interpreted: &functions,
                 params,
+                apply_rules: &|plan| self.apply_value_rules(plan, &**schema),
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders, &|constant| {
@@ -248,11 +249,16 @@ impl Session {
             .and_then(outer_columns::expose_outer_columns)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
-            .and_then(|plan| marked_types::rewrite_marked_types(plan, &**schema))
-            .and_then(|plan| stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb()))
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_semantics(plan, schema.dialect()).map_err(from_datafusion_error)?, outputs))
+        Ok((self.apply_value_rules(plan, &**schema).map_err(from_datafusion_error)?, outputs))
+    }
+
+    /// Runs the passes that decide what expressions compute.
+    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+        let plan = marked_types::rewrite_marked_types(plan, schema)?;
+        let plan = stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb())?;
+        self.apply_semantics(plan, schema.dialect())
     }
 
     /// Computes the only column of a query without tables, which has the type text.

@@ -126,6 +126,8 @@ pub struct CatalogContext<'a> {
     pub interpreted: &'a [Arc<ScalarUDF>],
     /// The statement's parameters, in their order.
     pub params: &'a [Value],
+    /// Gives a plan our semantics. Expressions that are evaluated during planning need them before the rest does.
+    pub apply_rules: &'a dyn Fn(LogicalPlan) -> DfResult<LogicalPlan>,
 }
 
 impl CatalogContext<'_> {
@@ -184,7 +186,7 @@ impl ContextProvider for CatalogContext<'_> {
             return Err(to_datafusion_error(Error::new(Code::NoSuchFunction, message)));
         }
         let args = args.into_iter().map(|arg| self.with_params(arg)).collect::<DfResult<Vec<_>>>()?;
-        streaming_table(Series::from_args(self.state, &args)?)
+        streaming_table(Series::from_args(self.state, args, self.apply_rules)?)
     }
 
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> DfResult<Arc<dyn TableSource>> {

@@ -5,14 +5,13 @@ pub use crate::engine::functions::series::NAME;
 use crate::engine::functions::series::{
     SeriesRange, invalid_series_arguments, series_range, series_type, to_series_type,
 };
-use crate::engine::plan::semantics::expressions;
 use datafusion::arrow::array::Int64Array;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
-use datafusion::logical_expr::{ColumnarValue, Expr};
+use datafusion::logical_expr::{ColumnarValue, EmptyRelation, Expr, LogicalPlan, Projection};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream::iter;
@@ -27,11 +26,16 @@ pub struct Series {
 }
 
 impl Series {
-    /// Creates the series from the constant arguments of a call.
+    /// Creates the series from the constant arguments of a call. `apply_rules` gives a plan our semantics.
     ///
     /// Errors: `WrongType`, `Argument` for a step of 0.
-    pub fn from_args(state: &SessionState, args: &[Expr]) -> DfResult<Self> {
-        let values = args.iter().map(|arg| evaluate_constant(state, arg)).collect::<DfResult<Vec<_>>>()?;
+    pub fn from_args(
+        state: &SessionState,
+        args: Vec<Expr>,
+        apply_rules: &dyn Fn(LogicalPlan) -> DfResult<LogicalPlan>,
+    ) -> DfResult<Self> {
+        let evaluate = |arg| evaluate_constant(state, arg, apply_rules);
+        let values = args.into_iter().map(evaluate).collect::<DfResult<Vec<_>>>()?;
         let types: Vec<DataType> = values.iter().map(ScalarValue::data_type).collect();
         let ty = series_type(&types.iter().collect::<Vec<_>>()).ok_or_else(invalid_series_arguments)?;
         Ok(Self {
@@ -41,20 +45,24 @@ impl Series {
     }
 }
 
-/// Evaluates a constant argument.
-fn evaluate_constant(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> {
+/// Evaluates a constant argument as `SELECT arg` would.
+fn evaluate_constant(
+    state: &SessionState,
+    arg: Expr,
+    apply_rules: &dyn Fn(LogicalPlan) -> DfResult<LogicalPlan>,
+) -> DfResult<ScalarValue> {
     if arg.any_column_refs() || arg.contains_outer() {
         return Err(invalid_series_arguments());
     }
+    let one_row = EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) };
+    let select = Projection::try_new(vec![arg.alias(NAME)], Arc::new(LogicalPlan::EmptyRelation(one_row)))?;
+    let arg = apply_rules(LogicalPlan::Projection(select))?.expressions().pop().ok_or_else(invalid_series_arguments)?;
     let row = RecordBatch::try_new_with_options(
         Arc::new(Schema::empty()),
         Vec::new(),
         &RecordBatchOptions::new().with_row_count(Some(1)),
     )?;
-    match state
-        .create_physical_expr(expressions::apply_type_rules_to_constant(arg.clone())?, &DFSchema::empty())?
-        .evaluate(&row)?
-    {
+    match state.create_physical_expr(arg.unalias(), &DFSchema::empty())?.evaluate(&row)? {
         ColumnarValue::Scalar(value) => Ok(value),
         ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
     }

@@ -44,6 +44,15 @@ fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc
     {
         return with_sorts(sort.input().clone(), false);
     }
+    if let Some(sort) = node.downcast_ref::<SortExec>()
+        && sort.fetch().is_some()
+        && has_nested_key(sort)
+    {
+        // A sort with a limit skips rows by comparing them with its last one. That comparison puts NULL elements first
+        // even if the sort puts them last, and so would lose rows.
+        let whole = with_sorts(Arc::new(sort.with_fetch(None)), true)?;
+        return Ok(Arc::new(GlobalLimitExec::new(whole, 0, sort.fetch())));
+    }
     let window = window_functions(&*node).and_then(<[_]>::first);
     let needed = window.and_then(|function| input_order(&**function));
     let reads_order = match window {
@@ -59,6 +68,11 @@ fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc
             None => input,
         })
     })
+}
+
+fn has_nested_key(sort: &SortExec) -> bool {
+    let schema = sort.input().schema();
+    sort.expr().iter().any(|key| key.expr.data_type(&schema).is_ok_and(|ty| ty.is_nested()))
 }
 
 /// Returns the functions of a window node, which all have the same partitions and order. None for other nodes.

@@ -4,6 +4,7 @@ use crate::expression::plan_in_zone;
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::front::expand::calls::keep_functions;
 use crate::front::parse::template::parse_query_template;
+use crate::front::program::times::reads_clock;
 use crate::front::program::user_calls::parse_if_calling;
 use model::expression::Evaluator;
 use model::program::{EvalContext, Step};
@@ -12,6 +13,7 @@ use model::{
 };
 use postgres::local_time::convert_for_assignment;
 use sqlparser::ast::{SelectItem, SetExpr};
+use std::time::{SystemTime, UNIX_EPOCH};
 use zones::TimeZone;
 
 /// The inputs of a column's generated values.
@@ -29,6 +31,20 @@ impl DefaultInputs<'_> {
     ///
     /// Errors: those of the expression.
     pub fn values(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
+        if !matches!(&table.columns[position].generated, Some(Generated::Computed(program)) if reads_clock(program)) {
+            return self.values_at_one_time(table, position, count);
+        }
+        let mut values = Vec::with_capacity(count);
+        for _ in 0..count {
+            let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
+            let inputs = DefaultInputs { now_us, zone: self.zone, random: self.random, numbers: Vec::new() };
+            values.extend(inputs.values_at_one_time(table, position, 1)?);
+        }
+        Ok(values)
+    }
+
+    fn values_at_one_time(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
         let column = &table.columns[position];
         match &column.generated {
             None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
@@ -126,15 +142,16 @@ impl DmlExecution<'_> {
 
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.
     ///
-    /// Errors: those of `missing_defaults`, of the defaults, and of `complete_rows`.
+    /// Errors: those of `missing_defaults`, `coerce_given_values`, the defaults and `complete_rows`.
     pub(super) async fn fill_defaults(
         &self,
         table: &Table,
         columns: &[usize],
-        given: Vec<Vec<Option<Value>>>,
+        mut given: Vec<Vec<Option<Value>>>,
     ) -> Result<Vec<Vec<Value>>> {
-        let mut generated = Vec::new();
-        for (position, count) in missing_defaults(table, columns, &given, self.overrides)? {
+        let (missing, mut generated) = (missing_defaults(table, columns, &given, self.overrides)?, Vec::new());
+        coerce_given_values(table, columns, &mut given)?;
+        for (position, count) in missing {
             generated.push((position, self.defaults(table, position, count).await?));
         }
         complete_rows(table, columns, given, generated)
@@ -195,17 +212,51 @@ pub(in crate::front) fn missing_defaults(
     Ok(missing)
 }
 
-/// Builds complete rows from the given values, the values generated for `missing_defaults`, and constant defaults.
+/// Converts the given values to the types of their columns. As in PostgreSQL, this precedes the defaults, so that a
+/// value which does not fit uses up no numbers of sequences.
 ///
-/// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`.
+/// Errors: `WrongType`, `ValueOutOfRange`.
+pub(in crate::front) fn coerce_given_values(
+    table: &Table,
+    columns: &[usize],
+    given: &mut [Vec<Option<Value>>],
+) -> Result<()> {
+    for (value, column) in given.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+        *value = value.take().map(|value| coerce_to_column(table, *column, value)).transpose()?;
+    }
+    Ok(())
+}
+
+/// Builds complete rows from the coerced values, the values generated for `missing_defaults`, and constant defaults.
+///
+/// Errors: `NullViolation`, `CheckViolation`.
 pub(in crate::front) fn complete_rows(
     table: &Table,
     columns: &[usize],
     given: Vec<Vec<Option<Value>>>,
     generated: Vec<(usize, Vec<Value>)>,
 ) -> Result<Vec<Vec<Value>>> {
-    let rows = default_rows(table, columns, &given, generated);
-    rows.into_iter().zip(given).map(|(row, given)| assign_given_values(table, columns, row, given)).collect()
+    let mut rows = merged_rows(table, columns, given, generated);
+    rows.iter_mut().try_for_each(|row| check_complete_row(table, row))?;
+    Ok(rows)
+}
+
+/// Like `complete_rows`, without the checks.
+pub(super) fn merged_rows(
+    table: &Table,
+    columns: &[usize],
+    given: Vec<Vec<Option<Value>>>,
+    generated: Vec<(usize, Vec<Value>)>,
+) -> Vec<Vec<Value>> {
+    let mut rows = default_rows(table, columns, &given, generated);
+    for (row, given) in rows.iter_mut().zip(given) {
+        for (column, value) in columns.iter().zip(given) {
+            if let Some(value) = value {
+                row[*column] = value;
+            }
+        }
+    }
+    rows
 }
 
 /// Returns for each given row the defaults that it needs, in a row of the table's width.
@@ -224,7 +275,9 @@ pub(super) fn default_rows(
     rows
 }
 
-/// Puts the given values into a row of `default_rows`, and checks it. Errors: as `complete_rows`.
+/// Puts the given values into a row of `default_rows`, and checks it.
+///
+/// Errors: those of `coerce_given_values` and `complete_rows`.
 pub(super) fn assign_given_values(
     table: &Table,
     columns: &[usize],

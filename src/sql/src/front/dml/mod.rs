@@ -31,6 +31,7 @@ mod insert;
 mod literal_rows;
 mod moved;
 mod parts;
+mod projection;
 mod retries;
 mod returning;
 mod select;
@@ -43,11 +44,13 @@ pub(super) use by_key::{KeyedChange, KeyedSelect};
 pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{
-    DefaultInputs, apply_time_zone, check_complete_row, complete_rows, missing_defaults, sequence_of,
+    DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, complete_rows, missing_defaults,
+    sequence_of,
 };
 pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};
 pub(super) use parts::{ChangedKeys, PendingWrites};
+pub(super) use projection::RowFrame;
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
@@ -61,7 +64,7 @@ use crate::result::{ResultColumn, RowSet};
 use crate::stop::StopFlag;
 use crate::syntax::literal;
 pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
-use model::{Code, ColumnType, Error, Result, Table, Value};
+use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,6 +89,7 @@ impl Default for DmlLimits {
 /// One execution of a statement that changes rows.
 pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
+    pub executor: ExecutorChoice,
     /// Runs the interpreted functions that the statement calls.
     pub caller: &'a dyn FunctionCaller,
     pub calls: CallMark<'a>,
@@ -174,7 +178,7 @@ impl DmlExecution<'_> {
 
     async fn plan(&self, statement: &Statement, attempts: &mut Attempts) -> Result<WritePlan> {
         match statement {
-            Statement::Insert(insert) => self.plan_insert(insert).await,
+            Statement::Insert(insert) => self.plan_insert(insert, &ChangedKeys::default()).await,
             Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement, attempts, None).await,
             other => Err(Error::internal(format!("expected INSERT, UPDATE or DELETE, found {}", other.kind()))),
         }

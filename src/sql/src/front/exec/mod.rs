@@ -27,6 +27,7 @@ mod tests;
 pub mod transaction;
 mod trigger_changes;
 mod triggers;
+mod unfinished;
 mod validation;
 
 use crate::cluster::{Cluster, Schema};
@@ -377,7 +378,9 @@ impl Execution<'_> {
             }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
             Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
-            Statement::LockTables(names) => self.lock_tables(names),
+            Statement::LockTables { tables, has_one_holder, waits } => {
+                self.lock_tables(tables, *has_one_holder, *waits).await
+            }
             Statement::SetConstraints(setting) => {
                 self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
                 Ok(StatementResult::Count(0))
@@ -419,6 +422,7 @@ impl Execution<'_> {
             zone: schema.time_zone(),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
+            executor: self.context.executor,
             caller: self,
             calls: self.context.call.effects.mark(),
             cluster: self.cluster,
@@ -537,8 +541,8 @@ impl Execution<'_> {
                 if selected.moves {
                     lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());
                 }
-                let is_by_key =
-                    fires_triggers(other, &*schema) && KeyedChange::of(&selected, schema.time_zone()).is_some();
+                let is_by_key = fires_triggers(other, &*schema)
+                    && KeyedChange::of(&selected, &self.dml_execution(statement)).is_some();
                 lines.extend(is_by_key.then(|| "  reads its row by key, without a query".to_owned()));
                 (!is_by_key).then_some(selected.query)
             }

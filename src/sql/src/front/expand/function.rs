@@ -2,7 +2,7 @@
 //! interpreter, and converts the arguments and the result to their declared types.
 //!
 //! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
-//! `syntax::call`. Calls of the functions of extensions are lowered here too.
+//! `syntax::call`. Calls of the functions of extensions, and of types, are lowered here too.
 
 use crate::cluster::Schema;
 use crate::front::expand::aggregates;
@@ -11,7 +11,8 @@ use crate::front::expand::calls::{TableCall, WrittenCall};
 use crate::front::expand::function_tables::result_columns;
 use crate::front::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::front::expand::overloads::{self, CallSite};
-use crate::front::expand::{row_arguments, row_outputs, views};
+use crate::front::expand::type_of;
+use crate::front::expand::{cast_calls, row_arguments, row_outputs, views};
 use crate::front::parse::template::{parse_query_template, select_expression};
 use crate::front::result_shape::ResultShape;
 use crate::functions;
@@ -195,6 +196,8 @@ struct Expansion<'a> {
     depth: usize,
     /// The number of enclosing queries.
     query_depth: usize,
+    /// Whether the current outermost query calls `pg_typeof`.
+    has_type_of: bool,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -207,8 +210,14 @@ impl RewritingVisitor for Expansion<'_> {
         Ok(())
     }
 
-    fn leave_query(&mut self, _: &mut Query) -> Result<()> {
+    fn leave_query(&mut self, query: &mut Query) -> Result<()> {
         self.query_depth -= 1;
+        if (self.depth, self.query_depth, self.budget.probe_depth) == (0, 0, 0)
+            && std::mem::take(&mut self.has_type_of)
+            && self.schema.client_session().is_some()
+        {
+            type_of::add_inferred_types(query, self.schema)?;
+        }
         Ok(())
     }
 
@@ -221,6 +230,7 @@ impl RewritingVisitor for Expansion<'_> {
             let SelectItem::UnnamedExpr(expr) = &*item else { continue };
             let called = WrittenCall::of_expr(call::naming_part(expr), self.schema);
             let name = called.map(|call| self.schema.split_name(call.sql_name()).1.to_owned());
+            let name = name.or_else(|| cast_calls::lowered(call::naming_part(expr), self.schema).map(|(name, _)| name));
             if let Some(name) = name.or_else(|| ExtensionCall::of(expr).map(|call| call.name)) {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
             }
@@ -229,6 +239,7 @@ impl RewritingVisitor for Expansion<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.has_type_of |= type_of::argument(expr).is_some();
         let Some(call) = WrittenCall::of_expr(expr, self.schema) else { return self.lower_or_check_name(expr) };
         let (function, arguments) = self.bind(call)?;
         if let (Some(_), Returns::Value(ty), Expr::Function(written)) = (&function.aggregate, &function.returns, &*expr)
@@ -300,7 +311,7 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0 }
+        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false }
     }
 
     /// Handles an expression that calls no user-defined function.
@@ -308,6 +319,10 @@ impl<'a> Expansion<'a> {
         if variadic_array(expr).is_some() {
             let message = "VARIADIC is supported only before the last argument of a user-defined routine";
             return Err(Error::new(Code::Unsupported, message).with_hint("list the elements"));
+        }
+        if let Some((_, cast)) = cast_calls::lowered(expr, self.schema) {
+            *expr = cast;
+            return Ok(());
         }
         let Some(call) = ExtensionCall::of(expr) else { return check_name(expr) };
         call.check_installed(|extension| self.schema.has_extension(extension))?;

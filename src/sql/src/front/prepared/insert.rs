@@ -1,7 +1,7 @@
 //! Executes a prepared INSERT, on a fiber. The steps are those of `dml::insert`: get the given values, fill in the
 //! defaults, look up conflicting rows, compute RETURNING, and write.
 
-use super::run::{RowFrame, write_changes};
+use super::run::write_changes;
 use super::{Host, Returning};
 use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::front::statement::OnConflict;
@@ -199,8 +199,14 @@ impl Insert {
     ) -> Outcome<Vec<Vec<Value>>> {
         let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
+        let abort = |error: model::Error| match &self.source {
+            Source::Values { computed: None, .. } => Abort::from(error),
+            _ => Abort::from_assignment_error(error),
+        };
+        let missing = dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)?;
+        dml::coerce_given_values(&self.table, &self.columns, &mut given).map_err(abort)?;
         let mut generated = Vec::new();
-        for (position, count) in dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)? {
+        for (position, count) in missing {
             let numbers = match dml::sequence_of(&self.table, position) {
                 Some(sequence) => host.next_sequence_values(sequence, count)?,
                 None => Vec::new(),
@@ -208,10 +214,7 @@ impl Insert {
             let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };
             generated.push((position, inputs.values(&self.table, position, count)?));
         }
-        dml::complete_rows(&self.table, &self.columns, given, generated).map_err(|error| match &self.source {
-            Source::Values { computed: None, .. } => error.into(),
-            _ => Abort::from_assignment_error(error),
-        })
+        dml::complete_rows(&self.table, &self.columns, given, generated).map_err(abort)
     }
 }
 
@@ -225,7 +228,7 @@ impl Update {
     ) -> Outcome<Vec<ChangedRow>> {
         let repeated = self.arbiter.repeated_keys(&rows);
         let (found, budget) = (self.lookup.find(&rows, host)?, Budget::default());
-        let mut frame = RowFrame::new(arguments);
+        let mut frame = dml::RowFrame::new(arguments);
         let mut changed = Vec::with_capacity(rows.len());
         (0..found.len()).filter(|at| found[*at].is_none()).try_for_each(|at| repeated.check_may_write(at))?;
         for (at, (row, old)) in rows.into_iter().zip(found).enumerate() {

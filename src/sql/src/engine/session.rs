@@ -17,6 +17,7 @@ use crate::engine::plan::large_constants::guard_constants;
 use crate::engine::plan::physical::early_stop::StopAtLimits;
 use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
 use crate::engine::plan::physical::sorts::PlaceSorts;
+use crate::engine::plan::semantics::array_rules;
 use crate::engine::plan::semantics::catalog_types;
 use crate::engine::plan::semantics::dialect;
 use crate::engine::plan::semantics::evaluation_order;
@@ -25,7 +26,6 @@ use crate::engine::plan::semantics::json_values;
 use crate::engine::plan::semantics::marked_types;
 use crate::engine::plan::semantics::recursive_types::WidenedColumns;
 use crate::engine::plan::semantics::shared_values;
-use crate::engine::plan::semantics::stored_arrays;
 use crate::engine::plan::semantics::time_zones;
 use crate::engine::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
 use crate::engine::plan::workarounds::date_comparisons;
@@ -257,7 +257,7 @@ impl Session {
     /// Runs the passes that decide what expressions compute.
     fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
         let plan = marked_types::rewrite_marked_types(plan, schema)?;
-        let plan = stored_arrays::rewrite_stored_arrays(plan, schema.supports_jsonb())?;
+        let plan = array_rules::apply_array_rules(plan, schema)?;
         self.apply_semantics(plan, schema)
     }
 

@@ -79,6 +79,7 @@ fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, so
         return false;
     }
     let facts: Vec<Expr> = conditions.iter_mut().flat_map(|it| implied_conditions(it, table, Some(name))).collect();
+    let is_replaceable = |normal: &Expr| is_replaceable(normal, table);
     patterns.retain(|pattern| pattern.covers(&facts) && pattern.conditions.iter().all(is_replaceable));
     let keys = patterns.iter().flat_map(|pattern| pattern.keys.iter().zip(pattern.index.columns_of_keys()));
     let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_)) && is_replaceable(key)).collect();
@@ -102,20 +103,46 @@ fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, so
 
 /// Whether a key column can stand for this expression in a query. A constant cannot, because its place gives it its
 /// type. Nor can a cast to NUMERIC without a precision, which rounds in a definition but not for a PostgreSQL client.
-fn is_replaceable(normal: &Expr) -> bool {
-    #[derive(Default)]
-    struct Parts {
-        has_column: bool,
-        has_numeric_cast: bool,
-    }
-    impl ReadingVisitor for Parts {
-        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            self.has_column |= matches!(expr, Expr::Identifier(_));
-            self.has_numeric_cast |=
-                matches!(expr, Expr::Cast { data_type, .. } if is_plain_numeric(dimensions_and_element(data_type).1));
-            Ok(())
-        }
-    }
+/// Nor can the length or the order of arrays that come from no array column: see `semantics::array_rules`.
+fn is_replaceable(normal: &Expr, table: &Table) -> bool {
     let mut parts = Parts::default();
-    walk::read(normal, &mut parts).is_ok() && parts.has_column && !parts.has_numeric_cast
+    if walk::read(normal, &mut parts).is_err() {
+        return false;
+    }
+    let is_array =
+        |name: &String| table.column_position(name).is_some_and(|at| table.columns[at].ty.element().is_some());
+    let has_other_array_rules = parts.builds_array && parts.measures_or_orders && !parts.columns.iter().any(is_array);
+    !parts.columns.is_empty() && !parts.has_numeric_cast && !has_other_array_rules
+}
+
+/// The contents of an expression in normal form.
+#[derive(Default)]
+struct Parts {
+    columns: Vec<String>,
+    has_numeric_cast: bool,
+    builds_array: bool,
+    measures_or_orders: bool,
+}
+
+impl ReadingVisitor for Parts {
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        use BinaryOperator::{ArrowAt, AtArrow, Gt, GtEq, Lt, LtEq};
+        match expr {
+            Expr::Identifier(name) => self.columns.push(name.value.clone()),
+            Expr::Array(_) => self.builds_array = true,
+            Expr::Cast { data_type, .. } => {
+                let (dimensions, element) = dimensions_and_element(data_type);
+                self.builds_array |= dimensions > 0;
+                self.has_numeric_cast |= is_plain_numeric(element);
+            }
+            Expr::Function(call) => {
+                let name = call.name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text);
+                self.builds_array |= name.as_ref().is_some_and(|name| name.ends_with("_to_array"));
+                self.measures_or_orders |= name.as_deref() == Some("array_length");
+            }
+            Expr::BinaryOp { op: Lt | LtEq | Gt | GtEq | AtArrow | ArrowAt, .. } => self.measures_or_orders = true,
+            _ => {}
+        }
+        Ok(())
+    }
 }

@@ -2,6 +2,7 @@
 //! evaluation of volatile values.
 
 mod array_order;
+pub mod array_rules;
 pub mod catalog_types;
 pub mod comparisons;
 mod decimal_values;
@@ -17,5 +18,4 @@ pub mod recursive_types;
 pub mod security_barriers;
 pub mod set_operations;
 pub mod shared_values;
-pub mod stored_arrays;
 pub mod time_zones;

@@ -2,9 +2,10 @@
 //! and `<` and ORDER BY put it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast
 //! does.
 //!
-//! They apply to the plans that read a table with an array column. Other queries keep the results that existing
-//! programs get, except for searches with NULL, which could select every row.
+//! A stored expression that reads no array column keeps DataFusion's rules, because rows were checked and indexed with
+//! them.
 
+use crate::cluster::Schema;
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::{array_of, dimensions_and_element_type, rewrite_cast, without_nulls};
 use crate::engine::functions::sort_keys::compare_arrays_function;
@@ -25,9 +26,9 @@ use model::{Code, Error};
 /// `unless_null` copies its operands, so each level of nested searches doubles an expression.
 const NESTED_SEARCHES_MAX: usize = 32;
 
-/// Rewrites the operations on stored arrays in a plan. Constraints of earlier formats must give the same results in all
-/// builds, so they are planned without `has_format_11`.
-pub fn rewrite_stored_arrays(plan: LogicalPlan, has_format_11: bool) -> DfResult<LogicalPlan> {
+/// Rewrites the operations on arrays in a plan. Instances before format 11 may lack the functions that this needs.
+pub fn apply_array_rules(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+    let has_format_11 = schema.supports_jsonb();
     let (mut has_array_column, mut has_search) = (false, false);
     plan.apply_deep(&mut |node| {
         has_array_column |=
@@ -37,7 +38,8 @@ pub fn rewrite_stored_arrays(plan: LogicalPlan, has_format_11: bool) -> DfResult
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
-    let plan = if has_array_column { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
+    let has_all_rules = has_array_column || has_format_11 && !schema.is_for_stored_expression();
+    let plan = if has_all_rules { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
     if has_search && (has_array_column || has_format_11) { rewrite_expressions(plan, &unless_null) } else { Ok(plan) }
 }
 

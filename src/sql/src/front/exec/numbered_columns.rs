@@ -88,9 +88,9 @@ impl Execution<'_> {
     async fn add_in_steps(&self, added: &NumberedColumn<'_>, rest: &[SchemaAction], deadline: Instant) -> Result<()> {
         let column = Column { nullable: true, ..added.column.clone() };
         let first = TableAlterationDraft::AddColumn { column, if_not_exists: false, constraints_after: 0 };
-        self.apply_schema_action(&added.action(first), None, deadline).await?;
         let drop_column = Alteration::DropColumn { column: added.column.name.clone() };
-        let undo = self.undo_if_stopped(alter_table_change(&added.table.text, drop_column));
+        let drop_column = alter_table_change(&added.table.text, drop_column);
+        let undo = self.apply_first_step(added.action(first), drop_column, deadline).await?;
         // This action keeps the positions of the others, by which USING finds the table before the statement.
         let nullability = added.action(match added.column.nullable {
             true => TableAlterationDraft::DropNotNull { column: added.name() },

@@ -8,6 +8,7 @@ use crate::front::ddl::routines::complete_definition;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::numbered_columns::adds_numbered_column;
 use crate::front::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
+use crate::front::exec::unfinished::UndoOnDrop;
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::{function_tables, nextval, views};
 use crate::front::names::NameResolver;
@@ -356,8 +357,9 @@ impl Execution<'_> {
             return Ok(0);
         }
         // The rollback of its session's transaction drops a temporary table.
-        let undo = (!is_temporary(&name.text))
-            .then(|| self.undo_if_stopped(SchemaChange::DropTable { table: name.text.clone(), cascade: false }));
+        let undo = (!is_temporary(&name.text)).then(|| {
+            UndoOnDrop::new(self.cluster, SchemaChange::DropTable { table: name.text.clone(), cascade: false })
+        });
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
         let insert = Statement::Insert(Insert {

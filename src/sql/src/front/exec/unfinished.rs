@@ -5,12 +5,17 @@
 use super::Execution;
 use crate::cluster::Cluster;
 use crate::front::ddl::constraints::version_checked_batch;
-use model::SchemaChange;
+use crate::front::ddl::schema_change::{self, Context};
+use crate::front::statement::SchemaAction;
+use model::{Error, Result, SchemaChange};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a first step may outlast its statement, so that its outcome is known and it can be undone.
+const FIRST_STEP_GRACE: Duration = Duration::from_secs(5);
 
 /// Applies a schema change in the background when it is dropped, unless it was dismissed.
 #[must_use]
@@ -21,14 +26,35 @@ pub(super) struct UndoOnDrop {
 }
 
 impl Execution<'_> {
-    /// The change applies only while its table is defined as it is now, so it cannot undo anybody's later work.
-    pub(super) fn undo_if_stopped(&self, change: SchemaChange) -> UndoOnDrop {
-        let change = Some(version_checked_batch(vec![change], &*self.cluster.schema()));
-        UndoOnDrop { cluster: Arc::clone(self.cluster), workers: Handle::try_current().ok(), change }
+    /// Applies an action in a task of its own, which also undoes it if the statement is stopped meanwhile.
+    ///
+    /// Errors: those of the action.
+    pub(super) async fn apply_first_step(
+        &self,
+        action: SchemaAction,
+        undo: SchemaChange,
+        deadline: Instant,
+    ) -> Result<UndoOnDrop> {
+        self.context.began_writing.store(true, Ordering::Relaxed);
+        // The TIMEOUT of a schema statement may be earlier, and does not stop it from outside.
+        let deadline = deadline.checked_add(FIRST_STEP_GRACE).filter(|_| deadline >= self.deadline).unwrap_or(deadline);
+        let (cluster, text) = (Arc::clone(self.cluster), self.text.to_owned());
+        let step = Box::pin(async move {
+            let applied = schema_change::run(&action, Context::default(), &text, &cluster, deadline).await;
+            applied.map(|_| UndoOnDrop::new(&cluster, undo))
+        });
+        let Ok(workers) = Handle::try_current() else { return step.await };
+        workers.spawn(step).await.map_err(|error| Error::internal(format!("a schema change has failed: {error}")))?
     }
 }
 
 impl UndoOnDrop {
+    /// The change applies only while its table is defined as it is now, so it cannot undo anybody's later work.
+    pub(super) fn new(cluster: &Arc<dyn Cluster>, change: SchemaChange) -> Self {
+        let change = Some(version_checked_batch(vec![change], &*cluster.schema()));
+        Self { cluster: Arc::clone(cluster), workers: Handle::try_current().ok(), change }
+    }
+
     pub(super) fn dismiss(mut self) {
         self.change = None;
     }

@@ -30,8 +30,8 @@ QUERIES = [
     "SELECT * FROM pg_options_to_table(ARRAY['a=b']), information_schema._pg_expandarray(ARRAY[7, 8]) e",
     "SELECT id, ARRAY(SELECT c.id FROM t c WHERE c.parent = t.id ORDER BY -c.id) FROM t",
     "SELECT t::text AS whole, to_jsonb(t) FROM t",
-    f"{TREE} SEARCH DEPTH FIRST BY id SET place SELECT id, rank() OVER (ORDER BY place) FROM r",
-    f"{TREE} SEARCH BREADTH FIRST BY id SET place SELECT id, rank() OVER (ORDER BY place) FROM r",
+    f"{TREE} SEARCH DEPTH FIRST BY id SET place SELECT ARRAY(SELECT id FROM r ORDER BY place)",
+    f"{TREE} SEARCH BREADTH FIRST BY id SET place SELECT ARRAY(SELECT id FROM r ORDER BY place)",
     """WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n % 3 + 1 FROM r)
     CYCLE n SET mark USING path SELECT n, mark FROM r""",
 ]

@@ -7,6 +7,7 @@
 use crate::cluster::TransactionBoundary;
 use crate::front::ddl::constraints::alter_table_change;
 use crate::front::exec::Execution;
+use crate::front::exec::unfinished::undo_deadline;
 use crate::front::parse::parse;
 use crate::front::statement::{SchemaAction, Statement, TableAlterationDraft};
 use crate::syntax::Name;
@@ -106,7 +107,7 @@ impl Execution<'_> {
             return Ok(());
         };
         let dropped = TableAlterationDraft::DropColumn { column: added.name(), if_exists: true, cascade: false };
-        match self.apply_schema_action(&added.action(dropped), None, deadline).await {
+        match self.apply_schema_action(&added.action(dropped), None, undo_deadline()).await {
             Ok(_) => {
                 undo.dismiss();
                 Err(error)

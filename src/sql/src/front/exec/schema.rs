@@ -8,7 +8,7 @@ use crate::front::ddl::routines::complete_definition;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::numbered_columns::adds_numbered_column;
 use crate::front::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
-use crate::front::exec::unfinished::UndoOnDrop;
+use crate::front::exec::unfinished::{UndoOnDrop, undo_deadline};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::{function_tables, nextval, views};
 use crate::front::names::NameResolver;
@@ -379,7 +379,7 @@ impl Execution<'_> {
         let count = inserted.map(|changed| changed.count);
         if count.is_err() {
             let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
-            self.apply_schema_action(&dropped, None, deadline).await?;
+            self.apply_schema_action(&dropped, None, undo_deadline()).await?;
         }
         if let Some(undo) = undo {
             undo.dismiss();

@@ -17,6 +17,11 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a first step may outlast its statement, so that its outcome is known and it can be undone.
 const FIRST_STEP_GRACE: Duration = Duration::from_secs(5);
 
+/// The deadline for undoing a step. That of the statement may be so near that the undoing would be rolled back.
+pub(super) fn undo_deadline() -> Instant {
+    Instant::now() + UNDO_TIMEOUT
+}
+
 /// Applies a schema change in the background when it is dropped, unless it was dismissed.
 #[must_use]
 pub(super) struct UndoOnDrop {
@@ -65,6 +70,6 @@ impl Drop for UndoOnDrop {
         let (Some(workers), Some(change)) = (&self.workers, self.change.take()) else { return };
         let cluster = Arc::clone(&self.cluster);
         // A failure is not reported: the client has been told that the outcome of its statement is unknown.
-        drop(workers.spawn(async move { cluster.change_schema(change, Instant::now() + UNDO_TIMEOUT).await }));
+        drop(workers.spawn(async move { cluster.change_schema(change, undo_deadline()).await }));
     }
 }

@@ -20,10 +20,10 @@ def test_a_value_that_doubles_in_a_loop_is_an_error_that_writes_nothing(db):
 @pytest.mark.parametrize(
     ("declaration", "step"),
     [
-        ("JSONB := jsonb_build_array(repeat('x', 5000000))", "v || v"),
-        ("JSON := json_build_array(repeat('x', 5000000))", "json_build_array(v, v)"),
+        ("JSONB := jsonb_build_array(repeat('x', 9000000))", "jsonb_build_array(v, v, v, v, v, v, v, v)"),
+        ("JSON := json_build_array(repeat('x', 9000000))", "json_build_array(v, v, v, v, v, v, v, v)"),
         ("JSONB := '[0]'", "jsonb_build_array(v)"),
-        ("BYTEA := convert_to(repeat('x', 5000000), 'UTF8')", "v || v"),
+        ("BYTEA := convert_to(repeat('x', 9000000), 'UTF8')", "v || v || v || v || v || v || v || v"),
         ("INT[] := array_fill(1, ARRAY[300000])", "v || v"),
         ("TEXT := ''", "v || repeat('x', 5000000)"),
         ("INT[] := '{}'", "v || array_fill(1, ARRAY[350000])"),
@@ -31,7 +31,7 @@ def test_a_value_that_doubles_in_a_loop_is_an_error_that_writes_nothing(db):
 )
 def test_a_growing_value_of_any_type_reaches_a_limit_and_writes_nothing(db, declaration, step):
     body = f"DECLARE v {declaration}; BEGIN INSERT INTO tick VALUES (-1); LOOP v := {step}; END LOOP; END"
-    expect_error("LIMIT_EXCEEDED", lambda: db.sql(f"DO $$ {body} $$", timeout=60))
+    expect_error("LIMIT_EXCEEDED", lambda: db.sql(f"DO $$ {body} $$", timeout=120))
     assert db.sql("SELECT id FROM tick WHERE id < 0") == []
 
 

@@ -6,7 +6,6 @@ use crate::front::params::substitute;
 use crate::front::parse::template::parse_query_template;
 use crate::syntax::literal::{self, double_text};
 use crate::syntax::parts::quoted_text;
-use crate::syntax::whole_rows::ROW_NUMBER_COLUMN;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
 use sqlparser::ast::Query;
@@ -60,10 +59,6 @@ impl<'b> RowArrays<'b> {
             casts.push(format!("CAST(v.c{at} AS {ty}{others}) AS {}", quoted_text(name)));
             arrays.push(format!("unnest(CAST(${} AS text[])) AS c{at}", at + 1));
             literals.push(Value::Text(format!("{{{elements}}}")));
-        }
-        // An array in a column of this name selects the rules of stored arrays: see `stored_arrays`.
-        if columns.iter().any(|(_, ty)| ty.ends_with("[]")) {
-            arrays.push(format!("CAST('{{}}' AS text[]) AS {}", quoted_text(ROW_NUMBER_COLUMN)));
         }
         let mut query =
             parse_query_template(&format!("SELECT {} FROM (SELECT {}) AS v", casts.join(", "), arrays.join(", ")))?;

@@ -243,7 +243,8 @@ def function(random, name):
     parameters, result = [ARRAY_OF[element], random.choice(list(KINDS))], random.choice(list(KINDS))
     returns_rows = random.random() < 0.4
     scope = [("items", parameters[0]), ("other", parameters[1]), ("item", element), ("total", result)]
-    made = Expressions(random, scope, excluded="!")
+    # An interval that is multiplied in each iteration would soon pass the limit in docs/types.md.
+    made = Expressions(random, scope[:-1] if result == "interval" else scope, excluded="!")
     types = [KINDS[kind].type_name for _, kind in scope]
     step, end = ("RETURN NEXT total; ", "") if returns_rows else ("", f"RETURN {made.value(result)}; ")
     body = (

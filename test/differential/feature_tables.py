@@ -216,7 +216,7 @@ class Table:
         triggers = [
             (
                 f"BEFORE {pick(['INSERT', 'UPDATE', 'INSERT OR UPDATE'])} ON {name} FOR EACH ROW",
-                f"IF {new.condition()} THEN {changes}END IF; RETURN NEW;",
+                f"IF ({new.condition()}) THEN {changes}END IF; RETURN NEW;",
             ),
             (f"BEFORE DELETE ON {name} FOR EACH ROW WHEN ({old.condition()})", "RETURN NULL;"),
             (

@@ -7,6 +7,7 @@ import pytest
 
 from harness import wait_until
 from harness.errors import error_of, expect_error
+from harness.instance import TARANTOOL
 
 UNSUPPORTED = 20004
 VALUE_OUT_OF_RANGE = 20110
@@ -62,6 +63,13 @@ def test_replace_update_upsert_and_delete_change_rows(cluster, table):
     assert rows(a, "crud.get", table, 1) == []
 
 
+@pytest.mark.skipif(TARANTOOL < (3,), reason="earlier versions change a column once")
+def test_two_additions_to_one_column_both_apply(cluster, table):
+    cluster[0].call("crud.insert", table, [1, "a", 1])
+    assert rows(cluster[0], "crud.update", table, 1, [["+", "stock", 1], ["+", "stock", 1]]) == [[1, "a", 3]]
+
+
+@pytest.mark.skipif(TARANTOOL >= (3,), reason="it applies both")
 def test_two_additions_to_one_column_are_an_invalid_argument(cluster, table):
     twice = [["+", "stock", 1], ["+", "stock", 1]]
     cluster[0].call("crud.upsert", table, [1, "a", 1], twice)

@@ -169,7 +169,9 @@ class Table:
         key, columns = self.random.choice(list(SERIALS[serial].keys)), self.plain[:3]
         keys = [(key, SERIALS[serial].kind if key == serial or serial == "num" else "text")]
         if self.random.random() < 0.3:
-            keys.append(self._key(columns))
+            second = self._key(columns)
+            # PostgreSQL folds a constant CASE to its column, and then finds no index for it in ON CONFLICT.
+            keys += [] if "CASE WHEN CAST(" in second[0] else [second]
         if self.random.random() < 0.4:
             keys.insert(0, ("g", "int"))
         if all(text.isidentifier() for text, _ in keys) and self.random.random() < 0.6:

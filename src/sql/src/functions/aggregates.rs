@@ -47,7 +47,7 @@ pub const TABLE_FUNCTIONS: &str = "
 generate_series | first, last [, step] | BIGINT, or the type of the arguments | a series of numbers or timestamps, including both ends
 generate_subscripts | array, dimension [, reverse] | INTEGER | the valid subscripts of the dimension
 json_array_elements, json_array_elements_text | json | JSON; TEXT | the elements of a JSON array, in the column `value`
-json_each, json_each_text | json | `key` and `value` | the members of a JSON object; only in FROM
+json_each, json_each_text | json | `key` and `value` | the members of a JSON object; in a select list, `(json_each(j)).*` or one column
 json_object_keys | json | TEXT | the keys of a JSON object
 json_populate_record, json_populate_recordset | `NULL::table`, json | the columns of the table | an object, or each object of an array, as a row; only in FROM
 json_to_record, json_to_recordset | json | the columns of the alias | an object, or each object of an array, as a row; only in FROM, with `AS r (a INT, ...)`

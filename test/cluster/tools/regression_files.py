@@ -163,6 +163,8 @@ def run_file(comparison, whole, path, is_verbose):
     counts, refusals, adaptations = collections.Counter(), collections.defaultdict(list), set()
     print(path.name)
     statements = statements_of(path, adaptations, is_on_port=comparison.is_on_port)
+    # The files expect this of their database, and create tables as other users.
+    whole.run("GRANT ALL ON SCHEMA public TO PUBLIC")
     validity, accepted = [not kind_of(whole.run(statement)) for statement in statements], 0
     for statement, is_valid in zip(statements, validity, strict=True):
         verdict, expected, found = comparison.run(statement)

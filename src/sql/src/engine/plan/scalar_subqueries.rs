@@ -3,12 +3,14 @@
 
 use crate::engine::plan::server_calls::{is_server_call, plan_calls};
 use crate::engine::plan::unnest::outer_columns_of;
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, Values};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
+use std::sync::Arc;
 
 /// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one. Leaves out those with
 /// calls, which run only if a row reaches them.
@@ -49,7 +51,18 @@ pub fn replace_with_values(plan: LogicalPlan, values: &[(Subquery, ScalarValue)]
             })?;
             Ok(expr.update_data(|expr| name.restore(expr)))
         })?;
+        let node = if node.transformed { node.map_data(with_nullable_values)? } else { node };
         node.map_data(LogicalPlan::recompute_schema)
     })?;
     Ok(replaced.data)
+}
+
+/// DataFusion takes a subquery of a NOT NULL column for NOT NULL, although it may find no row, and never revises the
+/// columns of VALUES.
+fn with_nullable_values(node: LogicalPlan) -> DfResult<LogicalPlan> {
+    let LogicalPlan::Values(Values { schema, values }) = node else { return Ok(node) };
+    let fields =
+        schema.iter().map(|(table, field)| (table.cloned(), Arc::new(field.as_ref().clone().with_nullable(true))));
+    let schema = Arc::new(DFSchema::new_with_metadata(fields.collect(), schema.metadata().clone())?);
+    Ok(LogicalPlan::Values(Values { schema, values }))
 }

@@ -7,6 +7,7 @@
 use crate::cluster::TransactionBoundary;
 use crate::front::ddl::constraints::alter_table_change;
 use crate::front::exec::Execution;
+use crate::front::exec::unfinished::undo_deadline;
 use crate::front::parse::parse;
 use crate::front::statement::{SchemaAction, Statement, TableAlterationDraft};
 use crate::syntax::Name;
@@ -88,9 +89,9 @@ impl Execution<'_> {
     async fn add_in_steps(&self, added: &NumberedColumn<'_>, rest: &[SchemaAction], deadline: Instant) -> Result<()> {
         let column = Column { nullable: true, ..added.column.clone() };
         let first = TableAlterationDraft::AddColumn { column, if_not_exists: false, constraints_after: 0 };
-        self.apply_schema_action(&added.action(first), None, deadline).await?;
         let drop_column = Alteration::DropColumn { column: added.column.name.clone() };
-        let undo = self.undo_if_stopped(alter_table_change(&added.table.text, drop_column));
+        let drop_column = alter_table_change(&added.table.text, drop_column);
+        let undo = self.apply_first_step(added.action(first), drop_column, deadline).await?;
         // This action keeps the positions of the others, by which USING finds the table before the statement.
         let nullability = added.action(match added.column.nullable {
             true => TableAlterationDraft::DropNotNull { column: added.name() },
@@ -106,7 +107,7 @@ impl Execution<'_> {
             return Ok(());
         };
         let dropped = TableAlterationDraft::DropColumn { column: added.name(), if_exists: true, cascade: false };
-        match self.apply_schema_action(&added.action(dropped), None, deadline).await {
+        match self.apply_schema_action(&added.action(dropped), None, undo_deadline()).await {
             Ok(_) => {
                 undo.dismiss();
                 Err(error)

@@ -17,7 +17,8 @@ from bench.transactions.sessions import Call
 KEYS = 1024
 # With few buckets, the balancer's periodic work is small beside the requests.
 BUCKETS = 16
-IDLE_S = 1
+# The periodic work has periods of up to seconds, so a shorter sample would misjudge it.
+IDLE_S = 8
 WORKLOAD = tpcb.Workload(branches=CLIENTS, accounts=KEYS)
 CALLGRIND = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=callgrind"]
 
@@ -53,11 +54,11 @@ def transact(session, numbers):
 
 # Each runs a batch, and has the number of batches in a turn.
 OPERATIONS = {
-    "put": (put, 60),
-    "get": (get, 60),
-    "SELECT by key": (statement("SELECT v FROM t WHERE id = $1"), 40),
-    "the same with expressions": (statement("SELECT upper(v), id + 1 FROM t WHERE id = $1"), 40),
-    "UPDATE by key": (statement("UPDATE t SET v = upper(v) WHERE id = $1"), 40),
+    "put": (put, 200),
+    "get": (get, 200),
+    "SELECT by key": (statement("SELECT v FROM t WHERE id = $1"), 100),
+    "the same with expressions": (statement("SELECT upper(v), id + 1 FROM t WHERE id = $1"), 100),
+    "UPDATE by key": (statement("UPDATE t SET v = upper(v) WHERE id = $1"), 100),
     "TPC-B": (transact, 10),
 }
 

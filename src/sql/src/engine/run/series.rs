@@ -5,6 +5,7 @@ pub use crate::engine::functions::series::NAME;
 use crate::engine::functions::series::{
     SeriesRange, invalid_series_arguments, series_range, series_type, to_series_type,
 };
+use crate::engine::limits::value_size::with_folding_budget;
 use datafusion::arrow::array::Int64Array;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -56,13 +57,19 @@ fn evaluate_constant(
     }
     let one_row = EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) };
     let select = Projection::try_new(vec![arg.alias(NAME)], Arc::new(LogicalPlan::EmptyRelation(one_row)))?;
-    let arg = apply_rules(LogicalPlan::Projection(select))?.expressions().pop().ok_or_else(invalid_series_arguments)?;
+    let select = apply_rules(LogicalPlan::Projection(select))?;
+    // Some functions, such as `coalesce`, run only in the form that the optimizer gives them.
+    let select = match select.expressions().pop().map(Expr::unalias) {
+        Some(Expr::Literal(value, _)) => return Ok(value),
+        _ => with_folding_budget(|| state.optimize(&select))?,
+    };
+    let arg = select.expressions().pop().ok_or_else(invalid_series_arguments)?;
     let row = RecordBatch::try_new_with_options(
         Arc::new(Schema::empty()),
         Vec::new(),
         &RecordBatchOptions::new().with_row_count(Some(1)),
     )?;
-    match state.create_physical_expr(arg.unalias(), &DFSchema::empty())?.evaluate(&row)? {
+    match state.create_physical_expr(arg.unalias_nested().data, &DFSchema::empty())?.evaluate(&row)? {
         ColumnarValue::Scalar(value) => Ok(value),
         ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
     }

@@ -50,7 +50,8 @@ fn is_self_contained(text: &str) -> bool {
                     word = written.value.to_lowercase();
                 }
                 let (name, last, next) = (word.as_str(), previous_word.as_str(), tokens.get(at + 1));
-                let is_first = is_in_block && (previous == Some(&Token::SemiColon) || BEFORE_STATEMENT.contains(&last));
+                let follows_statement = previous == Some(&Token::SemiColon) || BEFORE_STATEMENT.contains(&last);
+                let is_first = is_in_block && depth == 0 && follows_statement;
                 let is_assigned = matches!(next, Some(Token::Assignment | Token::Eq | Token::Period));
                 let is_other_statement = is_first && !is_assigned && !PLAIN_STATEMENTS.contains(&name);
                 // An expression of PL/pgSQL may have a FROM clause without SELECT.
@@ -82,6 +83,7 @@ mod tests {
             "BEGIN NEW.changed_at = now(); RETURN NEW; END;",
             "DECLARE n int := 1; BEGIN IF (NEW.a IS DISTINCT FROM OLD.a) THEN NEW.b := lower(NEW.b); END IF; END",
             "BEGIN /* SELECT */ IF NEW.a < 0 THEN RAISE EXCEPTION 'select'; END IF; RETURN NEW; END",
+            "BEGIN NEW.a := coalesce(CASE WHEN NEW.b THEN lower(NEW.a) END, ''); RETURN NEW; END",
             "old.a <> new.a",
             "CAST(old.a AS BIT(4)) = ALL (new.b) AND new.at::timestamp(3) BETWEEN (old.at) AND now()",
         ] {

@@ -3,7 +3,7 @@
 //! does.
 //!
 //! A stored expression that reads no array column keeps DataFusion's rules, because rows were checked and indexed with
-//! them.
+//! them. Without an array column, `array_to_string` prints in a query as it does in such an expression.
 
 use crate::cluster::Schema;
 use crate::engine::errors::to_datafusion_error;
@@ -39,6 +39,7 @@ pub fn apply_array_rules(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<Log
         })
     })?;
     let has_all_rules = has_array_column || has_format_11 && !schema.is_for_stored_expression();
+    let rewrite = |expr: &Expr, columns: &DFSchema| rewrite(expr, columns, has_array_column);
     let plan = if has_all_rules { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
     if has_search && (has_array_column || has_format_11) { rewrite_expressions(plan, &unless_null) } else { Ok(plan) }
 }
@@ -53,7 +54,7 @@ fn has_rows_of_table(node: &LogicalPlan) -> bool {
     }
 }
 
-fn rewrite(expr: &Expr, schema: &DFSchema) -> DfResult<Option<Expr>> {
+fn rewrite(expr: &Expr, schema: &DFSchema, has_array_column: bool) -> DfResult<Option<Expr>> {
     let is_array = |value: &Expr| value.get_type(schema).is_ok_and(|ty| dimensions_and_element_type(&ty).0 > 0);
     if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr
         && matches!(op, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
@@ -72,7 +73,7 @@ fn rewrite(expr: &Expr, schema: &DFSchema) -> DfResult<Option<Expr>> {
         ("array_has_all", [array, sought]) if dimensions_and_element_type(&array.get_type(schema)?).0 == 1 => {
             Some(call.func.call(vec![without_nulls(array.clone()), sought.clone()]))
         }
-        ("array_to_string", [array, rest @ ..]) => {
+        ("array_to_string", [array, rest @ ..]) if has_array_column => {
             let ty = array.get_type(schema)?;
             let (depth, element) = dimensions_and_element_type(&ty);
             if depth != 1 || !(element.is_temporal() || element.is_floating() || element.is_binary()) {

@@ -8,7 +8,7 @@ import resource
 
 import pytest
 
-from harness import cli, wait_until
+from harness import TARANTOOL, cli, wait_until
 from harness.errors import expect_error
 from harness.programs import user
 from harness.transactions import REPLICASETS, Session, keys_across, outcome, values, wait_blocked, wait_no_locks
@@ -161,12 +161,23 @@ def test_a_commit_that_cannot_be_logged_releases_its_rows_at_once(factory, is_ho
     assert stored(db) == [1, 1, 1]
 
 
+@contextlib.contextmanager
+def full_memory(instance):
+    """Takes all free slabs. Newer versions of Tarantool raise a small `memtx_memory` to 64 MiB."""
+    instance.eval("""local space = box.schema.space.create('filler', {temporary = true})
+        space:create_index('key')
+        while pcall(space.insert, space, {space:len(), ('x'):rep(700000)}) do end""")
+    yield
+    instance.eval("for _, row in box.space.filler:pairs() do box.space.filler:delete(row[1]) end")
+
+
 @HOME_OR_NOT
 def test_a_commit_that_does_not_fit_in_memory_changes_nothing(factory, is_home):
     # With so little memory, a slab for rows of this size cannot be allocated.
     (large, _, db), keys = start_three(factory, memtx_memory=32 << 20)
     session = write_two(db, keys, (300_000, 10 if is_home else 400_000))
-    expect_error("STORAGE", session.sql, "COMMIT")
+    with full_memory(large) if TARANTOOL >= (2, 11) else contextlib.nullcontext():
+        expect_error("STORAGE", session.sql, "COMMIT")
     wait_no_locks(db)
     assert large.sql("UPDATE t SET v = v + 1") == 3
     assert stored(db) == [1, 1, 1]

@@ -7,7 +7,7 @@
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::limits::function_memory;
 use crate::engine::limits::null_arrays::empty_null_arrays;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder, new_empty_array};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -362,6 +362,11 @@ pub fn to_signed_type(ty: &DataType) -> DataType {
 
 impl SizeLimitedFunction {
     fn call(&self, mut args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        // Some functions, such as `array_positions`, return one row for a batch that has none.
+        if args.number_rows == 0 && args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(it) if it.is_empty()))
+        {
+            return Ok(ColumnarValue::Array(new_empty_array(args.return_type())));
+        }
         args.args.iter_mut().try_for_each(empty_null_arrays)?;
         let result = self.0.inner().invoke_with_args(args)?;
         let (made, shown) = (result.data_type(), to_signed_type(&result.data_type()));

@@ -89,9 +89,9 @@ def _error(code, message, executor):
 class Memory:
     """A cluster in a process of its own, without Tarantool: see `src/sql/examples/memory_cluster.rs`."""
 
-    def __init__(self, program, replicasets, executor):
-        self.name, self.replicasets, self.executor = f"memory-{replicasets}-{executor}", replicasets, executor
-        self.command = [program, str(replicasets), executor]
+    def __init__(self, program, replicasets, executor, statistics="true"):
+        self.name, self.replicasets = f"memory-{replicasets}-{executor}-{statistics}", replicasets
+        self.executor, self.command = executor, [program, str(replicasets), executor, statistics]
         self.process = None
 
     def run(self, statement, executor=None):

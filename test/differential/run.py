@@ -3,7 +3,8 @@
 Of the statements, 45% are short reads and writes (`short.py`), and 25% use further types, indexes and routines
 (`features.py`). Both kinds run on clusters of three replicasets. The others are analytical queries, which DataFusion
 also runs on one replicaset. Half of those are deeply nested (`nested.py`), and some of the rest (`generator.py`) are
-TLP and NoREC checks. `tester.py` defines what a difference is.
+TLP and NoREC checks. `--generator plans` sends queries for which the planner has a choice (`plans.py`).
+`tester.py` defines what a difference is.
 
 The seed is printed; the same seed and generator give the same statements. A difference names its schema as SEED/NUMBER,
 which `--seed SEED --schema NUMBER` runs alone. The exit code is 1 if there was a difference.
@@ -20,7 +21,7 @@ import time
 import engines
 from tester import DIFFERENCES_MAX, NESTED_SHARE, Tester
 
-STATEMENTS_PER_SCHEMA = {"short": 900, "analytical": 150, "features": 250}
+STATEMENTS_PER_SCHEMA = {"short": 900, "analytical": 150, "features": 250, "plans": 200}
 # The generators of successive schemas.
 CYCLES = {"all": ["short", *["analytical", "analytical", "features"] * 2]} | {it: [it] for it in STATEMENTS_PER_SCHEMA}
 REASONS_SHOWN = 15
@@ -40,8 +41,12 @@ def arguments():
     without.add_argument("--without-datafusion", action="store_true", help="only the light executor and PostgreSQL")
     words.add_argument("--nested", type=float, default=NESTED_SHARE, metavar="SHARE", help="of nested queries, 0 to 1")
     words.add_argument("--replicasets", type=int, choices=(1, 3), help="only clusters of this size")
+    words.add_argument("--wrong-statistics", action="store_true", help="also a cluster in memory that has them")
     words.add_argument("--echo", action="store_true", help="print each statement before it runs")
-    return words.parse_args()
+    given = words.parse_args()
+    if given.wrong_statistics and not given.memory:
+        words.error("--wrong-statistics needs --memory")
+    return given
 
 
 def start_sides(given, stack):
@@ -59,6 +64,9 @@ def start_sides(given, stack):
             side = engines.Cluster(os.path.join(given.cluster, f"{replicasets}-{executor}"), replicasets, executor)
         stack.callback(side.stop)
         sides.append(side)
+    if given.wrong_statistics:
+        sides.append(engines.Memory(given.memory, size, "auto", "wrong"))
+        stack.callback(sides[-1].stop)
     return sides
 
 
@@ -90,6 +98,7 @@ def main():
             "short": tester.short_schema,
             "analytical": tester.analytical_schema,
             "features": tester.features_schema,
+            "plans": tester.plans_schema,
         }
         began, left, cycle = time.monotonic(), given.queries, CYCLES[given.generator]
         for number in itertools.count() if given.schema is None else [given.schema]:

@@ -12,6 +12,7 @@ import re
 
 import features
 import generator
+import plans
 import short
 from answers import Answer, Statement, are_equal, are_identical, comparable_rows
 from engines import Crashed, NotLight, Refused
@@ -249,6 +250,15 @@ class Tester:
                     self.prepare(self.main_sides, made.reload())
                     break
             yield
+
+    # Choices of the planner
+
+    def plans_schema(self, seed, count):
+        made = plans.Generator(seed)
+        self.context = [f"-- schema {seed}", *(f"{it};" for it in made.setup if not it.target)]
+        statements = (made.statement() for _ in range(count))
+        steps = (self.compare(f"plans/{kind}", self.main_sides, statement, known=()) for kind, statement in statements)
+        self.run_schema(self.main_sides, made.setup, steps, made.teardown())
 
     # Short statements
 

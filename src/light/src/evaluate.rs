@@ -65,6 +65,9 @@ impl Expr {
                 arithmetic(*operator, *ty, &*left.evaluate(frame, budget)?, &*right.evaluate(frame, budget)?)?
             }
             Expr::Convert(conversion, operand) => convert(*conversion, &*operand.evaluate(frame, budget)?, budget)?,
+            Expr::Joined(items, separator) => {
+                joined(&*items.evaluate(frame, budget)?, &*separator.evaluate(frame, budget)?, budget)?
+            }
             Expr::Call(function, arguments) => call(function, arguments, frame, budget)?,
             Expr::Compare(..)
             | Expr::IsDistinct(..)
@@ -131,6 +134,14 @@ fn list_of_array(slot: Slot, element: &Expr, frame: &[Value], budget: &Budget) -
         items.push(element.evaluate(&own_frame, budget)?.into_owned());
     }
     sorted_list(items, budget)
+}
+
+fn joined(items: &Value, separator: &Value, budget: &Budget) -> Outcome<Value> {
+    let Value::Array(texts) = items else { return Ok(Value::Null) };
+    let separator = if let Value::Text(separator) = separator { separator.as_str() } else { "" };
+    budget.charge_bytes(heap_bytes(items).saturating_add(texts.len().saturating_mul(separator.len())))?;
+    let texts = texts.iter().map(|item| if let Value::Text(text) = item { Some(text.as_str()) } else { None });
+    Ok(Value::Text(texts.collect::<Option<Vec<_>>>().ok_or_else(wrong_operand_error)?.join(separator)))
 }
 
 fn like(text: &Value, pattern: &Value, ignores_case: bool, budget: &Budget) -> Outcome<Option<bool>> {

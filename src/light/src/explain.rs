@@ -1,24 +1,54 @@
 //! Describes a plan for EXPLAIN, one operator in each line. It shows no values, so it reveals nothing that a view hides.
 
-use crate::plan::{KeySource, Node, Plan, Routing, Scan};
+use crate::RowCounts;
+use crate::plan::{Counter, KeySource, Node, Plan, Routing, Scan};
 use crate::relation::{JoinKind, SubqueryKind};
 
 impl Plan {
     pub fn explain(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        self.describe_tree(&self.root, 0, &mut lines);
+        self.describe_tree(&self.root, 0, &|_| String::new(), &mut lines);
         lines
     }
 
-    fn describe_tree(&self, node: &Node, depth: usize, lines: &mut Vec<String>) {
-        lines.push(format!("{}{}", "  ".repeat(depth), self.describe(node)));
-        node.inputs().into_iter().for_each(|input| self.describe_tree(input, depth + 1, lines));
+    /// Like `explain`, with the counts of `analyze`. Estimates tell how frequent a value is among all rows of a table,
+    /// so they are only for those who may read it.
+    pub fn explain_analyzed(&self, counts: &RowCounts, shows_estimates: bool) -> Vec<String> {
+        let mut rows_read = 0;
+        self.root.visit(&mut |node| {
+            if let Node::Counted { input, counter } = node {
+                rows_read += input.as_scan().map_or(0, |_| counts.of(counter.id).rows);
+            }
+        });
+        let note = |counter: &Counter| {
+            let (count, estimate) = (counts.of(counter.id), counter.estimated_rows.ceil());
+            let estimate = if shows_estimates { format!("estimated rows={estimate}, ") } else { String::new() };
+            format!(" ({estimate}actual rows={}, runs={})", count.rows, count.runs)
+        };
+        let mut lines = vec![format!("rows read: {rows_read}")];
+        self.describe_tree(&self.root, 0, &note, &mut lines);
+        lines
+    }
+
+    fn describe_tree(&self, mut node: &Node, depth: usize, note: &dyn Fn(&Counter) -> String, lines: &mut Vec<String>) {
+        let mut innermost = None;
+        while let Node::Counted { input, counter } = node {
+            (node, innermost) = (input, Some(counter));
+        }
+        lines.push(format!("{}{}{}", "  ".repeat(depth), self.describe(node), innermost.map(note).unwrap_or_default()));
+        node.inputs().into_iter().for_each(|input| self.describe_tree(input, depth + 1, note, lines));
     }
 
     fn describe(&self, node: &Node) -> String {
         match node {
             Node::Single => "one row".into(),
             Node::Scan(scan) => self.describe_scan(scan),
+            Node::DistinctScan(scan) => format!("distinct values in a {}", self.describe_scan(scan)),
+            Node::Counted { input, .. } => self.describe(input),
+            Node::Merge(merge) if merge.list.is_some() => "merge in order, for each value of a list".into(),
+            Node::Merge(_) => "merge in order".into(),
+            Node::Recursion(_) => "recursive union".into(),
+            Node::WorkTable { .. } => "rows of the last step".into(),
             Node::Filter { .. } => "filter".into(),
             Node::Compute { .. } => "compute".into(),
             Node::Join(join) => {
@@ -41,7 +71,8 @@ impl Plan {
             }
             Node::Limit { .. } => "limit".into(),
             Node::Aggregate { groups, .. } if groups.is_empty() => "aggregate".into(),
-            Node::Aggregate { .. } => "aggregate by groups".into(),
+            Node::Aggregate { presorted, .. } if presorted.is_empty() => "aggregate by groups".into(),
+            Node::Aggregate { .. } => "aggregate by groups, input ordered".into(),
             Node::Append(_) => "append".into(),
             Node::Page(_) => "first rows of the join, repeated with more outer rows if they are too few".into(),
             Node::PageInput { .. } => "outer rows".into(),

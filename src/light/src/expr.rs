@@ -38,6 +38,8 @@ pub enum Expr {
     Coalesce(Vec<Expr>),
     Arithmetic(Operator, NumberType, Box<Expr>, Box<Expr>),
     Convert(Conversion, Box<Expr>),
+    /// The strings of an array, with a separator between them.
+    Joined(Box<Expr>, Box<Expr>),
     Like {
         text: Box<Expr>,
         pattern: Box<Expr>,
@@ -179,7 +181,7 @@ impl Expr {
         match self {
             Slot(_) | Constant(_) => Vec::new(),
             IsNull(a) | Not(a) | Convert(_, a) | ListOfArray(_, a) => vec![a],
-            Compare(_, a, b) | IsDistinct(a, b) | In(a, b) | Arithmetic(_, _, a, b) => vec![a, b],
+            Compare(_, a, b) | IsDistinct(a, b) | In(a, b) | Joined(a, b) | Arithmetic(_, _, a, b) => vec![a, b],
             Like { text, pattern, .. } => vec![text, pattern],
             And(all) | Or(all) | List(all) | Case(all) | Coalesce(all) | Call(_, all) => all.iter().collect(),
         }
@@ -190,7 +192,7 @@ impl Expr {
         match self {
             Slot(_) | Constant(_) => Vec::new(),
             IsNull(a) | Not(a) | Convert(_, a) | ListOfArray(_, a) => vec![a],
-            Compare(_, a, b) | IsDistinct(a, b) | In(a, b) | Arithmetic(_, _, a, b) => vec![a, b],
+            Compare(_, a, b) | IsDistinct(a, b) | In(a, b) | Joined(a, b) | Arithmetic(_, _, a, b) => vec![a, b],
             Like { text, pattern, .. } => vec![text, pattern],
             And(all) | Or(all) | List(all) | Case(all) | Coalesce(all) | Call(_, all) => all.iter_mut().collect(),
         }
@@ -204,6 +206,14 @@ impl Expr {
     /// Whether all slots that the expression reads pass the test.
     pub fn reads_only(&self, test: &dyn Fn(Slot) -> bool) -> bool {
         !self.contains(&|part| matches!(part, Expr::Slot(slot) if !test(*slot)))
+    }
+
+    /// Replaces each slot for which `source` has an expression.
+    pub(crate) fn replace_slots<'s>(&mut self, source: &dyn Fn(Slot) -> Option<&'s Expr>) {
+        match self {
+            Expr::Slot(slot) => source(*slot).into_iter().for_each(|value| *self = value.clone()),
+            _ => self.operands_mut().into_iter().for_each(|operand| operand.replace_slots(source)),
+        }
     }
 
     pub(crate) fn add_slots_to(&self, slots: &mut Slots) {

@@ -16,13 +16,15 @@ pub mod expr;
 mod lookup;
 pub mod plan;
 pub mod planner;
+mod probes;
 mod projection;
 pub mod protocol;
 pub mod relation;
+pub mod statistics;
 pub mod value;
 
 pub use budget::{Abort, BYTES_MAX, Budget, ENTRIES_MAX, Outcome};
-pub use executor::{Cursor, FragmentTarget, Storage, Transport};
+pub use executor::{Cursor, FragmentTarget, RowCounts, Storage, Transport};
 pub use expr::{Expr, Slot};
 pub use lookup::KeyLookup;
 pub use plan::{Fragment, Plan};

@@ -28,7 +28,7 @@ impl KeyLookup {
         };
         let rows =
             Relation::Table { table: Arc::clone(table), columns: all.clone().map(|at| (at, slot_of(at))).collect() };
-        let plan = planner::plan(Query {
+        let query = Query {
             expr_bytes: 0,
             argument_count: columns.len(),
             slot_count: slot_of(table.columns.len()),
@@ -37,7 +37,8 @@ impl KeyLookup {
             outputs: all.map(slot_of).collect(),
             output_types: table.columns.iter().map(|column| Some(column.ty)).collect(),
             changes: None,
-        })?;
+        };
+        let plan = planner::plan(query, &Default::default())?;
         Ok(Self { table: Arc::clone(table), columns: columns.to_vec(), plan })
     }
 

@@ -1,7 +1,9 @@
 //! Physical plans: the operators that the executor runs, on the router and in fragments on the storages.
 
 use crate::expr::KernelLoader;
+use crate::probes::Probe;
 use crate::relation::{Aggregate, JoinKind, RowRange, SortKey};
+use crate::statistics::TableStatistics;
 use crate::{Expr, Slot};
 use crud::change::ChangeColumns;
 use model::{Result, Table, TableId};
@@ -22,20 +24,39 @@ pub struct Plan {
     pub(crate) root: Node,
     /// The slots of the result's columns.
     pub(crate) outputs: Vec<Slot>,
-    /// Whether an execution may visit a replicaset more than once.
-    pub(crate) has_several_rounds: bool,
+    /// The maximum number of times that an execution waits for storages.
+    pub(crate) rounds_max: usize,
     pub tables: Vec<Arc<Table>>,
-    /// The tables that the plan reads in full, with no LIMIT to stop it.
-    pub full_scans: Vec<Arc<Table>>,
+    pub wide_scans: Vec<WideScan>,
+    /// The statistics that each table had when the plan was chosen; empty if no others would change the choice.
+    pub statistics: Vec<(Arc<Table>, Option<Arc<TableStatistics>>)>,
+    pub(crate) probes: Vec<Probe>,
+    /// The estimated number of index entries that an execution reads.
+    pub estimated_cost: f64,
     /// An estimate of the plan's memory.
     pub size_bytes: usize,
 }
 
+/// A scan that is expected to read much of its table.
+#[derive(Clone, Debug)]
+pub struct WideScan {
+    pub table: Arc<Table>,
+    /// Whether it reads all rows, with no LIMIT to stop it.
+    pub is_full: bool,
+    /// The positions of the columns of an index with which it would read far fewer.
+    pub better_index: Option<Vec<usize>>,
+}
+
 /// A physical operator of a plan.
+///
+/// A storage of an older build refuses a fragment with a variant that it does not know, but ignores unknown fields. So
+/// a new field, here or in any part of a fragment, must not affect the result.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Node {
     Single,
     Scan(Box<Scan>),
+    /// Like `Scan`, but returns only the first row with each value of the column after the prefix.
+    DistinctScan(Box<Scan>),
     Filter {
         input: Box<Node>,
         condition: Expr,
@@ -54,16 +75,33 @@ pub(crate) enum Node {
         input: Box<Node>,
         groups: Vec<Slot>,
         aggregates: Vec<Aggregate>,
+        /// The slots by which the input is sorted. The groups so far are returned whenever one of them changes.
+        #[serde(default)]
+        presorted: Vec<Slot>,
     },
     Append(Vec<Node>),
+    Merge(Box<Merge>),
+    /// Counts the rows of its input, for EXPLAIN ANALYZE.
+    Counted {
+        input: Box<Node>,
+        counter: Counter,
+    },
+    /// Occurs only on the router.
+    #[serde(skip)]
+    Recursion(Box<Recursion>),
+    /// The rows that the last step of the enclosing `Recursion` has found.
+    #[serde(skip)]
+    WorkTable {
+        slots: Vec<Slot>,
+    },
     /// Runs a fragment on the storages and returns its rows. Occurs only on the router.
     #[serde(skip)]
     Gather(Box<Gather>),
     /// Returns the first rows of a join without reading all its outer rows. Occurs only on the router.
     #[serde(skip)]
     Page(Box<Page>),
-    /// The outer rows of the enclosing `Page`: as many as its slot `count` says. Sets that slot to NULL if there are
-    /// fewer.
+    /// The outer rows of the enclosing `Page`: as many as its slot `count` says. Sets that slot to TRUE if there may be
+    /// more.
     #[serde(skip)]
     PageInput {
         input: Box<Node>,
@@ -94,17 +132,22 @@ pub(crate) enum KeyValues {
     One(Expr),
     /// Any value of the list that this expression gives, as in `column IN (...)`.
     Any(Expr),
+    /// Like `One`, but NULL matches NULL, as in `column IS NULL`.
+    NotDistinct(Expr),
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Range {
     pub lower: Option<Bound>,
     pub upper: Option<Bound>,
     /// A LIKE pattern. Its leading characters bound the range, which then has no other bounds.
     pub pattern: Option<Expr>,
+    /// Whether a range without bounds and a pattern still skips NULLs.
+    #[serde(default)]
+    pub excludes_nulls: bool,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Bound {
     pub value: Expr,
     pub is_inclusive: bool,
@@ -149,8 +192,40 @@ pub(crate) struct Sort {
     pub slots: Vec<Slot>,
 }
 
-/// Returns the first rows of inner joins on the router, which may drop outer rows. Joins as many outer rows as it needs
-/// rows, and starts again with more until there are enough.
+/// Merges inputs that are sorted by the same keys, and reads from each only about as much as is consumed.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Merge {
+    pub inputs: Vec<Node>,
+    /// If set, each input runs once for each item of this list, with the item in this slot.
+    pub list: Option<(Expr, Slot)>,
+    pub keys: Vec<SortKey>,
+    /// The number of rows that are probably consumed.
+    pub expected_rows: u32,
+    /// The slots that make up a row.
+    pub slots: Vec<Slot>,
+}
+
+/// Returns the rows of `first`, and then those of `step` for the rows found last, until it finds none.
+#[derive(Debug)]
+pub(crate) struct Recursion {
+    pub first: Node,
+    pub step: Node,
+    /// The slots that both inputs fill, and those of the `WorkTable` in `step`.
+    pub slots: Vec<Slot>,
+    pub work_slots: Vec<Slot>,
+    /// Whether rows that were found before are dropped.
+    pub is_distinct: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    pub id: u32,
+    /// The estimated rows of one run.
+    pub estimated_rows: f64,
+}
+
+/// Returns the first rows of joins on the router, of which operators above them may drop some. Joins as many outer rows
+/// as it needs rows, and starts again with more until there are enough.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub input: Node,
@@ -206,8 +281,14 @@ impl Plan {
     /// The number of operators that read a table.
     pub fn scan_count(&self, table: TableId) -> usize {
         let mut count = 0;
-        self.root.visit(&mut |node| count += usize::from(matches!(node, Node::Scan(scan) if scan.table == table)));
+        self.root.visit(&mut |node| count += usize::from(node.as_scan().is_some_and(|scan| scan.table == table)));
         count
+    }
+
+    /// Whether every execution reads from all replicasets that store this table.
+    pub fn visits_all_owners_of(&self, table: &Table) -> bool {
+        let is_of_same_owners = |own: &Table| own.has_same_tiering(table);
+        matches!(self.root.first_gather(), Some(Gather { routing: Routing::All(own), .. }) if is_of_same_owners(own))
     }
 }
 
@@ -250,27 +331,46 @@ impl Fragment {
 
 impl KeyValues {
     pub fn expr(&self) -> &Expr {
-        let (KeyValues::One(expr) | KeyValues::Any(expr)) = self;
+        let (KeyValues::One(expr) | KeyValues::Any(expr) | KeyValues::NotDistinct(expr)) = self;
         expr
+    }
+
+    fn expr_mut(&mut self) -> &mut Expr {
+        let (KeyValues::One(expr) | KeyValues::Any(expr) | KeyValues::NotDistinct(expr)) = self;
+        expr
+    }
+
+    /// The same kind of values, given by another expression.
+    pub fn with(&self, expr: Expr) -> Self {
+        match self {
+            KeyValues::One(_) => KeyValues::One(expr),
+            KeyValues::Any(_) => KeyValues::Any(expr),
+            KeyValues::NotDistinct(_) => KeyValues::NotDistinct(expr),
+        }
+    }
+
+    pub fn is_single(&self) -> bool {
+        !matches!(self, KeyValues::Any(_))
     }
 }
 
 impl Scan {
     pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
-        let Range { lower, upper, pattern } = &mut self.range;
-        let prefix = self.prefix.iter_mut().map(|(KeyValues::One(expr) | KeyValues::Any(expr))| expr);
-        let bounds = lower.iter_mut().chain(upper).map(|bound| &mut bound.value);
         let sharding_key = self.sharding_key.iter_mut().flatten().filter_map(|source| match source {
             KeySource::Value(expr) => Some(expr),
             KeySource::Prefix(_) | KeySource::Range => None,
         });
-        prefix.chain(bounds).chain(pattern).chain(sharding_key).collect()
+        self.prefix.iter_mut().map(KeyValues::expr_mut).chain(self.range.exprs_mut()).chain(sharding_key).collect()
     }
 }
 
 impl Range {
     pub fn is_open(&self) -> bool {
-        self.lower.is_none() && self.upper.is_none() && self.pattern.is_none()
+        self.lower.is_none() && self.upper.is_none() && self.pattern.is_none() && !self.excludes_nulls
+    }
+
+    pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        self.lower.iter_mut().chain(&mut self.upper).map(|bound| &mut bound.value).chain(&mut self.pattern)
     }
 }
 
@@ -278,8 +378,10 @@ impl Node {
     /// The inputs of an operator; for a gather, the root of its fragment.
     pub fn inputs(&self) -> Vec<&Node> {
         match self {
-            Node::Single | Node::Scan(_) => Vec::new(),
-            Node::Filter { input, .. } | Node::Compute { input, .. } => vec![input],
+            Node::Single | Node::Scan(_) | Node::DistinctScan(_) | Node::WorkTable { .. } => Vec::new(),
+            Node::Filter { input, .. } | Node::Compute { input, .. } | Node::Counted { input, .. } => vec![input],
+            Node::Merge(merge) => merge.inputs.iter().collect(),
+            Node::Recursion(recursion) => vec![&recursion.first, &recursion.step],
             Node::Limit { input, .. } | Node::Aggregate { input, .. } => vec![input],
             Node::Sort(sort) => vec![&sort.input],
             Node::Join(join) => vec![&join.outer, &join.inner],
@@ -295,10 +397,23 @@ impl Node {
         self.inputs().into_iter().for_each(|input| input.visit(visitor));
     }
 
+    pub fn as_scan(&self) -> Option<&Scan> {
+        if let Node::Scan(scan) | Node::DistinctScan(scan) = self { Some(scan) } else { None }
+    }
+
+    /// Whether a gather may run after other operators, so that it needs a round of messages of its own.
+    pub fn has_later_gathers(&self) -> bool {
+        let mut gathers = 0;
+        self.visit(&mut |node| gathers += usize::from(matches!(node, Node::Gather(_))));
+        gathers > usize::from(self.first_gather().is_some())
+    }
+
     /// The gather that runs first, if no other operator runs before it.
     pub fn first_gather(&self) -> Option<&Gather> {
         match self {
-            Node::Single | Node::Scan(_) | Node::Page(_) | Node::PageInput { .. } => None,
+            Node::Single | Node::Scan(_) | Node::DistinctScan(_) | Node::Merge(_) => None,
+            Node::Page(_) | Node::PageInput { .. } | Node::Recursion(_) | Node::WorkTable { .. } => None,
+            Node::Counted { input, .. } => input.first_gather(),
             Node::Gather(gather) => Some(gather),
             Node::Filter { input, .. } | Node::Compute { input, .. } => input.first_gather(),
             Node::Limit { input, .. } | Node::Aggregate { input, .. } => input.first_gather(),
@@ -311,7 +426,12 @@ impl Node {
     fn load_kernels(&mut self, load: KernelLoader<'_>) -> Result<()> {
         let (exprs, inputs): (Vec<&mut Expr>, Vec<&mut Node>) = match self {
             Node::Single | Node::Gather(_) | Node::Page(_) | Node::PageInput { .. } => (Vec::new(), Vec::new()),
-            Node::Scan(scan) => (scan.exprs_mut(), Vec::new()),
+            Node::Recursion(_) | Node::WorkTable { .. } => (Vec::new(), Vec::new()),
+            Node::Scan(scan) | Node::DistinctScan(scan) => (scan.exprs_mut(), Vec::new()),
+            Node::Counted { input, .. } => (Vec::new(), vec![input]),
+            Node::Merge(merge) => {
+                (merge.list.iter_mut().map(|(list, _)| list).collect(), merge.inputs.iter_mut().collect())
+            }
             Node::Filter { input, condition } => (vec![condition], vec![input]),
             Node::Compute { input, values } => (values.iter_mut().map(|(_, value)| value).collect(), vec![input]),
             Node::Limit { input, rows } => (vec![&mut rows.offset, &mut rows.count], vec![input]),

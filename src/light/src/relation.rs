@@ -49,6 +49,23 @@ pub enum Relation {
     },
     /// The rows of all inputs, which fill the same slots.
     Append(Vec<Relation>),
+    Recursive(Box<RecursiveUnion>),
+    /// The rows that the last step of the enclosing recursive query has found.
+    WorkTable {
+        slots: Vec<Slot>,
+    },
+}
+
+/// The two terms of WITH RECURSIVE.
+#[derive(Clone, Debug)]
+pub struct RecursiveUnion {
+    pub first: Relation,
+    pub step: Relation,
+    /// The slots that both terms fill, and those of the `WorkTable` in `step`.
+    pub slots: Vec<Slot>,
+    pub work_slots: Vec<Slot>,
+    /// Whether the terms are joined by UNION without ALL.
+    pub is_distinct: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +120,8 @@ pub enum AggregateFunction {
     Sum,
     Min,
     Max,
+    /// Concatenates arrays, in the order of the rows.
+    Concatenate,
 }
 
 impl Relation {
@@ -121,7 +140,8 @@ impl Relation {
     fn inputs(&self) -> Vec<&Relation> {
         use Relation::*;
         match self {
-            Single | Table { .. } => Vec::new(),
+            Single | Table { .. } | WorkTable { .. } => Vec::new(),
+            Recursive(union) => vec![&union.first, &union.step],
             Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
             Aggregate { input, .. } => vec![input],
             Join { left, right, .. } => vec![left, right],
@@ -139,40 +159,47 @@ impl Relation {
         }
     }
 
-    /// Calls `change` for the root of every expression in the tree.
-    pub(crate) fn change_exprs(&mut self, change: &mut dyn FnMut(&mut Expr)) {
+    /// Calls `change` for every operator of the tree, after its inputs.
+    pub(crate) fn change_relations(&mut self, change: &mut dyn FnMut(&mut Relation)) {
         use Relation::*;
-        match self {
-            Single | Table { .. } => {}
-            Filter { input, condition } => {
-                input.change_exprs(change);
-                change(condition);
-            }
-            Compute { input, values } => {
-                input.change_exprs(change);
-                values.iter_mut().for_each(|(_, value)| change(value));
-            }
-            Limit { input, rows } => {
-                input.change_exprs(change);
-                change(&mut rows.offset);
-                change(&mut rows.count);
-            }
-            Aggregate { input, aggregates, .. } => {
-                input.change_exprs(change);
-                aggregates.iter_mut().for_each(|one| change(&mut one.argument));
-            }
-            Sort { input, .. } => input.change_exprs(change),
-            Join { left, right, .. } => {
-                left.change_exprs(change);
-                right.change_exprs(change);
-            }
-            Append(inputs) => inputs.iter_mut().for_each(|input| input.change_exprs(change)),
-        }
+        let inputs: Vec<&mut Relation> = match self {
+            Single | Table { .. } | WorkTable { .. } => Vec::new(),
+            Recursive(union) => vec![&mut union.first, &mut union.step],
+            Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
+            Aggregate { input, .. } => vec![input],
+            Join { left, right, .. } => vec![left, right],
+            Append(inputs) => inputs.iter_mut().collect(),
+        };
+        inputs.into_iter().for_each(|input| input.change_relations(change));
+        change(self);
     }
 
-    fn visit(&self, visitor: &mut dyn FnMut(&Relation)) {
+    /// Calls `change` for the root of every expression in the tree.
+    pub(crate) fn change_exprs(&mut self, change: &mut dyn FnMut(&mut Expr)) {
+        self.change_relations(&mut |relation| match relation {
+            Relation::Filter { condition, .. } => change(condition),
+            Relation::Compute { values, .. } => values.iter_mut().for_each(|(_, value)| change(value)),
+            Relation::Limit { rows, .. } => [&mut rows.offset, &mut rows.count].into_iter().for_each(&mut *change),
+            Relation::Aggregate { aggregates, .. } => aggregates.iter_mut().for_each(|one| change(&mut one.argument)),
+            _ => {}
+        });
+    }
+
+    pub(crate) fn visit(&self, visitor: &mut dyn FnMut(&Relation)) {
         visitor(self);
         self.inputs().into_iter().for_each(|input| input.visit(visitor));
+    }
+
+    fn contains(&self, test: fn(&Relation) -> bool) -> bool {
+        test(self) || self.inputs().into_iter().any(|input| input.contains(test))
+    }
+
+    pub(crate) fn reads_tables(&self) -> bool {
+        self.contains(|relation| matches!(relation, Relation::Table { .. }))
+    }
+
+    pub(crate) fn has_join_or_aggregate(&self) -> bool {
+        self.contains(|relation| matches!(relation, Relation::Join { .. } | Relation::Aggregate { .. }))
     }
 
     /// The slots that the operators of this tree fill.
@@ -183,6 +210,7 @@ impl Relation {
             Relation::Compute { values, .. } => slots.extend(values.iter().map(|(slot, _)| slot)),
             Relation::Aggregate { aggregates, .. } => slots.extend(aggregates.iter().map(|one| one.result)),
             Relation::Join { kind: JoinKind::Subquery { result, .. }, .. } => slots.extend([result]),
+            Relation::WorkTable { slots: own } => slots.extend(own),
             _ => {}
         });
         slots

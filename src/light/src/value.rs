@@ -132,6 +132,22 @@ pub(crate) fn search_key(value: &Value, ty: ColumnType) -> Outcome<Option<Compar
     }
 }
 
+/// Returns the range of the strings that can match a LIKE pattern, judging by the characters before its first wildcard:
+/// the least of them, and a string that is greater than all, if incrementing the last character gives one.
+pub(crate) fn prefix_range(pattern: &str) -> (Value, Option<Value>) {
+    let mut chars = pattern.chars();
+    let literal = || match chars.next()? {
+        '%' | '_' => None,
+        '\\' => chars.next(),
+        other => Some(other),
+    };
+    let start: String = std::iter::from_fn(literal).collect();
+    let mut rest = start.chars();
+    let next = rest.next_back().and_then(|last| char::from_u32(u32::from(last) + 1));
+    let end = next.map(|next| Value::Text(format!("{}{next}", rest.as_str())));
+    (Value::Text(start), end)
+}
+
 const NULL: u8 = 0;
 const BOOLEAN: u8 = 1;
 const INTEGER: u8 = 2;

@@ -139,6 +139,8 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (query::scripts::SCRIPT_RPC, query::scripts::serve_run_script),
     (query::lua::LUA_RPC, query::lua::serve_peer_procedure_call),
     (query::estimates::ROW_COUNTS_RPC, query::estimates::serve_row_counts),
+    (query::table_statistics::ANALYZE_RPC, query::table_statistics::serve_analyze),
+    (storage::sample::SAMPLE_RPC, storage::sample::serve_sample),
     (query::read_views::END_READ_VIEW_RPC, query::read_views::serve_end_read_view),
     (moving::PULL_RPC, moving::serve_pull),
     (moving::RELEASE_BUCKETS_RPC, moving::serve_release),

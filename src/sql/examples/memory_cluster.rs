@@ -1,15 +1,16 @@
 //! An in-memory cluster that executes statements over pipes, for the differential tester (`test/differential`).
 //!
-//! Arguments: the number of replicasets, and optionally the executor. Each request is a big-endian four-byte length
-//! and the MessagePack `[text, parameters]`, which may name another executor as a third element. Each response is a length and the MessagePack `[true,
-//! {metadata, rows} | {row_count}]` or `[false, code, message]`. Statements run on each node in turn.
+//! Arguments: the number of replicasets, and optionally the executor and the statistics (`true` or `wrong`).
+//! Each request is a big-endian four-byte length and the MessagePack `[text, parameters]`, which may name another
+//! executor as a third element. Each response is a length and the MessagePack `[true, {metadata, rows} | {row_count}]`
+//! or `[false, code, message]`. Statements run on each node in turn.
 
 use model::ExecutorChoice;
 use model::Result;
 use model::msgpack::{Reader, write_array_len, write_bool, write_str};
 use sql::engine::runtime;
 use sql::result::StatementResult;
-use sql::testing::Session;
+use sql::testing::{Session, StatisticsQuality};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -56,7 +57,12 @@ fn main() -> io::Result<()> {
     let replicasets = arguments.next().and_then(|n| n.parse().ok()).unwrap_or(3);
     let executor =
         ExecutorChoice::from_name(arguments.next().as_deref().unwrap_or("auto")).map_err(io::Error::other)?;
-    let session = Arc::new(Session::new(replicasets, executor));
+    let statistics = match arguments.next().as_deref() {
+        None | Some("true") => StatisticsQuality::True,
+        Some("wrong") => StatisticsQuality::Wrong,
+        Some(other) => return Err(io::Error::other(format!("unknown statistics \"{other}\""))),
+    };
+    let session = Arc::new(Session::new(replicasets, executor).with_statistics(statistics));
     let runtime = runtime(1).map_err(io::Error::other)?;
     let (mut input, mut output) = (io::stdin().lock(), io::stdout().lock());
     let mut number = 0;

@@ -3,7 +3,7 @@
 
 use model::ExecutorChoice;
 use sql::engine::runtime;
-use sql::testing::{Session, slt};
+use sql::testing::{Session, StatisticsQuality, slt};
 use std::path::PathBuf;
 
 fn files() -> Vec<PathBuf> {
@@ -17,14 +17,14 @@ fn files() -> Vec<PathBuf> {
 }
 
 /// Runs all files on one kind of cluster and reports every difference.
-fn check(replicasets: usize, executor: ExecutorChoice) {
+fn check(replicasets: usize, executor: ExecutorChoice, statistics: StatisticsQuality) {
     let runtime = runtime(2).expect("threads");
     let mut wrong = Vec::new();
     for path in files() {
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let run = async move {
-            let session = Session::new(replicasets, executor);
+            let session = Session::new(replicasets, executor).with_statistics(statistics);
             let mut wrong = Vec::new();
             for (number, record) in slt::records(&text).iter().enumerate() {
                 let answer = session.run(number, &record.sql).await;
@@ -43,25 +43,25 @@ fn check(replicasets: usize, executor: ExecutorChoice) {
 
 #[test]
 fn sql_logic_tests_pass_on_one_replicaset() {
-    check(1, ExecutorChoice::Auto);
+    check(1, ExecutorChoice::Auto, StatisticsQuality::True);
 }
 
 #[test]
 fn sql_logic_tests_pass_on_two_replicasets() {
-    check(2, ExecutorChoice::Auto);
+    check(2, ExecutorChoice::Auto, StatisticsQuality::True);
 }
 
 #[test]
-fn sql_logic_tests_pass_on_three_replicasets() {
-    check(3, ExecutorChoice::Auto);
+fn sql_logic_tests_pass_on_three_replicasets_with_wrong_statistics() {
+    check(3, ExecutorChoice::Auto, StatisticsQuality::Wrong);
 }
 
 #[test]
 fn sql_logic_tests_pass_on_one_replicaset_with_datafusion_alone() {
-    check(1, ExecutorChoice::DataFusion);
+    check(1, ExecutorChoice::DataFusion, StatisticsQuality::True);
 }
 
 #[test]
 fn sql_logic_tests_pass_on_three_replicasets_with_datafusion_alone() {
-    check(3, ExecutorChoice::DataFusion);
+    check(3, ExecutorChoice::DataFusion, StatisticsQuality::True);
 }

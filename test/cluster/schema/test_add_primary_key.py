@@ -238,10 +238,10 @@ def test_storage_parameters_and_maintenance_are_accepted_with_a_warning(db):
         ("VACUUM", "VACUUM"),
         ("vacuum analyze t", "VACUUM"),
         ("VACUUM (FULL, PARALLEL 2) t, child", "VACUUM"),
-        ("ANALYZE t (id, v)", "ANALYZE"),
     ]:
         (warning,) = db.call("sql", text)["warnings"]
         assert subject in warning and "has no effect" in warning
+    assert db.sql("ANALYZE t (id, v)") == 0
     assert db.sql("SELECT durability FROM _pico_table WHERE name = 'child'") == [["local"]]
     for code, text in [
         ("NO_SUCH_TABLE", "VACUUM missing"),

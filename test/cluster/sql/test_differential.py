@@ -19,6 +19,7 @@ SEED = 20160
 ANALYTICAL_PER_SCHEMA = 120
 SHORT_PER_SCHEMA = 400
 FEATURES_PER_SCHEMA = 150
+PLANS_PER_SCHEMA = 100
 
 
 @pytest.fixture(scope="module")
@@ -60,3 +61,13 @@ def test_random_statements_on_further_types_and_indexes_have_the_same_effects_ev
     assert not comparison.differences, capsys.readouterr().out
     assert comparison.failed.total() * 10 < comparison.statements.total(), comparison.failures
     assert comparison.with_rows.total() * 3 > comparison.statements.total() * 2
+
+
+@short_and_long("schemas", 2, 20)
+def test_random_queries_with_a_choice_of_plans_return_the_same_results_everywhere(sides, capsys, schemas):
+    comparison = Comparison(*sides)
+    for number in range(schemas):
+        comparison.plans_schema(f"{SEED}/{number}", PLANS_PER_SCHEMA)
+    assert not comparison.differences, capsys.readouterr().out
+    assert not comparison.failed, comparison.failures
+    assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals

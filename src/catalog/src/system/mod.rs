@@ -72,6 +72,9 @@ pub const STATEMENTS: SystemTable = SystemTable::own(
         ("mean_ms", ColumnType::Double),
         ("max_ms", ColumnType::Double),
         ("slow_calls", NUMBER),
+        ("compilations", NUMBER),
+        ("hand_overs", NUMBER),
+        ("worker_calls", NUMBER),
     ],
     |_, _| Vec::new(),
 );

@@ -8,19 +8,16 @@
 //! 3. A runs both. If the order line has changed, the execution is aborted with `RowsChanged`. Otherwise the line and
 //!    the item are both as they are at this moment.
 
-use super::{Changes, Consumer, Execution, Flow, Step};
+use super::{Changes, Consumer, Execution, Flow, RowCounts, Step};
 use crate::plan::{Fragment, Gather, KeyValues, Routing};
 use crate::protocol::{Part, Request, digest};
 use crate::value::{decode, encode, search_key, take_length, take_length_prefixed};
-use crate::{Abort, Budget, Outcome};
+use crate::{Abort, Budget, Outcome, Slot};
 use model::{BucketId, ColumnType, Error, Table, Value};
 use sharding::BucketRange;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The maximum number of times that an execution waits for storages. More means that lookups are not being batched.
-const ROUNDS_MAX: usize = 16;
 
 /// An instance that runs fragments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,16 +45,19 @@ pub trait Transport {
 /// The router's record of the requests and responses of one execution.
 pub(super) struct Exchange<'a> {
     transport: &'a dyn Transport,
-    rounds: usize,
+    rounds_left: usize,
     /// The parts that have run, with their digests; None if the plan has only one round.
     history: Option<Vec<(FragmentTarget, Part, u64)>>,
     /// The rows that enclosing joins have fetched for their current outer rows, by fragment.
     prefetched: Vec<(u128, Rc<BatchResponses>, usize)>,
+    /// The rows that the steps of enclosing recursive queries read, each by the first slot of its work table.
+    pub work_tables: Vec<(Slot, Rc<Vec<Value>>)>,
 }
 
 impl<'a> Exchange<'a> {
-    pub fn new(transport: &'a dyn Transport, has_several_rounds: bool) -> Self {
-        Self { transport, rounds: 0, history: has_several_rounds.then(Vec::new), prefetched: Vec::new() }
+    pub fn new(transport: &'a dyn Transport, rounds_max: usize) -> Self {
+        let history = (rounds_max > 1).then(Vec::new);
+        Self { transport, rounds_left: rounds_max, history, prefetched: Vec::new(), work_tables: Vec::new() }
     }
 }
 
@@ -140,7 +140,7 @@ impl BatchResponses {
 }
 
 impl<'a> Execution<'a> {
-    fn exchange(&mut self) -> Outcome<&mut Exchange<'a>> {
+    pub(super) fn exchange(&mut self) -> Outcome<&mut Exchange<'a>> {
         self.exchange.as_mut().ok_or_else(|| Error::internal("a fragment contains a gather").into())
     }
 
@@ -172,7 +172,7 @@ impl<'a> Execution<'a> {
             request.is_write = true;
             // The budget must not abort the execution once the rows are changed.
             let (responses, batch) = self.exchange_batch(batch)?;
-            let fetched = split(responses, batch, &Budget::unlimited())?;
+            let fetched = split(responses, batch, &Budget::unlimited(), &mut self.counts)?;
             fetched.read(0, &gather.fragment, self, &mut |this| sink(&this.frame).map(|()| Flow::Continue))?;
             return Ok(Changes::Applied);
         }
@@ -227,7 +227,7 @@ impl<'a> Execution<'a> {
 
     pub(crate) fn send(&mut self, batch: Batch) -> Outcome<Rc<BatchResponses>> {
         let (responses, batch) = self.exchange_batch(batch)?;
-        split(responses, batch, self.budget).map(Rc::new)
+        split(responses, batch, self.budget, &mut self.counts).map(Rc::new)
     }
 
     fn exchange_batch(&mut self, mut batch: Batch) -> Outcome<(Vec<Vec<u8>>, Batch)> {
@@ -235,10 +235,7 @@ impl<'a> Execution<'a> {
         if batch.requests.is_empty() {
             return Ok((Vec::new(), batch));
         }
-        exchange.rounds += 1;
-        if exchange.rounds > ROUNDS_MAX {
-            return Err(Abort::TooLarge);
-        }
+        exchange.rounds_left = exchange.rounds_left.checked_sub(1).ok_or(Abort::TooLarge)?;
         for (site, request) in &mut batch.requests {
             request.part.buckets.sort_unstable();
             request.part.buckets.dedup();
@@ -254,8 +251,8 @@ impl<'a> Execution<'a> {
     }
 }
 
-/// Finds the rows of each outer row in the responses.
-fn split(responses: Vec<Vec<u8>>, batch: Batch, budget: &Budget) -> Outcome<BatchResponses> {
+/// Finds the rows of each outer row in the responses, and adds the storages' counts to `counts`.
+fn split(responses: Vec<Vec<u8>>, batch: Batch, budget: &Budget, counts: &mut RowCounts) -> Outcome<BatchResponses> {
     budget.charge_bytes(responses.iter().map(Vec::len).sum())?;
     let mut unread: Vec<&[u8]> = responses.iter().map(Vec::as_slice).collect();
     let mut results = Vec::with_capacity(batch.visits.len());
@@ -265,6 +262,7 @@ fn split(responses: Vec<Vec<u8>>, batch: Batch, budget: &Budget) -> Outcome<Batc
         let end = responses[response].len() - rest.len();
         results.push(SiteResult { response, bytes: end - length..end, count });
     }
+    unread.into_iter().try_for_each(|rest| counts.add_encoded(rest))?;
     Ok(BatchResponses { responses, results, row_ends: batch.row_ends })
 }
 
@@ -291,6 +289,9 @@ impl KeyList {
                 (_, value) => std::slice::from_ref(value),
             };
             budget.charge(2 * candidates.len())?;
+            if matches!(part, KeyValues::NotDistinct(_)) && given.is_null() {
+                list.values.push(Value::Null);
+            }
             for candidate in candidates {
                 list.values.extend(search_key(candidate, ty)?.filter(|key| key.side.is_eq()).map(|key| key.value));
             }

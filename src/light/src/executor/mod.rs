@@ -6,13 +6,17 @@
 
 mod aggregate;
 mod buckets;
+mod counters;
 mod gather;
 mod join;
+mod merge;
 mod page;
+mod recursion;
 mod scan;
 mod sort;
 mod storage;
 
+pub use counters::RowCounts;
 pub use gather::{FragmentTarget, Transport};
 pub use storage::{Cursor, FoundChanges, Storage, changes_from_rows, run_request};
 
@@ -20,6 +24,7 @@ use crate::plan::{Node, Plan};
 use crate::relation::RowRange;
 use crate::value::heap_bytes;
 use crate::{Abort, Budget, Outcome, Slot};
+use aggregate::Grouping;
 use gather::Exchange;
 use model::Value;
 use storage::LocalRows;
@@ -42,6 +47,7 @@ pub(crate) struct Execution<'a> {
     local: Option<&'a LocalRows<'a>>,
     /// The messages to the storages, if the execution runs on the router.
     exchange: Option<Exchange<'a>>,
+    counts: RowCounts,
 }
 
 /// A row of a result.
@@ -72,9 +78,20 @@ pub enum Changes {
 impl Plan {
     /// Runs the plan, and gives each row to `sink`. `arguments` are the values of the first slots.
     pub fn execute(&self, arguments: &[Value], transport: &dyn Transport, sink: RowSink<'_>) -> Outcome<()> {
+        self.execute_counting(arguments, transport, sink).map(drop)
+    }
+
+    /// Like `execute`, and returns the counts of the plan's counters, if it has any.
+    pub fn execute_counting(
+        &self,
+        arguments: &[Value],
+        transport: &dyn Transport,
+        sink: RowSink<'_>,
+    ) -> Outcome<RowCounts> {
         let budget = Budget::default();
         let mut execution = self.start(arguments, transport, &budget)?;
-        execution.run(&self.root, &mut |execution| execution.emit(&self.outputs, sink)).map(drop)
+        execution.run(&self.root, &mut |execution| execution.emit(&self.outputs, sink))?;
+        Ok(execution.counts)
     }
 
     /// Like `execute`, for the plan of an UPDATE or DELETE. If the whole plan is one fragment for one replicaset, that
@@ -111,7 +128,8 @@ impl Plan {
         for (slot, expr) in &self.constants {
             frame[*slot] = expr.evaluate(&frame, budget)?.into_owned();
         }
-        Ok(Execution { frame, budget, local: None, exchange: Some(Exchange::new(transport, self.has_several_rounds)) })
+        let exchange = Some(Exchange::new(transport, self.rounds_max));
+        Ok(Execution { frame, budget, local: None, exchange, counts: RowCounts::default() })
     }
 }
 
@@ -120,7 +138,8 @@ impl<'a> Execution<'a> {
     fn run(&mut self, node: &Node, consumer: Consumer<'_, 'a>) -> Step {
         match node {
             Node::Single => consumer(self),
-            Node::Scan(scan) => self.scan(scan, consumer),
+            Node::Scan(scan) => self.scan(scan, false, consumer),
+            Node::DistinctScan(scan) => self.scan(scan, true, consumer),
             Node::Filter { input, condition } => {
                 self.run(input, &mut |this| match condition.test(&this.frame, this.budget)? {
                     Some(true) => consumer(this),
@@ -142,7 +161,13 @@ impl<'a> Execution<'a> {
                 let (offset, end) = self.bounds_of(rows)?;
                 self.limit(input, offset, end, consumer)
             }
-            Node::Aggregate { input, groups, aggregates } => self.aggregate(input, groups, aggregates, consumer),
+            Node::Aggregate { input, groups, aggregates, presorted } => {
+                self.aggregate(input, Grouping { groups, aggregates, presorted }, consumer)
+            }
+            Node::Merge(merge) => self.merge_inputs(merge, consumer),
+            Node::Counted { input, counter } => self.count_rows(input, counter.id, consumer),
+            Node::Recursion(recursion) => self.recursion(recursion, consumer),
+            Node::WorkTable { slots } => self.work_table(slots, consumer),
             Node::Append(inputs) => {
                 for input in inputs {
                     self.budget.charge(1)?;

@@ -1,4 +1,4 @@
-//! The first rows of an inner join whose lookups go to other replicasets.
+//! The first rows of a join whose lookups go to other replicasets.
 //!
 //! A join on the router reads all its outer rows before it sends their lookups. For `posts JOIN users ... ORDER BY
 //! posts.at LIMIT 20` it must not read all posts, but the first 20 are too few if one of them has no user. So the join
@@ -9,8 +9,8 @@ use crate::Slot;
 use crate::plan::{Node, Page};
 use model::Value;
 
-/// The factor by which each further attempt reads more outer rows.
-const GROWTH: i64 = 8;
+/// The largest factor by which a further attempt reads more outer rows.
+const GROWTH_MAX: usize = 8;
 
 impl<'a> Execution<'a> {
     pub(super) fn page(&mut self, page: &Page, consumer: Consumer<'_, 'a>) -> Step {
@@ -23,10 +23,12 @@ impl<'a> Execution<'a> {
                 count += 1;
                 this.save(&page.slots, &mut values).map(|()| Flow::Continue)
             })?;
-            if count == wanted || self.frame[page.count].is_null() || outer_rows == i64::MAX {
+            if count == wanted || self.frame[page.count] != Value::Boolean(true) || outer_rows == i64::MAX {
                 break (values, count);
             }
-            outer_rows = outer_rows.saturating_mul(GROWTH);
+            // Read half as many again as the share of matches so far calls for.
+            let growth = wanted.saturating_mul(3).div_ceil(2 * count.max(1)).clamp(2, GROWTH_MAX);
+            outer_rows = outer_rows.saturating_mul(if count == 0 { GROWTH_MAX } else { growth } as i64);
         };
         let width = page.slots.len();
         for row in 0..count {
@@ -44,8 +46,8 @@ impl<'a> Execution<'a> {
             seen += 1;
             consumer(this)
         })?;
-        if matches!(self.frame[count], Value::Integer(asked) if seen < asked) {
-            self.frame[count] = Value::Null;
+        if matches!(self.frame[count], Value::Integer(asked) if seen >= asked) {
+            self.frame[count] = Value::Boolean(true);
         }
         Ok(flow)
     }

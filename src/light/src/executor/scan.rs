@@ -8,7 +8,7 @@ use super::gather::KeyList;
 use super::storage::LocalRows;
 use super::{Consumer, Execution, Flow, Step};
 use crate::plan::{self, Scan};
-use crate::value::{read_stored, search_key};
+use crate::value::{prefix_range, read_stored, search_key};
 use crate::{Budget, Outcome};
 use crud::Layout;
 use crud::compare::compare;
@@ -46,6 +46,8 @@ pub(super) struct BoundedScan<'s> {
     /// The key columns of the index, without the bucket id.
     pub columns: &'s [usize],
     pub descending: bool,
+    /// Whether only the first row with each value of the column after the prefix is wanted.
+    is_distinct: bool,
     /// The bound at which the scan starts, and the one at which it ends.
     pub near: Option<Bound>,
     pub far: Option<Bound>,
@@ -81,9 +83,10 @@ pub(super) struct RunKey {
 }
 
 impl<'a> Execution<'a> {
-    pub(super) fn scan(&mut self, scan: &Scan, consumer: Consumer<'_, 'a>) -> Step {
+    pub(super) fn scan(&mut self, scan: &Scan, is_distinct: bool, consumer: Consumer<'_, 'a>) -> Step {
         let local = self.local.ok_or_else(|| Error::internal("the router's part of a plan contains a scan"))?;
-        let Some(search) = self.search(scan, local)? else { return Ok(Flow::Continue) };
+        let Some(mut search) = self.search(scan, local)? else { return Ok(Flow::Continue) };
+        search.is_distinct = is_distinct;
         let types = search.columns.iter().map(|at| search.layout.table.columns[*at].ty);
         let prefixes = KeyList::evaluate(&scan.prefix, types, &self.frame, self.budget)?;
         let mut tuple = Tuple { bytes: Vec::with_capacity(128), offsets: Vec::with_capacity(search.field_count + 1) };
@@ -109,15 +112,26 @@ impl<'a> Execution<'a> {
         }
         if let Some(pattern) = &scan.range.pattern {
             let Value::Text(pattern) = &*pattern.evaluate(&self.frame, self.budget)? else { return Ok(None) };
-            let start = pattern.split(['%', '_', '\\']).next().unwrap_or_default();
-            lower = Some(Bound::new(Value::Text(start.to_owned()), true));
-            upper = next_prefix(start).map(|end| Bound::new(Value::Text(end), false));
+            let (start, end) = prefix_range(pattern);
+            (lower, upper) = (Some(Bound::new(start, true)), end.map(|end| Bound::new(end, false)));
         }
         let descending = scan.order.map_or(lower.is_none() && upper.is_some(), |order| order.descending);
         let (near, far) = if descending { (upper, lower) } else { (lower, upper) };
         let read = scan.columns.iter().map(|(at, _)| at).chain(columns);
         let field_count = read.max().map_or(0, |last| last + 1) + layout.table.first_column_field();
-        Ok(Some(BoundedScan { scan, local, layout, bucket_count, columns, descending, near, far, field_count }))
+        let is_distinct = false;
+        Ok(Some(BoundedScan {
+            scan,
+            local,
+            layout,
+            bucket_count,
+            columns,
+            descending,
+            is_distinct,
+            near,
+            far,
+            field_count,
+        }))
     }
 
     /// Reads the tuples with a prefix from an index without buckets, with the NULLs of the next column where the order
@@ -178,6 +192,16 @@ impl<'a> Execution<'a> {
             if self.accept(search, tuple, consumer)? == Flow::Stop {
                 return Ok(Flow::Stop);
             }
+            if search.is_distinct && search.is_visible(tuple)? {
+                // An unbounded run is that of the NULLs, which are all one value.
+                if !run.is_bounded {
+                    break;
+                }
+                let stored = search.field(tuple, search.columns[run.prefix.len()])?.to_vec();
+                let next = search.start_key_of(run, Some(&Bound { value: Value::Null, stored, is_inclusive: false }));
+                self.budget.charge(Budget::SEEK)?;
+                cursor = storage.seek(scan.table, scan.index, next.direction, &next.bytes)?;
+            }
             tuple.bytes.clear();
         }
         Ok(Flow::Continue)
@@ -186,8 +210,7 @@ impl<'a> Execution<'a> {
     /// Gives a tuple's row to the consumer, if it belongs to the buckets of the request.
     pub(super) fn accept(&mut self, search: &BoundedScan<'_>, tuple: &Tuple, consumer: Consumer<'_, 'a>) -> Step {
         let layout = search.layout;
-        let is_foreign = layout.is_sharded() && !contains(search.local.buckets, bucket_of_stored(&tuple.bytes)?);
-        if is_foreign || !layout.is_visible(&tuple.bytes) {
+        if !search.is_visible(tuple)? {
             return Ok(Flow::Continue);
         }
         self.budget.charge(search.scan.columns.len())?;
@@ -199,6 +222,12 @@ impl<'a> Execution<'a> {
 }
 
 impl BoundedScan<'_> {
+    #[inline]
+    fn is_visible(&self, tuple: &Tuple) -> Result<bool> {
+        let is_foreign = self.layout.is_sharded() && !contains(self.local.buckets, bucket_of_stored(&tuple.bytes)?);
+        Ok(!is_foreign && self.layout.is_visible(&tuple.bytes))
+    }
+
     /// Builds the key at which a run starts, given its near bound.
     pub fn start_key_of(&self, run: KeyPrefixRun<'_>, near: Option<&Bound>) -> RunKey {
         let last = match near.filter(|_| run.is_bounded) {
@@ -263,14 +292,6 @@ impl BoundedScan<'_> {
             order => order.is_gt() == self.descending,
         }))
     }
-}
-
-/// Returns a string that is greater than all strings with this start, by incrementing its last character. If that is
-/// impossible, the range stays open, and the filter above the scan still gives the right rows.
-fn next_prefix(start: &str) -> Option<String> {
-    let mut chars = start.chars();
-    let next = char::from_u32(u32::from(chars.next_back()?) + 1)?;
-    Some(format!("{}{next}", chars.as_str()))
 }
 
 #[cold]

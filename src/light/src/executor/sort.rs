@@ -72,7 +72,7 @@ fn sorted_rows(
 }
 
 #[inline]
-fn compare_by(key: &SortKey, a: &Value, b: &Value) -> Ordering {
+pub(super) fn compare_by(key: &SortKey, a: &Value, b: &Value) -> Ordering {
     let is_reversed = if a.is_null() || b.is_null() { key.nulls_first } else { key.descending };
     if is_reversed { compare(b, a) } else { compare(a, b) }
 }

@@ -1,8 +1,9 @@
 //! The storage's side of a gather: runs the fragments of a request on the local rows, without yielding.
 //!
-//! The result of a part has, for each row of arguments, the count of rows, their size in bytes, and their values.
+//! The result of a part has, for each row of arguments, the count of rows, their size in bytes, and their values. The
+//! `RowCounts` follow, if the fragment has counters.
 
-use super::{Execution, Flow};
+use super::{Execution, Flow, RowCounts};
 use crate::plan::Fragment;
 use crate::protocol::{Part, Request, digest};
 use crate::value::{compare, decode, encode, take_length, take_length_prefixed};
@@ -73,7 +74,7 @@ fn run_part(part: &Part, storage: &dyn Storage, budget: &Budget, out: &mut Vec<u
     let local = LocalRows { storage, buckets: &part.buckets, tables: tables.collect::<Result<_>>()? };
     storage.begin_read(&part.buckets, local.tables.iter().any(|(layout, _)| layout.is_replicated()))?;
     let frame = vec![Value::Null; fragment.slot_count];
-    let mut execution = Execution { frame, budget, local: Some(&local), exchange: None };
+    let mut execution = Execution { frame, budget, local: Some(&local), exchange: None, counts: RowCounts::default() };
     let mut arguments = &part.arguments[..];
     budget.charge_bytes(arguments.len())?;
     for _ in 0..part.argument_rows {
@@ -91,6 +92,7 @@ fn run_part(part: &Part, storage: &dyn Storage, budget: &Budget, out: &mut Vec<u
         out[header..][..4].copy_from_slice(&count.to_le_bytes());
         out[header + 4..][..4].copy_from_slice(&length.to_le_bytes());
     }
+    execution.counts.encode(out);
     Ok(())
 }
 

@@ -1,13 +1,19 @@
 //! Plans aggregations: on the storages where each group is in one place, otherwise partly there and finally on the
-//! router. `min` and `max` of an indexed column read only the ends of the index.
+//! router. `min` and `max` of an indexed column read only the ends of the index, and a page of groups only their rows.
 
+use super::cost::Cost;
+use super::pages::PageRequest;
 use super::{Location, Needs, Planner, Stream};
 use crate::plan::Node;
 use crate::relation::{Aggregate, AggregateFunction, RowRange, SortKey};
 use crate::{Expr, Relation, Slot};
 use model::Result;
 
-impl Planner {
+fn ascending(slot: Slot) -> SortKey {
+    SortKey { slot, descending: false, nulls_first: false }
+}
+
+impl Planner<'_> {
     pub(super) fn aggregate(
         &mut self,
         input: &Relation,
@@ -15,30 +21,64 @@ impl Planner {
         aggregates: &[Aggregate],
         mut needs: Needs,
     ) -> Result<Stream> {
-        let mut of_input = needs.of_whole_input();
         // Without groups there is a row even for an empty input, so no condition may move there.
-        let is_on_groups = |condition: &mut Expr| {
-            !groups.is_empty() && condition.reads_only(&|slot| groups.contains(&slot) || of_input.known.contains(&slot))
-        };
-        of_input.conditions = needs.conditions.extract_if(.., is_on_groups).collect();
+        let mut of_input = if groups.is_empty() { needs.of_whole_input() } else { needs.clone() };
+        if !groups.is_empty() {
+            needs.conditions = of_input.narrow(&|slot| groups.contains(&slot) || needs.known.contains(&slot));
+        }
+        let (limit, ordered) = (of_input.limit.take(), of_input.order.len());
+        if !aggregates.is_empty() {
+            of_input.page.take_if(|page| page.groups.replace(groups.to_vec()).is_some());
+            // In any order of a key, a group is complete when that key changes.
+            of_input.order.extend(groups.first().filter(|_| ordered == 0).map(|slot| ascending(*slot)));
+        } else {
+            of_input.page.take_if(|page| page.groups.is_some());
+        }
+        if of_input.stops_after.is_none() {
+            of_input.keep_sort_keys(0);
+        }
         let ends = if groups.is_empty() { self.ends_of_indexes(input, aggregates, &of_input)? } else { None };
         let mut stream = match ends {
             Some(ends) => ends,
-            None => self.plan(input, of_input)?,
+            None => self.plan(input, of_input.clone())?,
         };
-        let aggregate =
-            |aggregates: Vec<Aggregate>| |input| Node::Aggregate { input, groups: groups.to_vec(), aggregates };
-        let mut last_step = aggregates.to_vec();
-        if !stream.has_whole_groups(groups) {
-            if aggregates.iter().all(|one| !one.is_distinct) {
-                stream = stream.then(aggregate(aggregates.to_vec()));
-                last_step = aggregates.iter().map(combining).collect();
+        stream.sorted = stream.sorted.min(of_input.order.len());
+        let distinct = |slot: &Slot| self.estimator.column(*slot).map_or(f64::INFINITY, |column| column.distinct);
+        let rows = if groups.is_empty() { 1.0 } else { stream.rows.min(groups.iter().map(distinct).product()) };
+        let is_streaming = !groups.is_empty() && (stream.sorted > 0 || aggregates.is_empty() && ordered == 0);
+        let aggregate = |stream: Stream, aggregates: Vec<Aggregate>| {
+            let presorted = of_input.order[..stream.sorted].iter().map(|key| key.slot).collect();
+            stream.then(|input| Node::Aggregate { input, groups: groups.to_vec(), aggregates, presorted })
+        };
+        let mut cost = if is_streaming { stream.cost } else { stream.cost.blocking() };
+        let page = of_input.page.as_ref().filter(|_| limit.is_none());
+        stream = match limit.or_else(|| page.map(PageRequest::rows)).filter(|_| is_streaming) {
+            _ if stream.has_whole_groups(groups) => aggregate(stream, aggregates.to_vec()),
+            _ if aggregates.iter().any(|one| one.is_distinct) => {
+                cost = cost.blocking();
+                aggregate(stream.on_router(), aggregates.to_vec())
             }
-            stream = stream.on_router();
-        }
-        let rows = if groups.is_empty() { 1.0 } else { stream.rows };
-        let stream = Stream { sorted: 0, has_at_most_one_row: groups.is_empty(), rows, ..stream };
-        Ok(stream.then(aggregate(last_step)).filter(needs.conditions))
+            Some(limit) => {
+                // A group among the first is among the first of each storage too, if the order has no ties.
+                let unordered = groups.iter().filter(|slot| of_input.order.iter().all(|key| key.slot != **slot));
+                let mut keys = of_input.order.clone();
+                keys.extend(unordered.filter(|_| !aggregates.is_empty()).map(|slot| ascending(*slot)));
+                let partial = aggregate(stream, aggregates.to_vec()).sort_in_place(&keys, Some(&limit));
+                let partial = Stream { sorted: 0, has_at_most_one_row: false, ..partial.on_router() };
+                let first =
+                    aggregate(partial, aggregates.iter().map(combining).collect()).sort_in_place(&keys, Some(&limit));
+                page.into_iter().fold(first, Stream::into_page_input)
+            }
+            None => {
+                cost = cost.blocking();
+                let partial = aggregate(stream, aggregates.to_vec()).on_router();
+                aggregate(partial, aggregates.iter().map(combining).collect())
+            }
+        };
+        let (sorted, has_at_most_one_row, row_key) =
+            (stream.sorted.min(ordered), groups.is_empty(), Some(groups.to_vec()));
+        let stream = Stream { sorted, has_at_most_one_row, row_key, rows, cost, ..stream };
+        Ok(self.filter(stream, needs.conditions, &needs.known))
     }
 
     /// If all aggregates are `min` or `max` of columns that indexes order, returns a stream with just the rows that
@@ -53,11 +93,13 @@ impl Planner {
             };
             let descending = aggregate.function == AggregateFunction::Max;
             let order = vec![SortKey { slot: *slot, descending, nulls_first: false }];
-            let stream = self.plan(input, Needs { order: order.clone(), stops_early: true, ..needs.clone() })?;
+            let needs = Needs { order: order.clone(), stops_after: Some(1.0), ..needs.clone() };
+            let stream = self.plan(input, needs.clone())?;
             if stream.sorted == 0 {
                 return Ok(None);
             }
-            streams.push(stream.sort_in_place(&order, Some(&RowRange::first(1))));
+            let cost = Cost::streaming(stream.cost_for(&needs));
+            streams.push(Stream { cost, ..stream.sort_in_place(&order, Some(&RowRange::first(1))) });
         }
         // The streams of several aggregates can be concatenated only if they run in the same place. That is certain
         // only for a single table: the plans of a join may start from different tables.

@@ -13,6 +13,10 @@ use std::sync::Arc;
 
 /// The maximum number of operators that can be active at once. Each takes stack space on a fiber.
 const OPERATORS_MAX: usize = 48;
+/// The maximum number of times that an execution waits for storages. More means that lookups are not being batched.
+const ROUNDS_MAX: usize = 16;
+/// The same for a recursive query, which waits once for each step.
+const RECURSION_ROUNDS_MAX: usize = 64;
 /// An estimate of an operator's memory, apart from its expressions.
 const OPERATOR_BYTES: usize = 256;
 
@@ -84,15 +88,22 @@ pub(super) fn finish_plan(mut plan: Plan, changes: Option<(TableId, ChangeColumn
         return Err(unsupported(format!("its plan has more than {OPERATORS_MAX} operators")));
     }
     plan.constants.retain(|(slot, _)| live.contains(slot));
-    let mut gathers = 0;
-    plan.root.visit(&mut |node| gathers += usize::from(matches!(node, Node::Gather(_))));
-    plan.has_several_rounds = gathers > usize::from(plan.root.first_gather().is_some());
+    if plan.root.has_later_gathers() {
+        let mut is_recursive = false;
+        plan.root.visit(&mut |node| is_recursive |= matches!(node, Node::Recursion(_)));
+        plan.rounds_max = if is_recursive { RECURSION_ROUNDS_MAX } else { ROUNDS_MAX };
+    }
     Ok(plan)
 }
 
 fn active_operators(node: &Node) -> usize {
     let inputs = node.inputs().into_iter().map(active_operators);
-    1 + if matches!(node, Node::Append(_)) { inputs.max().unwrap_or(0) } else { inputs.sum() }
+    match node {
+        Node::Append(_) | Node::Merge(_) | Node::Recursion(_) => 1 + inputs.max().unwrap_or(0),
+        // EXPLAIN ANALYZE must accept the same queries. A counter takes little stack.
+        Node::Counted { .. } => inputs.sum(),
+        _ => 1 + inputs.sum::<usize>(),
+    }
 }
 
 struct Pruner<'p> {
@@ -115,7 +126,7 @@ impl Pruner<'_> {
     fn prune(&mut self, node: &mut Node, live: &mut Slots) -> Result<()> {
         match node {
             Node::Single => {}
-            Node::Scan(scan) => {
+            Node::Scan(scan) | Node::DistinctScan(scan) => {
                 scan.columns.retain(|(_, slot)| live.remove(slot));
                 scan.exprs_mut().into_iter().for_each(|expr| expr.add_slots_to(live));
             }
@@ -145,27 +156,46 @@ impl Pruner<'_> {
                 self.prune(input, live)?;
                 add_bounds(rows, live);
             }
-            Node::Aggregate { input, groups, aggregates } => {
+            Node::Aggregate { input, groups, aggregates, .. } => {
                 aggregates.retain(|aggregate| live.remove(&aggregate.result));
                 aggregates.iter().for_each(|aggregate| aggregate.argument.add_slots_to(live));
                 live.extend(groups.iter());
                 self.prune(input, live)?;
             }
-            Node::Append(inputs) => {
-                let after = std::mem::take(live);
-                for input in inputs {
-                    let mut before = after.clone();
-                    self.prune(input, &mut before)?;
-                    live.extend(before);
+            Node::Append(inputs) => self.alternatives(inputs, live)?,
+            Node::Merge(merge) => {
+                live.extend(merge.keys.iter().map(|key| key.slot));
+                let after = live.clone();
+                self.alternatives(&mut merge.inputs, live)?;
+                merge.slots = after.difference(live).copied().collect();
+                if let Some((list, item)) = &merge.list {
+                    live.remove(item);
+                    list.add_slots_to(live);
                 }
             }
+            Node::Recursion(recursion) => {
+                live.extend(&recursion.slots);
+                self.alternatives([&mut recursion.first, &mut recursion.step], live)?;
+            }
+            Node::WorkTable { slots } => live.retain(|slot| !slots.contains(slot)),
             Node::Gather(gather) => self.gather(gather, live, None)?,
             Node::Page(page) => {
                 page.slots = self.filled_by(&mut page.input, live)?;
                 live.remove(&page.count);
                 add_bounds(&page.rows, live);
             }
-            Node::PageInput { input, .. } => self.prune(input, live)?,
+            Node::PageInput { input, .. } | Node::Counted { input, .. } => self.prune(input, live)?,
+        }
+        Ok(())
+    }
+
+    /// Prunes nodes that fill the same slots.
+    fn alternatives<'n>(&mut self, inputs: impl IntoIterator<Item = &'n mut Node>, live: &mut Slots) -> Result<()> {
+        let after = std::mem::take(live);
+        for input in inputs {
+            let mut before = after.clone();
+            self.prune(input, &mut before)?;
+            live.extend(before);
         }
         Ok(())
     }
@@ -200,9 +230,7 @@ impl Pruner<'_> {
             (fragment.outputs, fragment.changes) = (outputs.to_vec(), changes);
         }
         let mut scanned = Vec::new();
-        fragment
-            .root
-            .visit(&mut |node| scanned.extend(if let Node::Scan(scan) = node { Some(scan.table) } else { None }));
+        fragment.root.visit(&mut |node| scanned.extend(node.as_scan().map(|scan| scan.table)));
         let tables = || self.tables.iter().filter(|table| scanned.contains(&table.id));
         fragment.tables = tables().map(|table| (table.id, table.version)).collect();
         fragment.reads_global_tables = tables().any(|table| table.is_global());

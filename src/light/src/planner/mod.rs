@@ -2,28 +2,44 @@
 //! which operators run on the storages.
 //!
 //! The tree is planned in one pass. `Needs` flows down: the conditions, the order and the number of rows that the
-//! operators above want. A `Stream` comes up: the operators, where they can run, and which of these needs they meet.
-//! The planner uses no statistics, so a plan stays valid as tables grow. If it guesses wrong, the budget ends the
-//! execution.
+//! operators above want. A `Stream` comes up: the operators, where they can run, which of these needs they meet, and
+//! their estimated cost. If an estimate is wrong, the budget ends the execution.
 
 mod access;
+mod advice;
 mod aggregates;
+mod combined;
+mod cost;
+mod estimates;
 mod finish;
 mod joins;
+mod pages;
+mod restrictions;
+mod stream;
+mod subqueries;
 
 use crate::expr::Slots;
-use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, Sort};
-use crate::relation::{JoinKind, RowRange, SortKey};
+use crate::plan::{Counter, Node, Plan, Recursion};
+use crate::relation::{JoinKind, RecursiveUnion, RowRange, SortKey};
+use crate::statistics::TableStatistics;
 use crate::{Expr, Relation, Slot};
+use access::Source;
+use cost::Cost;
 use crud::change::ChangeColumns;
+use estimates::Estimator;
+use foldhash::HashMap;
 use model::{Code, ColumnType, Error, Result, Table, TableId, Value};
+use pages::PageRequest;
 use std::sync::Arc;
+use stream::{Location, ShardingKey, Stream};
 
 /// The maximum number of operators that are planned, counting each alternative.
 const STEPS_MAX: usize = 2_000;
+/// The assumed number of steps of a recursive query.
+const RECURSION_STEPS: f64 = 5.0;
 
 /// A query with its names and types resolved.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Query {
     /// The number of leading slots that hold the statement's arguments.
     pub argument_count: usize,
@@ -40,6 +56,22 @@ pub struct Query {
     pub changes: Option<(TableId, ChangeColumns)>,
 }
 
+/// The facts from which the planner estimates costs. A plan gives the right rows whatever they are.
+#[derive(Clone, Copy)]
+pub struct PlanningContext<'c> {
+    /// The arguments of the execution that needs the plan.
+    pub arguments: &'c [Value],
+    pub statistics: &'c dyn Fn(&Table) -> Option<Arc<TableStatistics>>,
+    /// Whether the operators count their rows, for EXPLAIN ANALYZE.
+    pub counts_rows: bool,
+}
+
+impl Default for PlanningContext<'_> {
+    fn default() -> Self {
+        Self { arguments: &[], statistics: &|_| None, counts_rows: false }
+    }
+}
+
 /// The error for a query that the light executor does not run. `reason` is a clause that says why.
 pub fn unsupported(reason: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, reason)
@@ -48,37 +80,51 @@ pub fn unsupported(reason: impl Into<String>) -> Error {
 /// Plans a query. Needs a deep stack.
 ///
 /// Errors: `Unsupported`, with the reason why the query is not for this executor.
-pub fn plan(mut query: Query) -> Result<Plan> {
+pub fn plan(mut query: Query, context: &PlanningContext<'_>) -> Result<Plan> {
     let constants = finish::hoist_constants(&mut query)?;
-    let mut known: Slots = (0..query.argument_count).chain(constants.iter().map(|(slot, _)| *slot)).collect();
-    let mut planner = Planner { steps: 0, tables: Vec::new(), slot_count: query.slot_count, is_repeated: false };
-    let (mut subqueries, mut full_scans) = (None, Vec::new());
-    for (relation, kind) in &query.uncorrelated {
-        let stream = planner.subquery(relation, *kind, Needs::knowing(&known))?.on_router();
-        full_scans.extend(stream.full_scans);
-        subqueries = Some(Node::join(subqueries.unwrap_or(Node::Single), stream.node, *kind));
-        if let JoinKind::Subquery { result, .. } = kind {
-            known.insert(*result);
-        }
-    }
-    let stream = planner.plan(&query.relation, Needs::knowing(&known))?.on_router();
-    full_scans.extend(stream.full_scans);
-    let root = match subqueries {
-        Some(subqueries) => Node::join(subqueries, stream.node, JoinKind::Inner),
-        None => stream.node,
+    let known: Slots = (0..query.argument_count).chain(constants.iter().map(|(slot, _)| *slot)).collect();
+    let mut planner = Planner::new(&query, context, &constants);
+    let stream = planner.query(&query, &known)?;
+    let Planner { tables, slot_count, estimator, uses_statistics, .. } = planner;
+    let (statistics, probes) = if uses_statistics { (estimator.tables, estimator.probes) } else { Default::default() };
+    let plan = Plan {
+        slot_count,
+        constants,
+        root: stream.node,
+        outputs: query.outputs,
+        rounds_max: 1,
+        tables,
+        wide_scans: stream.wide_scans,
+        statistics,
+        probes,
+        estimated_cost: stream.cost.total,
+        size_bytes: query.expr_bytes,
     };
-    let Query { outputs, changes, expr_bytes: size_bytes, .. } = query;
-    let Planner { tables, slot_count, .. } = planner;
-    let plan = Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes };
-    finish::finish_plan(plan, changes)
+    finish::finish_plan(plan, query.changes)
 }
 
-struct Planner {
+struct Planner<'p> {
+    estimator: Estimator<'p>,
+    /// Whether other statistics could lead to another plan.
+    uses_statistics: bool,
+    /// The operators planned so far, and the scans planned as parts of combinations.
     steps: usize,
+    parts: usize,
     tables: Vec<Arc<Table>>,
     slot_count: usize,
-    /// Whether the current relation is the inner side of a join, and so runs once for each outer row.
+    /// The slots that the planner has added, by their purpose and the slot that they belong to. Alternatives share them.
+    temporary_slots: HashMap<(TemporarySlot, Slot), Slot>,
+    /// The number of row counters so far; None if rows are not counted.
+    counters: Option<u32>,
+    /// Whether the current relation runs several times, as the inner side of a join does for each outer row.
     is_repeated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum TemporarySlot {
+    ListItem,
+    DistinctValue,
+    SubqueryList,
 }
 
 /// The requirements of the operators above a relation.
@@ -90,46 +136,14 @@ struct Needs {
     order: Vec<SortKey>,
     /// If set, only the rows up to the end of this range, in that order, are needed.
     limit: Option<RowRange>,
-    /// Whether the operators above probably stop early.
-    stops_early: bool,
+    /// If set, only the first rows in that order are needed, but operators above may drop some of them.
+    page: Option<PageRequest>,
+    /// The estimated number of rows after which the operators above stop.
+    stops_after: Option<f64>,
     /// The slots that have their values before the relation runs.
     known: Slots,
     /// The sharding key of the outer row, if the relation may run on that row's storage.
     outer: Option<ShardingKey>,
-}
-
-/// The expressions that equal each column of the sharding key of a stream's rows. The first is a slot of the stream.
-#[derive(Clone)]
-struct ShardingKey {
-    table: Arc<Table>,
-    columns: Vec<Vec<Expr>>,
-}
-
-/// The physical plan of a relation, with the place where it runs, its order and its estimated cost.
-struct Stream {
-    node: Node,
-    location: Location,
-    sharding_key: Option<ShardingKey>,
-    /// The number of leading keys of `Needs::order` by which the rows are sorted, on each storage.
-    sorted: usize,
-    has_at_most_one_row: bool,
-    /// Guesses of the number of rows and of the index entries read, for comparing alternatives.
-    rows: f64,
-    cost: f64,
-    full_scans: Vec<Arc<Table>>,
-}
-
-enum Location {
-    /// All rows are available wherever the outer row is: the stream reads only global or co-located tables, if any.
-    Anywhere {
-        reads_tables: bool,
-    },
-    /// The rows are the union of what these storages return. `is_one_storage`: the routing never names several.
-    Storages {
-        routing: Routing,
-        is_one_storage: bool,
-    },
-    Router,
 }
 
 impl Needs {
@@ -145,19 +159,30 @@ impl Needs {
     /// Adapts the needs to an input that has only the slots that pass the test. Returns the conditions on other slots.
     fn narrow(&mut self, is_available: &dyn Fn(Slot) -> bool) -> Vec<Expr> {
         let kept = self.conditions.extract_if(.., |condition| !condition.reads_only(is_available)).collect::<Vec<_>>();
-        let ordered = self.order.iter().take_while(|key| is_available(key.slot)).count();
-        if ordered < self.order.len() || !kept.is_empty() {
-            self.limit = None;
-        }
-        self.stops_early &= ordered > 0 || self.order.is_empty();
-        self.order.truncate(ordered);
+        self.limit.take_if(|_| !kept.is_empty());
+        self.keep_sort_keys(self.order.iter().take_while(|key| is_available(key.slot)).count());
         kept
     }
-}
 
-impl Node {
-    fn join(outer: Node, inner: Node, kind: JoinKind) -> Node {
-        Node::Join(Box::new(Join { outer, inner, kind, outer_slots: Vec::new(), inner_slots: Vec::new() }))
+    /// Adapts the needs to an input that can give only this many of the sort keys.
+    fn keep_sort_keys(&mut self, count: usize) {
+        if count < self.order.len() {
+            (self.limit, self.page) = (None, None);
+            self.stops_after.take_if(|_| count == 0);
+            self.order.truncate(count);
+        }
+    }
+
+    /// Rewrites the needs for the input of an operator that computes these values, as far as they are mere copies.
+    fn trace_copies(&mut self, values: &[(Slot, Expr)]) {
+        let is_copy = |value: &&Expr| matches!(value, Expr::Slot(_) | Expr::Constant(_));
+        let source = |slot: Slot| values.iter().find(|(own, _)| *own == slot).map(|(_, value)| value).filter(is_copy);
+        self.conditions.iter_mut().for_each(|condition| condition.replace_slots(&source));
+        for key in &mut self.order {
+            if let Some(Expr::Slot(slot)) = source(key.slot) {
+                key.slot = *slot;
+            }
+        }
     }
 }
 
@@ -167,128 +192,143 @@ impl RowRange {
     }
 }
 
-impl Stream {
-    fn single() -> Self {
+impl<'p> Planner<'p> {
+    fn new(query: &Query, context: &'p PlanningContext<'p>, constants: &'p [(Slot, Expr)]) -> Self {
+        let mut estimator = Estimator::new(context, constants);
+        query.uncorrelated.iter().for_each(|(relation, _)| estimator.add_tables(relation));
+        estimator.add_tables(&query.relation);
         Self {
-            node: Node::Single,
-            location: Location::Anywhere { reads_tables: false },
-            sharding_key: None,
-            sorted: 0,
-            has_at_most_one_row: true,
-            rows: 1.0,
-            cost: 0.0,
-            full_scans: Vec::new(),
+            estimator,
+            uses_statistics: false,
+            steps: 0,
+            parts: 0,
+            tables: Vec::new(),
+            slot_count: query.slot_count,
+            temporary_slots: HashMap::default(),
+            counters: context.counts_rows.then_some(0),
+            is_repeated: false,
         }
     }
 
-    /// Adds an operator that runs where the stream does.
-    fn then(self, operator: impl FnOnce(Box<Node>) -> Node) -> Self {
-        Self { node: operator(Box::new(self.node)), ..self }
+    fn new_slot(&mut self) -> Slot {
+        self.slot_count += 1;
+        self.slot_count - 1
     }
 
-    fn filter(self, conditions: Vec<Expr>) -> Self {
-        match Expr::all(conditions) {
-            condition if condition.conjuncts().is_empty() => self,
-            condition => self.then(|input| Node::Filter { input, condition }),
-        }
+    fn temporary_slot(&mut self, purpose: TemporarySlot, owner: Slot) -> Slot {
+        let slot = *self.temporary_slots.entry((purpose, owner)).or_insert(self.slot_count);
+        self.slot_count = self.slot_count.max(slot + 1);
+        slot
     }
 
-    fn is_on_several_storages(&self) -> bool {
-        matches!(self.location, Location::Storages { is_one_storage: false, .. })
+    /// Whether so few steps are left that no more optional alternatives should be tried.
+    fn is_short_of_steps(&self) -> bool {
+        self.steps > STEPS_MAX / 2
     }
 
-    /// Brings the rows to the router.
-    fn on_router(self) -> Self {
-        let sorted = if self.is_on_several_storages() { 0 } else { self.sorted };
-        let gather =
-            |root, routing| Node::Gather(Box::new(Gather { fragment: Arc::new(Fragment::new(root)), routing }));
-        let node = match self.location {
-            Location::Router | Location::Anywhere { reads_tables: false } => self.node,
-            Location::Anywhere { reads_tables: true } => gather(self.node, Routing::Local),
-            Location::Storages { routing, .. } => gather(self.node, routing),
+    /// Makes the last operator of a stream count its rows, if rows are counted.
+    fn counted(&mut self, stream: Stream) -> Stream {
+        let Some(next) = self.counters.as_mut().filter(|_| !matches!(stream.node, Node::Counted { .. })) else {
+            return stream;
         };
-        Self { node, location: Location::Router, sharding_key: None, sorted, ..self }
+        *next += 1;
+        let counter = Counter { id: *next, estimated_rows: stream.rows };
+        stream.then(|input| Node::Counted { input, counter })
     }
 
-    /// Sorts the rows that are in one place, and keeps the first ones.
-    fn sort_in_place(self, keys: &[SortKey], limit: Option<&RowRange>) -> Self {
-        let presorted = if self.has_at_most_one_row { keys.len() } else { self.sorted.min(keys.len()) };
-        let stream = Self { sorted: keys.len(), ..self };
-        if presorted == keys.len() && (limit.is_none() || stream.has_at_most_one_row) {
+    /// Adds a filter that is not part of a scan.
+    fn filter(&mut self, mut stream: Stream, conditions: Vec<Expr>, known: &Slots) -> Stream {
+        if conditions.is_empty() {
             return stream;
         }
-        let (keys, limit) = (keys.to_vec(), limit.cloned());
-        stream.then(|input| Node::Sort(Box::new(Sort { input: *input, keys, presorted, limit, slots: Vec::new() })))
-    }
-
-    /// Sorts all rows, and keeps the first ones. With a limit, each storage sends only its own first rows.
-    fn sort(self, keys: &[SortKey], limit: Option<&RowRange>) -> Self {
-        match (self.is_on_several_storages(), limit) {
-            (false, _) => self,
-            (true, None) => self.on_router(),
-            (true, Some(_)) => self.sort_in_place(keys, limit).on_router(),
+        stream = self.counted(stream);
+        if self.estimator.has_large_table() {
+            stream.rows *= self.estimator.selectivity(&conditions, known);
         }
-        .sort_in_place(keys, limit)
+        stream.filter(conditions)
     }
-}
 
-impl Planner {
-    fn plan(&mut self, relation: &Relation, mut needs: Needs) -> Result<Stream> {
+    fn plan(&mut self, relation: &Relation, needs: Needs) -> Result<Stream> {
         self.steps += 1;
         if self.steps > STEPS_MAX {
             return Err(unsupported("it has too many joins and subqueries"));
         }
+        let stream = self.operator(relation, needs)?;
+        Ok(self.counted(stream))
+    }
+
+    fn operator(&mut self, relation: &Relation, mut needs: Needs) -> Result<Stream> {
         Ok(match relation {
             Relation::Single => Stream::single().filter(needs.conditions),
-            Relation::Table { table, columns } => {
-                if self.tables.iter().all(|known| known.id != table.id) {
-                    self.tables.push(Arc::clone(table));
-                }
-                access::plan_scan(table, columns, needs)?
-            }
+            Relation::Table { table, columns } => self.table(Source { table, columns }, needs)?,
             Relation::Filter { input, condition } => {
                 let (last, pushed): (Vec<_>, Vec<_>) = condition.conjuncts().iter().cloned().partition(Expr::may_fail);
                 // Put this filter's conditions first, so that those of a view are tested before those of the query on
                 // it.
                 needs.conditions.splice(..0, pushed);
                 needs.limit.take_if(|_| !last.is_empty());
-                self.plan(input, needs)?.filter(last)
+                let known = needs.known.clone();
+                let stream = self.plan(input, needs)?;
+                self.filter(stream, last, &known)
             }
             Relation::Compute { input, values } => {
+                needs.trace_copies(values);
                 let kept = needs.narrow(&|slot| values.iter().all(|(computed, _)| *computed != slot));
-                self.plan(input, needs)?.then(|input| Node::Compute { input, values: values.clone() }).filter(kept)
+                let known = needs.known.clone();
+                let stream = self.plan(input, needs)?.then(|input| Node::Compute { input, values: values.clone() });
+                self.filter(stream, kept, &known)
             }
             Relation::Join { kind: JoinKind::Inner, .. } => self.inner_joins(relation, needs)?,
-            Relation::Join { left, right, kind } => self.outer_join(left, right, *kind, needs)?,
+            Relation::Join { left, right, kind } => self.outer_join_or_subquery(left, right, *kind, needs)?,
             Relation::Sort { input, keys } => {
                 let sorted = keys.iter().zip(&needs.order).take_while(|(own, wanted)| own == wanted).count();
                 if sorted < needs.order.len() {
-                    (needs.limit, needs.stops_early) = (None, false);
+                    (needs.limit, needs.page, needs.stops_after) = (None, None, None);
                 }
                 let limit = needs.limit.clone();
                 let stream = self.plan(input, Needs { order: keys.clone(), ..needs })?;
                 Stream { sorted, ..stream.sort(keys, limit.as_ref()) }
             }
-            Relation::Limit { input, rows } => self.limit(input, rows, &needs)?.filter(needs.conditions),
+            Relation::Limit { input, rows } => {
+                let stream = self.limit(input, rows, &needs)?;
+                self.filter(stream, needs.conditions, &needs.known)
+            }
             Relation::Aggregate { input, groups, aggregates } => self.aggregate(input, groups, aggregates, needs)?,
-            Relation::Append(inputs) => self.append(inputs, &needs)?.filter(needs.conditions),
+            Relation::Append(inputs) => self.append(inputs, needs)?,
+            Relation::Recursive(union) => {
+                let stream = self.recursion(union, &needs.known)?;
+                self.filter(stream, needs.conditions, &needs.known)
+            }
+            Relation::WorkTable { slots } => {
+                let (node, location) = (Node::WorkTable { slots: slots.clone() }, Location::Router);
+                Stream { node, location, has_at_most_one_row: false, ..Stream::single() }.filter(needs.conditions)
+            }
         })
     }
 
-    fn limit(&mut self, input: &Relation, rows: &RowRange, needs: &Needs) -> Result<Stream> {
-        let limit = (rows.count != Expr::NULL).then(|| rows.clone());
-        let mut stream =
-            self.plan(input, Needs { stops_early: limit.is_some(), limit: limit.clone(), ..needs.of_whole_input() })?;
-        if stream.is_on_several_storages() {
-            stream = stream.sort_in_place(&[], limit.as_ref()).on_router();
+    /// Gives the conditions, the order and the limit to each branch, unless the branches are rows of VALUES.
+    fn append(&mut self, inputs: &[Relation], mut needs: Needs) -> Result<Stream> {
+        let mut kept = Vec::new();
+        if !inputs.iter().any(Relation::reads_tables) {
+            kept = std::mem::take(&mut needs.conditions);
+            needs.limit = None;
         }
-        let stream = Stream { sorted: 0, rows: stream.rows.min(access::ASSUMED_LIMIT_ROWS), ..stream };
-        Ok(stream.then(|input| Node::Limit { input, rows: rows.clone() }))
-    }
-
-    fn append(&mut self, inputs: &[Relation], needs: &Needs) -> Result<Stream> {
-        let streams = inputs.iter().map(|input| self.plan(input, needs.of_whole_input()));
-        let mut streams = streams.collect::<Result<Vec<_>>>()?;
+        let of_branch = match needs.limit {
+            Some(_) => Needs { page: None, ..needs },
+            None => Needs { conditions: std::mem::take(&mut needs.conditions), ..needs.of_whole_input() },
+        };
+        let mut streams = Vec::with_capacity(inputs.len());
+        for input in inputs {
+            let stream = self.plan(input, of_branch.clone())?;
+            streams.push(match &of_branch.limit {
+                Some(limit) => {
+                    let cost = Cost::streaming(stream.cost_for(&of_branch)).blocking();
+                    let rows = of_branch.stops_after.map_or(stream.rows, |wanted| stream.rows.min(wanted));
+                    Stream { cost, rows, ..stream.sort_in_place(&of_branch.order, Some(limit)) }
+                }
+                None => stream,
+            });
+        }
         let mut location = Location::Router;
         if streams.iter().all(|stream| matches!(stream.location, Location::Anywhere { .. })) {
             let reads = |stream: &Stream| matches!(stream.location, Location::Anywhere { reads_tables: true });
@@ -296,20 +336,30 @@ impl Planner {
         } else {
             streams = streams.into_iter().map(Stream::on_router).collect();
         }
-        Ok(Stream { location, ..Stream::append(streams) })
+        Ok(Stream { location, ..Stream::append(streams) }.filter(kept))
     }
-}
 
-impl Stream {
-    /// Concatenates streams that run in the same place. The caller sets the location.
-    fn append(streams: Vec<Stream>) -> Stream {
-        let mut all = Stream { has_at_most_one_row: false, rows: 0.0, ..Stream::single() };
-        let mut nodes = Vec::with_capacity(streams.len());
-        for stream in streams {
-            (all.rows, all.cost) = (all.rows + stream.rows, all.cost + stream.cost);
-            all.full_scans.extend(stream.full_scans);
-            nodes.push(stream.node);
-        }
-        Stream { node: Node::Append(nodes), ..all }
+    /// Plans a recursive query. The router runs its steps, and each looks its rows up together.
+    fn recursion(&mut self, union: &RecursiveUnion, known: &Slots) -> Result<Stream> {
+        let first = self.plan(&union.first, Needs::knowing(known))?.on_router();
+        let was_repeated = std::mem::replace(&mut self.is_repeated, true);
+        let step = self.plan(&union.step, Needs::knowing(known))?.on_router();
+        self.is_repeated = was_repeated;
+        let recursion = Recursion {
+            first: first.node,
+            step: step.node,
+            slots: union.slots.clone(),
+            work_slots: union.work_slots.clone(),
+            is_distinct: union.is_distinct,
+        };
+        Ok(Stream {
+            node: Node::Recursion(Box::new(recursion)),
+            location: Location::Router,
+            has_at_most_one_row: false,
+            rows: first.rows * (1.0 + RECURSION_STEPS * step.rows),
+            cost: first.cost.after(first.rows * RECURSION_STEPS * step.cost.total).blocking(),
+            wide_scans: [first.wide_scans, step.wide_scans].concat(),
+            ..Stream::single()
+        })
     }
 }

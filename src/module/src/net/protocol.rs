@@ -12,7 +12,7 @@ pub const RAFT_LOG_END_RPC: &str = "picodata.peer.log_end";
 pub const VERSION_WITH_MULTIPART: u64 = 1;
 /// The first protocol in which the rows of global tables come before the message of Raft's snapshot.
 pub const VERSION_WITH_SNAPSHOT_CHUNKS: u64 = 2;
-/// The first protocol with requests of the light executor. A change of its plans or messages needs a new version.
+/// The first protocol with requests of the light executor. `docs/architecture/light.md` says which changes need another.
 pub const VERSION_WITH_LIGHT_EXECUTOR: u64 = 3;
 /// An environment variable with which tests simulate an older build, by setting a lower protocol version.
 const VARIABLE: &str = "PICODATA_PROTOCOL";

@@ -12,7 +12,7 @@ use crate::node;
 use crate::storage;
 use catalog::State;
 use model::msgpack::{Reader, write_array_len, write_str, write_uint};
-use model::{Distribution, ReplicasetName, Result, TableId, TierName};
+use model::{Distribution, ReplicasetName, Result, Table, TableId, TierName};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -41,6 +41,8 @@ struct RemoteCounts {
 
 tx_local! {
     static REMOTE_COUNTS: RefCell<HashMap<TierName, RemoteCounts>> = RefCell::default();
+    /// The number of buckets of each tier that this replicaset owns, and that of all, in the current catalog.
+    static SHARES: RefCell<HashMap<TierName, (u64, u64)>> = RefCell::default();
 }
 
 /// Brings the estimates up to date, for the statement that is planned next. May yield.
@@ -49,7 +51,7 @@ tx_local! {
 pub fn refresh(deadline: Deadline) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
-    let (mut counts, elsewhere) = local_counts(state)?;
+    let (mut counts, elsewhere) = local_counts()?;
     for tier in elsewhere {
         refresh_remote_counts(state, &tier, deadline);
         REMOTE_COUNTS.with_borrow(|cached| {
@@ -61,34 +63,48 @@ pub fn refresh(deadline: Deadline) -> Result<()> {
     Ok(())
 }
 
-/// Returns the estimates that follow from the local rows, and the tiers in which this instance has no bucket.
-fn local_counts(state: &State) -> Result<(Counts, Vec<TierName>)> {
-    let storage = storage::get()?;
-    let me = node::get()?.me.name.clone();
-    let replicaset = state.topology.instances.get(&me).map(|instance| &instance.replicaset);
-    let share_of = |tier: &TierName| {
-        let map = state.placement.map(tier)?;
-        let owned = replicaset.map_or(0, |replicaset| map.count_of(replicaset));
-        Some((u64::from(owned), u64::from(map.bucket_count())))
+/// Estimates the rows of one table; 0 if that is not possible. Yields only if no bucket of its tier is here.
+pub fn row_count(table: &Table, deadline: Deadline) -> u64 {
+    let count = |tier: &TierName| {
+        refresh_remote_counts(&schema::current()?.state, tier, deadline);
+        REMOTE_COUNTS.with_borrow(|cached| cached.get(tier)?.counts.get(&table.id).copied())
     };
-    let mut shares: HashMap<TierName, Option<(u64, u64)>> = HashMap::new();
-    let mut counts = Counts::new();
-    for layout in storage.tables().iter() {
-        let table = &layout.table;
-        let Ok(here) = storage.row_count(table.id) else { continue };
-        let Distribution::Sharded { tier, .. } = &table.distribution else {
-            counts.insert(table.id, here);
-            continue;
-        };
-        if !shares.contains_key(tier) {
-            shares.insert(tier.clone(), share_of(tier));
-        }
-        if let Some(Some((owned @ 1.., all))) = shares.get(tier) {
-            counts.insert(table.id, here.saturating_mul(*all) / owned);
+    match local_count(table) {
+        Some(Ok(rows)) => rows,
+        Some(Err(tier)) => count(tier).unwrap_or(0),
+        None => 0,
+    }
+}
+
+pub fn on_catalog_change() {
+    SHARES.with_borrow_mut(HashMap::clear);
+}
+
+/// Returns the estimate that follows from the local rows, or else the table's tier, of which this instance has no bucket.
+fn local_count(table: &Table) -> Option<Result<u64, &TierName>> {
+    let here = storage::get().and_then(|storage| storage.row_count(table.id)).ok()?;
+    let Distribution::Sharded { tier, .. } = &table.distribution else { return Some(Ok(here)) };
+    let (owned, all) = SHARES.with_borrow(|shares| shares.get(tier).copied()).or_else(|| {
+        let schema = schema::current()?;
+        let (map, me) = (schema.state.placement.map(tier)?, schema.state.topology.instances.get(&schema.me));
+        let share = (u64::from(me.map_or(0, |me| map.count_of(&me.replicaset))), u64::from(map.bucket_count()));
+        SHARES.with_borrow_mut(|shares| shares.insert(tier.clone(), share));
+        Some(share)
+    })?;
+    Some(here.saturating_mul(all).checked_div(owned).ok_or(tier))
+}
+
+/// Returns the estimates that follow from the local rows, and the tiers in which this instance has no bucket.
+fn local_counts() -> Result<(Counts, BTreeSet<TierName>)> {
+    let (mut counts, mut elsewhere) = (Counts::new(), BTreeSet::new());
+    for layout in storage::get()?.tables().iter() {
+        match local_count(&layout.table) {
+            Some(Ok(rows)) => _ = counts.insert(layout.table.id, rows),
+            Some(Err(tier)) => _ = elsewhere.insert(tier.clone()),
+            None => {}
         }
     }
-    let elsewhere = shares.into_iter().filter(|(_, share)| matches!(share, Some((0, _))));
-    Ok((counts, elsewhere.map(|(tier, _)| tier).collect()))
+    Ok((counts, elsewhere))
 }
 
 /// Requests a tier's counts if they are missing or stale. Waits only for the first request.
@@ -181,7 +197,7 @@ pub fn serve_row_counts(call: &mut Call<'_>) -> Result<()> {
     reader.array_len()?;
     let tier: TierName = reader.str()?.into();
     let Some(schema) = schema::current() else { return call.reply(&[0x90]) };
-    let (counts, _) = local_counts(&schema.state)?;
+    let (counts, _) = local_counts()?;
     let is_of_tier = |table: &TableId| {
         let distribution = schema.state.schema.table_by_id(*table).map(|table| &table.distribution);
         matches!(distribution, Some(Distribution::Sharded { tier: of, .. }) if *of == tier)

@@ -11,7 +11,7 @@ use crate::host::{Deadline, Session};
 use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
-use sql::front::locking::{LockingText, Step, may_have_locks};
+use sql::front::locking::{Claim, LockingText, Step, may_have_locks};
 use sql::front::prepared::{NormalizedText, is_dml_or_query};
 use sql::front::{StatementCache, may_be_stale_catalog};
 use sql::result::{RowSet, StatementResult};
@@ -39,10 +39,10 @@ pub fn execute(
     run: &dyn Fn(&str, &[u8]) -> Result<StatementResult>,
     run_on_threads: &dyn Fn() -> Result<StatementResult>,
 ) -> Result<Option<StatementResult>> {
-    let Execution { sql, session, statement, deadline } = execution;
+    let Execution { sql, session, statement, deadline, .. } = execution;
     if text.len() > TEXT_BYTES_MAX
         || !may_have_locks(text)
-        || is_dml_or_query(text) != Some(false)
+        || is_dml_or_query(text).is_none()
         || session.settings().executor == ExecutorChoice::DataFusion
     {
         return Ok(None);
@@ -76,7 +76,14 @@ pub fn execute(
                 locks => locks.and_then(|locks| locking.on_locks(locks)),
             },
             Step::Recheck(_) => return run_contended(),
-            Step::Done(set) => return Ok(Some(StatementResult::Rows(set))),
+            Step::Done(set) => {
+                let Some(claim) = &query.claim else { return Ok(Some(StatementResult::Rows(set))) };
+                return match run_claim(execution, claim, &params, &set)? {
+                    // The worker thread may find other rows.
+                    None => statement.undo_call(deadline).map(|()| None),
+                    result => Ok(result),
+                };
+            }
         };
         step = match next {
             // A worker thread retries with the new schema, or reports the error with a position in the user's text.
@@ -88,6 +95,22 @@ pub fn execute(
             next => next?,
         };
     }
+}
+
+/// Runs the statement that changes the locked rows. Only the light executor may, because the others release a call's
+/// locks before they retry it. Returns None if it declines.
+fn run_claim(
+    execution: Execution<'_>,
+    claim: &Claim,
+    params: &[&[u8]],
+    set: &RowSet,
+) -> Result<Option<StatementResult>> {
+    let Some((text, params)) = claim.statement_for(params, set)? else { return Ok(None) };
+    let Ok(text) = NormalizedText::new(&text) else { return Ok(None) };
+    Ok(match prepared::execute(execution, &text, &params, None)? {
+        Attempt::Done(result) => Some(result),
+        Attempt::Declined(_) | Attempt::Contended => None,
+    })
 }
 
 /// Runs a query from its start, in a snapshot that it keeps while it waits. Returns None if that needs DataFusion.

@@ -35,6 +35,7 @@ pub mod scripts;
 mod search_path;
 pub mod splitting;
 pub mod statistics;
+pub mod table_statistics;
 pub mod temporary;
 mod transaction_tables;
 
@@ -63,10 +64,11 @@ use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::locking::may_have_locks;
 use sql::front::parse::{parse_with_names, secrets};
 use sql::front::prepared::{NormalizedText, is_dml_or_query, light_refusal_error};
+use sql::front::statistics::PathCounts;
 use sql::front::{Executor, Limits, PointPlan, RetryCause, StatementCache, StatementContext, can_parse_on_small_stack};
 use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -126,6 +128,8 @@ tx_local! {
 pub fn on_catalog_change(node: &Node, state: &Arc<State>) {
     schema::publish(state, &node.me.name);
     statistics::on_catalog_change(state);
+    estimates::on_catalog_change();
+    table_statistics::on_catalog_change(state);
     if let Some(sql) = SQL.get() {
         apply_limits(&sql.bounds, state);
     }
@@ -167,7 +171,8 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
 pub fn execute_into(session: &Session, text: &str, params: &[u8], channel: Channel<'_>) -> Result<StatementResult> {
     let normalized = NormalizedText::new(text);
     let statement_text = StatementText { raw: text, normalized: &normalized };
-    let run = || activity::track(session, || dispatch(session, statement_text, params, channel));
+    let run =
+        |path: &Cell<PathCounts>| activity::track(session, || dispatch(session, statement_text, params, channel, path));
     statistics::measure(session, text, normalized.as_ref().ok(), channel.map(Arc::as_ref), run)
 }
 
@@ -191,6 +196,14 @@ pub struct Execution<'e> {
     /// The statement's call within its transaction.
     statement: &'e StatementScope,
     deadline: Deadline,
+    /// The counts for `_pico_statement`.
+    path: &'e Cell<PathCounts>,
+}
+
+fn count(path: &Cell<PathCounts>, counter: fn(&mut PathCounts) -> &mut u64) {
+    let mut counts = path.get();
+    *counter(&mut counts) += 1;
+    path.set(counts);
 }
 
 /// Runs a statement in the session's transaction or by itself, or a statement that controls transactions.
@@ -199,10 +212,11 @@ fn dispatch(
     text: StatementText<'_>,
     params: &[u8],
     channel: Channel<'_>,
+    path: &Cell<PathCounts>,
 ) -> Result<StatementResult> {
     let (sql, deadline) = (SqlRuntime::get()?, deadline_of(session));
     let run = |statement: &StatementScope| {
-        run_statement(Execution { sql, session, statement, deadline }, text, params, channel)
+        run_statement(Execution { sql, session, statement, deadline, path }, text, params, channel)
     };
     let control = control::parse(text.raw).map(|control| match read_params(params)?.len() {
         0 => control,
@@ -257,9 +271,10 @@ fn run_statement(
     params: &[u8],
     channel: Channel<'_>,
 ) -> Result<StatementResult> {
-    let Execution { sql, session, statement, deadline } = execution;
+    let Execution { sql, session, statement, deadline, path } = execution;
     activity::attach(session, statement, text.raw)?;
     let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
+        count(path, |counts| &mut counts.worker_calls);
         let cluster = ClusterAdapter::for_session(session, statement)?;
         run_on_threads(sql, session, text, params, cluster, channel, deadline)
     };

@@ -6,7 +6,7 @@
 
 use super::admission::StatementAuthorization;
 use super::recheck::KeptSnapshot;
-use super::{ClusterAdapter, Execution, SqlRuntime, read_params, search_path};
+use super::{ClusterAdapter, Execution, SqlRuntime, count, read_params, search_path, table_statistics};
 use crate::access::{self, latest};
 use crate::host::{Deadline, Session, clock, logical_clock, session};
 use crate::router::coordinator::StatementScope;
@@ -21,20 +21,21 @@ use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
 use postgres::dialect::Dialect;
 use sql::cluster::Cluster;
 use sql::front::prepared::{Attempts, Authorization, Lookup, NormalizedText, PlanCache, Prepared, work_limit_error};
+use sql::front::statistics::PathCounts;
 use sql::front::{StatementContext, may_be_stale_catalog};
 use sql::result::StatementResult;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The memory of the plan cache.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// How long a statement may wait for storages before it is declined.
-const WAIT_MS_MAX: u64 = 1_000;
+pub(super) const WAIT_MS_MAX: u64 = 1_000;
 /// The number of executions after which a statement whose rows keep changing is declined.
 const EXECUTIONS_MAX: usize = 100;
 /// The number of executions without a pinned snapshot. The first may fail only because the clocks were far apart.
-const UNPINNED_EXECUTIONS: usize = 2;
+pub(super) const UNPINNED_EXECUTIONS: usize = 2;
 
 tx_local! {
     static PLANS: RefCell<PlanCache> = RefCell::new(PlanCache::new(CACHE_BYTES_MAX));
@@ -69,6 +70,7 @@ struct Invocation<'i> {
     /// The end of the wait for storages, and the statement's own deadline.
     wait_deadline: Deadline,
     deadline: Deadline,
+    path: &'i Cell<PathCounts>,
 }
 
 /// Runs a statement with the light executor. A locking query that has met a lock passes its snapshot as `kept`.
@@ -80,7 +82,7 @@ pub fn execute(
     params: &[u8],
     kept: Option<&KeptSnapshot>,
 ) -> Result<Attempt> {
-    let Execution { sql, session, statement, deadline } = execution;
+    let Execution { sql, session, statement, deadline, path } = execution;
     let settings = session.settings();
     if settings.memory_bytes_max.min(sql.bounds.memory_bytes_max.load(Ordering::Relaxed)) < light::BYTES_MAX {
         return Ok(Attempt::Declined(unsupported("its memory limit is below the light executor's own")));
@@ -110,6 +112,7 @@ pub fn execute(
         is_forced,
         wait_deadline,
         deadline,
+        path,
     };
     let router = router::get()?;
     match router.with_retries(wait_deadline, RequestKind::Read, || invocation.attempt(&router.routes())) {
@@ -135,9 +138,17 @@ impl Invocation<'_> {
             Lookup::Skipped => Err(unsupported("it was refused for other values")),
             Lookup::Refused(_) | Lookup::Miss => self.compile(text, version),
         };
-        let prepared = prepared.and_then(|prepared| self.authorize(&prepared).map(|()| prepared));
+        let prepared = prepared.and_then(|prepared| {
+            self.authorize(&prepared)?;
+            prepared.statistics().for_each(|(table, _)| table_statistics::refresh(table, self.wait_deadline));
+            if prepared.has_statistics_of(&table_statistics::get) {
+                return Ok(prepared);
+            }
+            let replanned = self.compile(text, version)?;
+            self.authorize(&replanned).map(|()| replanned)
+        });
         let prepared = match prepared {
-            Ok(prepared) if self.is_forced || !prepared.backoff.skips() => prepared,
+            Ok(prepared) if self.is_forced || !prepared.skips_execution() => prepared,
             Ok(_) => return Ok(Attempt::Declined(work_limit_error())),
             Err(error) if error.code == Code::SchemaChanged => return Err(refused(error)),
             Err(reason) => return Ok(Attempt::Declined(reason)),
@@ -201,14 +212,14 @@ impl Invocation<'_> {
             host.reads.set(ExecutionReads::at(snapshot.as_ref().map(|snapshot| snapshot.reference)));
             return match prepared.execute(&self.arguments, host, &mut self.attempts.borrow_mut()) {
                 Ok(result) => {
-                    prepared.backoff.on_success();
+                    prepared.on_short_execution();
                     Ok(self.check_rows_max(prepared, result))
                 }
                 // Give up at the deadline, unless the statement holds its locks and has only its second pass left.
                 Err(Abort::RowsChanged) if self.wait_deadline.has_passed() && !self.statement.is_open() => break,
                 Err(Abort::RowsChanged) => continue,
                 Err(Abort::TooLarge) => {
-                    prepared.backoff.on_failure();
+                    self.on_large_execution(prepared);
                     Ok(Attempt::Declined(work_limit_error()))
                 }
                 Err(Abort::Evaluation(error)) => {
@@ -227,6 +238,16 @@ impl Invocation<'_> {
         Ok(Attempt::Declined(Error::new(Code::Conflict, "the rows of the statement kept changing while it ran")))
     }
 
+    fn on_large_execution(&self, prepared: &Prepared) {
+        prepared.on_large_execution();
+        count(self.path, |counts| &mut counts.hand_overs);
+        let seemed_short =
+            prepared.main_plan().is_some_and(|plan| plan.estimated_cost < light::ENTRIES_MAX as f64 / 4.0);
+        for (table, _) in prepared.statistics().filter(|(_, statistics)| seemed_short || statistics.is_none()) {
+            table_statistics::correct(table, self.deadline);
+        }
+    }
+
     fn check_rows_max(&self, prepared: &Prepared, result: StatementResult) -> Attempt {
         let rows_max = self.session.settings().rows_max.min(self.sql.bounds.rows_max.load(Ordering::Relaxed));
         match &result {
@@ -239,6 +260,7 @@ impl Invocation<'_> {
 
     /// Compiles the statement on a worker thread, and caches the outcome under the key of `keyed`.
     fn compile(&self, keyed: &NormalizedText<'_>, version: u64) -> Result<Arc<Prepared>> {
+        count(self.path, |counts| &mut counts.compilations);
         let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session, self.statement)?);
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());

@@ -1,11 +1,12 @@
 //! Presents the catalog to the crate `sql`: each statement gets one immutable version, which any thread can read.
 
-use super::{queries_table, schedules_table};
+use super::{queries_table, schedules_table, table_statistics};
 use crate::host::Deadline;
 use crate::{bridge, node};
 use catalog::access::Identity;
 use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL_EXPRESSIONS, FORMAT_WITH_TRIGGERS};
 use catalog::{Setting, Shared, State, system};
+use light::statistics::TableStatistics;
 use model::access::{MONITOR, OPERATOR};
 use model::domain::Domain;
 use model::namespace::{Namespaces, SearchPath};
@@ -411,5 +412,9 @@ impl Schema for CatalogSchema {
 
     fn row_count(&self, table: TableId) -> Option<u64> {
         self.rows.get(&table).copied()
+    }
+
+    fn statistics(&self, table: &Table) -> Option<Arc<TableStatistics>> {
+        table_statistics::get(table)
     }
 }

@@ -12,7 +12,7 @@ use model::access::ADMIN;
 use model::{InstanceName, Result, RoleId, Value};
 use serde_json::json;
 use sql::front::prepared::NormalizedText;
-use sql::front::statistics::{self, Entry, Execution, SlowLogLimit, Statistics};
+use sql::front::statistics::{self, Entry, Execution, PathCounts, SlowLogLimit, Statistics};
 use sql::result::StatementResult;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -46,10 +46,10 @@ pub fn measure(
     text: &str,
     normalized: Option<&NormalizedText<'_>>,
     channel: Option<&ResultChannel>,
-    execute: impl FnOnce() -> Result<StatementResult>,
+    execute: impl FnOnce(&Cell<PathCounts>) -> Result<StatementResult>,
 ) -> Result<StatementResult> {
-    let began_ns = clock::precise_ns();
-    let result = execute();
+    let (began_ns, path) = (clock::precise_ns(), Cell::default());
+    let result = execute(&path);
     let duration_ns = clock::precise_ns().saturating_sub(began_ns);
     let rows =
         |result: &StatementResult| result.returned_or_changed_rows() + channel.map_or(0, ResultChannel::rows_sent);
@@ -61,6 +61,7 @@ pub fn measure(
         outcome: result.as_ref().map(rows).map_err(|error| error.code),
         duration_ns,
         is_slow: duration_ns >= SLOW_NS.get(),
+        path: path.get(),
     };
     if IS_COUNTING.get() {
         STATISTICS.with_borrow_mut(|statistics| statistics.record(&execution));

@@ -18,6 +18,7 @@ pub mod programs;
 pub mod read_views;
 pub mod relocating;
 pub mod replica;
+pub mod sample;
 pub mod scan;
 pub mod select;
 pub mod spaces;

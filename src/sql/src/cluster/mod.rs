@@ -5,6 +5,7 @@
 
 mod authorizer;
 mod catalog;
+mod light_query;
 mod nesting;
 mod reader;
 mod routines;
@@ -17,6 +18,7 @@ mod writer;
 pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use crud::change::RowChange;
+pub use light_query::{LightQuery, LightResult};
 pub use nesting::{
     BodyOptions, NestedExecution, PathOverrides, TransactionBoundary, UndoPoint, invalid_termination_error,
 };

@@ -1,8 +1,9 @@
 //! Reading rows: scans of the local storage, fragments on other instances, and lookups by key.
 
-use super::{Authorizer, Schema, SequenceCall, ServerCall};
+use super::{Authorizer, LightQuery, LightResult, Schema, SequenceCall, ServerCall};
 use crate::columns::ColumnCacheEntry;
 use async_trait::async_trait;
+use light::{Abort, Outcome};
 use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, Value};
 use sharding::BucketRange;
 use std::collections::BTreeMap;
@@ -61,6 +62,21 @@ pub trait DataReader: Authorizer + 'static {
         keys: Vec<Vec<Value>>,
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>>;
+
+    /// Samples those of these tables whose statistics are missing or outdated.
+    async fn refresh_statistics(&self, _tables: &[Arc<Table>], _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+
+    /// Makes all instances sample these tables now.
+    async fn analyze(&self, _tables: Vec<TableId>, _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+
+    /// Runs a query on the light executor. If that aborts, the statement can go on without it.
+    async fn run_light(&self, _query: LightQuery, _deadline: Instant) -> Result<Outcome<LightResult>> {
+        Ok(Err(Abort::evaluation(Error::new(Code::Unsupported, "the light executor is not available here"))))
+    }
 
     /// Carries out a call of a function that acts on sessions or advisory locks. Returns whether it has succeeded.
     async fn call_server(&self, _call: ServerCall, _deadline: Instant) -> Result<bool> {

@@ -2,11 +2,12 @@
 
 use super::PathOverrides;
 use futures::future::BoxFuture;
+use light::statistics::TableStatistics;
 use model::domain::Domain;
 use model::namespace::{Namespaces, SearchPath};
 use model::user_type::UserType;
 use model::{
-    AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result,
+    AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Rights,
     Routine, SchemaChange, Sequence, Table, TableId, TierName, Value, View,
 };
 use pgcatalog::Catalog;
@@ -246,6 +247,18 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn password_length_min(&self) -> usize;
     /// The estimated number of rows in the table across the cluster.
     fn row_count(&self, table: TableId) -> Option<u64>;
+    /// The statistics of a table's columns, if it has been sampled.
+    fn statistics(&self, _table: &Table) -> Option<Arc<TableStatistics>> {
+        None
+    }
+    /// Whether the caller may read these tables directly, and not only through a view or a function.
+    fn may_read_all(&self, tables: &[Arc<Table>]) -> bool {
+        let need = |table: &Arc<Table>| RequiredRights {
+            on: PrivilegeTarget::Table(table.name.clone()),
+            rights: Rights::SELECT,
+        };
+        self.authorize(&tables.iter().map(need).collect::<Vec<_>>()).is_ok()
+    }
     /// The caller's session, if it is a PostgreSQL client.
     fn client_session(&self) -> Option<&Arc<ClientSession>> {
         None

@@ -32,6 +32,11 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     out
 }
 
+/// Whether analyzed lines may have values of rows: a sort with a limit prints the last key that it has kept.
+pub fn may_quote_rows(lines: &[String]) -> bool {
+    lines.iter().any(|line| line.trim_start().starts_with("SortExec: TopK"))
+}
+
 /// Formats a plan that may contain values which the user may not read. Shows only the node names, without expressions
 /// and without the buckets and replicasets that the expressions selected.
 pub fn redacted_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {

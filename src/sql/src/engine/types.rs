@@ -229,7 +229,12 @@ pub fn parameter_field(ty: ParameterType) -> Field {
         ParameterType::Double => (String::new(), DataType::Float64),
         ParameterType::Decimal { precision, scale } => (String::new(), DataType::Decimal128(precision, scale as i8)),
         ParameterType::Bytes => (String::new(), DataType::BinaryView),
-        ParameterType::StatementTime => (String::new(), arrow_type(ColumnType::TimestampTz)),
+        ParameterType::Date => (String::new(), arrow_type(ColumnType::Date)),
+        ParameterType::Time => (String::new(), arrow_type(ColumnType::Time)),
+        ParameterType::Timestamp => (String::new(), arrow_type(ColumnType::Timestamp)),
+        ParameterType::TimestampTz | ParameterType::StatementTime => {
+            (String::new(), arrow_type(ColumnType::TimestampTz))
+        }
     };
     Field::new(name, ty, true)
 }

@@ -13,7 +13,7 @@ use crate::syntax::server_functions::has_side_effects_without_from;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
 use model::msgpack::Reader;
-use model::{ColumnType, Error, Result, Value};
+use model::{ColumnType, Error, ExecutorChoice, Result, Value};
 use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -64,7 +64,17 @@ impl EngineWithLimits {
             memory_bytes_max: request.memory_bytes_max.min(self.limits.memory_bytes_max.load(Ordering::Relaxed)),
             deadline: request.deadline,
         };
-        QueryInput { query: *request.query, params: Vec::new(), limits, stop: request.stop, caller: Some(caller) }
+        // The light executor has its own limit on memory, which a lower one of the query would not bind.
+        let may_use_light =
+            request.executor != ExecutorChoice::DataFusion && limits.memory_bytes_max >= light::BYTES_MAX;
+        QueryInput {
+            query: *request.query,
+            params: Vec::new(),
+            limits,
+            stop: request.stop,
+            may_use_light,
+            caller: Some(caller),
+        }
     }
 
     /// Waits for the slot of a query.

@@ -7,7 +7,7 @@ use crate::result::{ResultColumn, RowSet, RowSink};
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
-use model::{ColumnType, Result, Value};
+use model::{ColumnType, ExecutorChoice, Result, Value};
 use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::sync::Arc;
@@ -25,6 +25,8 @@ pub struct QueryRequest<'a> {
     pub deadline: Instant,
     /// Cancels the query, even in the middle of a long computation.
     pub stop: StopFlag,
+    /// The executor that the caller has asked for.
+    pub executor: ExecutorChoice,
     /// Runs the interpreted functions that the query calls.
     pub caller: &'a dyn FunctionCaller,
 }

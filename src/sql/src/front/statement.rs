@@ -85,10 +85,12 @@ pub struct CopyFrom {
     pub condition: Option<Box<Expr>>,
 }
 
-/// A statement that maintains PostgreSQL's storage, and changes no result.
+/// A statement that maintains storage or statistics, and changes no result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Maintenance {
     pub kind: MaintenanceKind,
+    /// Whether it refreshes statistics, as ANALYZE and VACUUM ANALYZE do.
+    pub analyzes: bool,
     /// The tables that it names, each with its columns.
     pub tables: Vec<(Name, Vec<Name>)>,
     pub index: Option<Name>,

@@ -75,12 +75,22 @@ pub fn implies(fact: &Expr, goal: &Expr) -> bool {
 
 /// The operands of a condition's AND, without their parentheses.
 pub fn conjuncts(condition: &mut Expr) -> Vec<&mut Expr> {
+    operands_of(condition, &[Op::And])
+}
+
+/// The conditions that AND and OR combine, at any depth.
+pub fn leaf_conditions(condition: &mut Expr) -> Vec<&mut Expr> {
+    operands_of(condition, &[Op::And, Op::Or])
+}
+
+fn operands_of<'c>(condition: &'c mut Expr, operators: &[Op]) -> Vec<&'c mut Expr> {
     let (mut pending, mut found) = (vec![condition], Vec::new());
     while let Some(next) = pending.pop() {
-        match next {
-            Expr::Nested(inner) => pending.push(inner),
-            Expr::BinaryOp { left, op: Op::And, right } => pending.extend([&mut **right, &mut **left]),
-            other => found.push(other),
+        let is_combination = matches!(next, Expr::BinaryOp { op, .. } if operators.contains(op));
+        match (next, is_combination) {
+            (Expr::Nested(inner), _) => pending.push(inner),
+            (Expr::BinaryOp { left, right, .. }, true) => pending.extend([&mut **right, &mut **left]),
+            (other, _) => found.push(other),
         }
     }
     found
@@ -146,8 +156,10 @@ fn is_unpadded_text(ty: ColumnType) -> bool {
     matches!(ty, ColumnType::Text | ColumnType::Varchar { .. })
 }
 
+/// A placeholder counts too, so that `state = $1::VARCHAR` is seen to depend on its value.
 fn is_string(expr: &Expr) -> bool {
-    matches!(expr, Expr::Value(value) if matches!(value.value, ast::Value::SingleQuotedString(_)))
+    let Expr::Value(value) = expr else { return false };
+    matches!(value.value, ast::Value::SingleQuotedString(_) | ast::Value::Placeholder(_))
 }
 
 impl<'a> Normalizer<'a> {

@@ -26,6 +26,10 @@ pub enum ParameterType {
         fraction_digits: u8,
     },
     Bytes,
+    Date,
+    Time,
+    Timestamp,
+    TimestampTz,
     /// The time when the statement began.
     StatementTime,
 }
@@ -53,6 +57,10 @@ impl ParameterType {
             }
             Value::Text(text) => Self::Text { fraction_digits: fraction_digits(text).min(FRACTION_DIGITS_MAX) as u8 },
             Value::Bytes(_) => Self::Bytes,
+            Value::Date(_) => Self::Date,
+            Value::Time(_) => Self::Time,
+            Value::Timestamp(_) => Self::Timestamp,
+            Value::TimestampTz(_) => Self::TimestampTz,
             Value::Array(items) => {
                 let is_scalar = |item: &&Value| !matches!(item, Value::Array(_));
                 let mut types =
@@ -60,7 +68,7 @@ impl ParameterType {
                 let first = types.next()??;
                 types.try_fold(first, |common, ty| common.widened(ty?))?
             }
-            _ => return None,
+            Value::Null | Value::Uuid(_) => return None,
         })
     }
 

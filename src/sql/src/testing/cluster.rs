@@ -4,12 +4,14 @@ use super::catalog::Catalog;
 use super::light::MemoryHost;
 use super::operations::ScriptRows;
 use super::schema::MemorySchema;
+use super::statistics::{StatisticsByTable, StatisticsQuality};
 use super::store::{Store, check_global_unique};
 use super::transactions::Journal;
 use crate::cluster::{
-    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LockRequest, Operation,
-    OwnedRange, PathOverrides, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner, RowChange, RowLock, Scan,
-    ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup, require_sequence,
+    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LightQuery, LightResult,
+    LockRequest, Operation, OwnedRange, PathOverrides, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner,
+    RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup,
+    require_sequence,
 };
 use crate::front::routine::Procedure;
 use crate::result::StatementResult;
@@ -40,6 +42,7 @@ pub(super) struct Shared {
     pub catalog: Mutex<Catalog>,
     pub stores: Vec<Mutex<Store>>,
     pub journal: Mutex<Journal>,
+    pub statistics: Mutex<StatisticsByTable>,
     runner: OnceLock<FragmentRunner>,
     counts: Counts,
 }
@@ -80,6 +83,7 @@ impl MemoryCluster {
             placement: placement.collect(),
             stores: names.iter().map(|_| Mutex::default()).collect(),
             journal: Mutex::default(),
+            statistics: Mutex::default(),
             replicasets: names,
             catalog: Mutex::new(Catalog::new(BUCKET_COUNT)),
             runner: OnceLock::new(),
@@ -103,6 +107,10 @@ impl MemoryCluster {
     /// Commits the transaction of a statement, or rolls it back if the statement has failed.
     pub(super) fn end_call<T>(&self, result: Result<T>) -> Result<T> {
         self.shared.end_call(result)
+    }
+
+    pub(super) fn refresh_statistics(&self, quality: StatisticsQuality) {
+        self.shared.refresh_statistics(quality);
     }
 
     /// The same node, as the light executor uses it.
@@ -358,6 +366,7 @@ impl DataReader for MemoryNode {
         Arc::new(MemorySchema {
             state: catalog.state.clone(),
             row_counts: catalog.row_counts.clone(),
+            statistics: lock(&self.shared.statistics).clone(),
             placement: self.shared.placement.clone(),
             bucket_count: BUCKET_COUNT,
             replicaset: self.shared.replicasets[self.at].clone(),
@@ -407,6 +416,10 @@ impl DataReader for MemoryNode {
             Ok(lock(&self.shared.stores[at]).get(table, bucket, &key).map(<[Value]>::to_vec))
         };
         keys.into_iter().map(row).collect()
+    }
+
+    async fn run_light(&self, query: LightQuery, _deadline: Instant) -> Result<light::Outcome<LightResult>> {
+        Ok(query.run(&MemoryHost { shared: &self.shared, at: self.at }))
     }
 
     fn applied_index(&self) -> u64 {

@@ -12,6 +12,7 @@ pub mod point;
 mod schema;
 mod session;
 pub mod slt;
+mod statistics;
 mod store;
 mod transactions;
 
@@ -19,4 +20,5 @@ pub use cluster::{FragmentRunner, MemoryCluster, MemoryNode};
 pub(crate) use doubles::{scans_in_one_step, serves_admin};
 pub use schema::{MemorySchema, TIER, TableBuilder};
 pub use session::Session;
+pub use statistics::StatisticsQuality;
 pub use store::{Store, encode as encode_tuple};

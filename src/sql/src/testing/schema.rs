@@ -22,6 +22,7 @@ pub const TIER: &str = "default";
 pub struct MemorySchema {
     pub state: State,
     pub row_counts: BTreeMap<TableId, u64>,
+    pub(super) statistics: super::statistics::StatisticsByTable,
     pub placement: Vec<OwnedRange>,
     pub bucket_count: u32,
     pub replicaset: ReplicasetName,
@@ -205,6 +206,11 @@ impl Schema for MemorySchema {
 
     fn row_count(&self, table: TableId) -> Option<u64> {
         self.row_counts.get(&table).copied()
+    }
+
+    fn statistics(&self, table: &Table) -> Option<Arc<light::statistics::TableStatistics>> {
+        let (version, _, statistics) = self.statistics.get(&table.id)?;
+        (*version == table.version).then(|| Arc::clone(statistics))
     }
 }
 

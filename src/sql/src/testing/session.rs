@@ -1,7 +1,7 @@
 //! A client of an in-memory cluster. It runs statements as the module would, on each node in turn.
 
 use super::cluster::lock;
-use super::{FragmentRunner, MemoryCluster, point};
+use super::{FragmentRunner, MemoryCluster, StatisticsQuality, point};
 use crate::cluster::{Cluster, FragmentFrames};
 use crate::engine::Engine;
 use crate::front::bridge::{EngineWithLimits, QueryLimits};
@@ -26,6 +26,7 @@ pub struct Session {
     nodes: Vec<Arc<dyn Cluster>>,
     executor: Executor,
     choice: ExecutorChoice,
+    statistics: StatisticsQuality,
     plans: Mutex<PlanCache>,
 }
 
@@ -49,7 +50,12 @@ impl Session {
         let queries = EngineWithLimits { engine, limits: Arc::new(bounds) };
         let nodes = (0..replicasets).map(|at| cluster.node(at)).collect();
         let executor = Executor::new(Arc::new(queries), Limits::default());
-        Session { nodes, cluster, executor, choice, plans: Mutex::new(PlanCache::new(PLAN_CACHE_BYTES)) }
+        let plans = Mutex::new(PlanCache::new(PLAN_CACHE_BYTES));
+        Session { nodes, cluster, executor, choice, statistics: StatisticsQuality::True, plans }
+    }
+
+    pub fn with_statistics(self, statistics: StatisticsQuality) -> Session {
+        Session { statistics, ..self }
     }
 
     /// Runs a statement on the node selected by `number`. Call it on a worker thread: planning needs a deep stack.
@@ -68,6 +74,7 @@ impl Session {
         choice: ExecutorChoice,
     ) -> Result<StatementResult> {
         let (at, deadline) = (number % self.nodes.len(), Instant::now() + STATEMENT_TIMEOUT);
+        self.cluster.refresh_statistics(self.statistics);
         let context = StatementContext { executor: choice, ..StatementContext::with_deadline(deadline) };
         let is_dml = is_dml_or_query(text).filter(|_| choice != ExecutorChoice::DataFusion);
         if (is_dml, choice) == (Some(true), ExecutorChoice::Auto)
@@ -98,13 +105,12 @@ impl Session {
     ) -> Outcome<StatementResult> {
         let normalized = NormalizedText::new(text).map_err(Abort::evaluation)?;
         let now_us = UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_micros() as i64);
-        let (arguments, version) =
-            (normalized.arguments(params.to_vec(), now_us), self.nodes[at].schema().definitions_version());
+        let (arguments, schema) = (normalized.arguments(params.to_vec(), now_us), self.nodes[at].schema());
         let mut plans = lock(&self.plans);
-        let prepared = match plans.get(&normalized, None, &arguments, version, false) {
-            Lookup::Hit(prepared) => Ok(prepared),
+        let prepared = match plans.get(&normalized, None, &arguments, schema.definitions_version(), false) {
+            Lookup::Hit(prepared) if prepared.has_statistics_of(&|table| schema.statistics(table)) => Ok(prepared),
             Lookup::Refused(reason) => Err(reason),
-            Lookup::Miss | Lookup::Skipped => {
+            Lookup::Hit(_) | Lookup::Miss | Lookup::Skipped => {
                 self.executor.prepare(&self.nodes[at], text, &arguments, context).and_then(|compiled| {
                     let statement = compiled.statement.clone();
                     plans.insert(&normalized, None, &arguments, compiled);

@@ -70,7 +70,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let Ok(Statement::Query(query)) = parse(text).map(|parsed| parsed.statement) else { panic!("{text}") };
         let limits =
             Limits { rows_max: 1000, memory_bytes_max: MEMORY_BYTES_MAX, deadline: Instant::now() + 5 * TIME_MAX };
-        let input = QueryInput { query: *query, params: Vec::new(), limits, stop: StopFlag::default(), caller: None };
+        let input = QueryInput {
+            query: *query,
+            params: Vec::new(),
+            limits,
+            stop: StopFlag::default(),
+            may_use_light: false,
+            caller: None,
+        };
         let (engine, node) = (storage.engine.clone(), storage.cluster.node(0));
         let answer = storage.runtime.spawn(async move { engine.query(node, input).await });
         let answer = storage.runtime.block_on(answer).expect("no panic");

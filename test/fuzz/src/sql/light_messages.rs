@@ -1,6 +1,7 @@
 //! Fuzzes the light executor's messages: a request with its fragments as a storage decodes it, and a response as a
 //! router does.
 
+use light::planner::PlanningContext;
 use light::protocol::{Request, read_response, write_response};
 use light::{Abort, FragmentTarget, Outcome, Transport};
 use model::{BucketId, Code, Error, Table};
@@ -19,7 +20,7 @@ pub fn run(data: &[u8]) {
     _ = Request::decode(data, &decode);
 }
 
-const QUERIES: [&str; 8] = [
+const QUERIES: [&str; 10] = [
     "SELECT * FROM t WHERE a = 1",
     "SELECT upper(b), c * 2 + a, d + INTERVAL '1' DAY FROM t WHERE a IN (1, 2)",
     "SELECT a FROM t WHERE b LIKE 'x%' AND e < 1 ORDER BY c DESC LIMIT 2",
@@ -28,6 +29,8 @@ const QUERIES: [&str; 8] = [
     "SELECT t.a, g.d FROM t LEFT JOIN g ON g.a = t.a AND g.b = t.b",
     "SELECT a FROM t WHERE EXISTS (SELECT 1 FROM t u WHERE u.a = t.a AND u.f)",
     "SELECT CASE WHEN f THEN c ELSE 0 END, coalesce(b, CAST(a AS TEXT)) FROM t WHERE b = 'x'",
+    "SELECT a FROM t WHERE a = 1 OR b = 'x' OR b IS NULL",
+    "SELECT a, string_agg(b, ',' ORDER BY c) FROM t GROUP BY a",
 ];
 
 /// A cluster of one replicaset that records each request, and refuses it.
@@ -59,7 +62,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     for text in QUERIES {
         let Ok(Statement::Query(query)) = parse(text).map(|parsed| parsed.statement) else { panic!("{text}") };
         let plan = engine.lower_query(&schema, &query, &Parameters::default());
-        let plan = plan.and_then(|(query, _)| light::planner::plan(query));
+        let plan = plan.and_then(|(query, _)| light::planner::plan(query, &PlanningContext::default()));
         let plan = plan.unwrap_or_else(|error| panic!("{text}: {error}"));
         assert_eq!(plan.execute(&[], &recorder, &mut |_| Ok(())), Err(Abort::TooLarge), "{text}");
     }

@@ -90,6 +90,13 @@ impl Space {
         outcome(unsafe { ffi::box_index_get(self.0, index, start, end, &mut result) }, result)
     }
 
+    /// A tuple of a memtx index, chosen by a random number; None if it has none.
+    pub fn random(self, index: u32, number: u32) -> Result<Option<Tuple>> {
+        let mut result = null_mut();
+        // SAFETY: takes ids and a pointer to a local variable.
+        outcome(unsafe { ffi::box_index_random(self.0, index, number, &mut result) }, result)
+    }
+
     /// Returns the number of tuples; for vinyl, an upper bound.
     pub fn len(self, index: u32) -> Result<usize> {
         // SAFETY: takes ids only.

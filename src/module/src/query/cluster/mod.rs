@@ -4,6 +4,7 @@
 mod authorizer;
 mod call;
 mod catalog;
+mod light_queries;
 mod migrations;
 mod nesting;
 mod notices;

@@ -5,6 +5,7 @@ use super::snapshots::ReadLocation;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::node;
+use crate::query::table_statistics::{self, Freshness};
 use crate::query::{activity, fragments, read_views, scans, schema};
 use crate::router;
 use crate::storage::columns;
@@ -12,7 +13,8 @@ use async_trait::async_trait;
 use catalog::State;
 use model::{Code, Durability, Error, InstanceName, ReplicasetName, Result, Rights, Table, TableId, Value};
 use sql::cluster::{
-    DataReader, FragmentFrames, QueryKey, QueryReads, ReadView, Scan, ScanRequest, Schema, SequenceCall, ServerCall,
+    DataReader, FragmentFrames, LightQuery, LightResult, QueryKey, QueryReads, ReadView, Scan, ScanRequest, Schema,
+    SequenceCall, ServerCall,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,6 +96,30 @@ impl DataReader for ClusterAdapter {
         let table = Arc::clone(table);
         self.in_statement(move |statement| router::get()?.get_rows(statement, &table, keys, Deadline::at(deadline)))
             .await
+    }
+
+    async fn refresh_statistics(&self, tables: &[Arc<Table>], deadline: Instant) -> Result<()> {
+        let Some(schema) = schema::current() else { return Ok(()) };
+        let is_due = |table: &&Arc<Table>| {
+            table_statistics::freshness(table, schema.row_count(table.id).unwrap_or(0)) != Freshness::Current
+        };
+        let due: Vec<Arc<Table>> = tables.iter().filter(is_due).cloned().collect();
+        if due.is_empty() {
+            return Ok(());
+        }
+        bridge::on_tx_fiber(move || {
+            due.iter().for_each(|table| table_statistics::refresh(table, Deadline::at(deadline)));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn analyze(&self, tables: Vec<TableId>, deadline: Instant) -> Result<()> {
+        bridge::on_tx_fiber(move || table_statistics::analyze_everywhere(&tables, Deadline::at(deadline))).await
+    }
+
+    async fn run_light(&self, query: LightQuery, deadline: Instant) -> Result<light::Outcome<LightResult>> {
+        self.run_light_query(query, deadline).await
     }
 
     async fn call_server(&self, call: ServerCall, deadline: Instant) -> Result<bool> {

@@ -83,9 +83,12 @@ impl ClusterAdapter {
         self.called().query_start = None;
     }
 
-    pub(super) fn has_shared_snapshot(&self) -> bool {
+    pub(super) fn is_sharing_snapshot(&self) -> bool {
         self.shared_tables.lock().unwrap_or_else(PoisonError::into_inner).is_some()
-            && self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    pub(super) fn has_shared_snapshot(&self) -> bool {
+        self.is_sharing_snapshot() && self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// The owners of buckets that the next query must be planned for, if its snapshot exists already.
@@ -111,12 +114,32 @@ impl ClusterAdapter {
             reads = QueryReads { tables, replicasets: None, has_local_scans: true };
         }
         self.record_query_start(is_shared);
+        self.replace_snapshot(reads, is_shared, deadline).await.map(drop)
+    }
+
+    /// Pins a snapshot for a query whose parts run on both executors. Returns None if its transaction has one.
+    pub(super) async fn pin_for_all_parts(
+        &self,
+        tables: Vec<TableId>,
+        deadline: Instant,
+    ) -> Result<Option<SnapshotRef>> {
+        self.record_query_start(false);
+        self.replace_snapshot(QueryReads { tables, replicasets: None, has_local_scans: true }, true, deadline).await
+    }
+
+    async fn replace_snapshot(
+        &self,
+        reads: QueryReads,
+        is_shared: bool,
+        deadline: Instant,
+    ) -> Result<Option<SnapshotRef>> {
         let pinned = move |statement: &StatementScope| {
             Ok(pin(statement, reads, is_shared, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
         };
         let pinned = self.in_statement(pinned).await?;
+        let reference = pinned.as_ref().and_then(|it| it.0.as_ref()).map(|it| it.reference);
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
-        Ok(())
+        Ok(reference)
     }
 
     /// Queries that share a snapshot also see the same rows of their own transaction.

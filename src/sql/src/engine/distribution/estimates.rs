@@ -1,6 +1,6 @@
 //! Estimates how many rows a physical plan returns in the whole cluster.
 //!
-//! The only statistic is the row count of each table, so conditions have fixed selectivities, and an equi-join is taken
+//! The only statistic used here is the row count of each table, so conditions have fixed selectivities, and an equi-join is taken
 //! to follow a foreign key: to the table whose unique key it compares, or else to its smaller table. DataFusion's
 //! estimates need statistics of columns: without them, a range condition keeps all rows.
 //!

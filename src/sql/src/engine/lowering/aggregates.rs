@@ -1,8 +1,10 @@
-//! Lowers GROUP BY and aggregate functions. The executor has only count, sum, min and max; the others are built from
-//! these.
+//! Lowers GROUP BY and aggregate functions. The executor has only count, sum, min, max and concatenation; the others
+//! are built from these.
 
+use super::kernel::is_representable_as_value;
 use super::{Lowering, Scope, checked};
 use crate::engine::functions::arithmetic::replan_arithmetic;
+use crate::engine::types::stored_type;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr::AggregateFunction as Call;
@@ -12,7 +14,7 @@ use light::expr::Conversion;
 use light::planner::unsupported;
 use light::relation::{Aggregate, AggregateFunction};
 use light::{Expr, Relation, Slot};
-use model::Result;
+use model::{ColumnType, Result};
 use std::sync::Arc;
 
 impl Lowering<'_> {
@@ -24,12 +26,16 @@ impl Lowering<'_> {
         let keys = checked(grouping_set_to_exprlist(&plan.group_expr))?;
         let (relation, input) = self.lower_input(&plan.input)?;
         let (relation, groups) = self.compute_into_slots(relation, keys.into_iter(), &input)?;
+        let calls = plan.aggr_expr.iter().map(call_of).collect::<Result<Vec<_>>>()?;
+        // The rows are sorted for the aggregates with ORDER BY, so those must all have the same.
+        let mut orders = calls.iter().map(|call| &call.params.order_by).filter(|order| !order.is_empty());
+        let relation = match orders.next() {
+            Some(first) if orders.all(|order| order == first) => self.sort(relation, first, &input)?,
+            Some(_) => return Err(unsupported("its aggregates have different orders")),
+            None => relation,
+        };
         let (mut slots, mut aggregates, mut computed) = (groups.clone(), Vec::new(), Vec::new());
-        for mut expr in &plan.aggr_expr {
-            while let logical::Expr::Alias(alias) = expr {
-                expr = &alias.expr;
-            }
-            let logical::Expr::AggregateFunction(call) = expr else { return Err(unknown_aggregate("an aggregate")) };
+        for call in calls {
             slots.push(match self.aggregate_call(call, &input, &mut aggregates)? {
                 Expr::Slot(slot) => slot,
                 value => {
@@ -45,6 +51,9 @@ impl Lowering<'_> {
     /// Adds the aggregates that a call needs, and returns the expression that gives its value.
     fn aggregate_call(&mut self, call: &Call, input: &Scope, aggregates: &mut Vec<Aggregate>) -> Result<Expr> {
         let (name, params) = (call.func.name(), &call.params);
+        if matches!(name, "array_agg" | "string_agg") {
+            return self.collecting_call(call, input, aggregates);
+        }
         let ([argument], [], None) = (&params.args[..], &params.order_by[..], params.null_treatment) else {
             return Err(unknown_aggregate(name));
         };
@@ -74,6 +83,38 @@ impl Lowering<'_> {
         })
     }
 
+    /// Like `aggregate_call`, for `array_agg` and `string_agg`. Each row contributes an array of one element.
+    fn collecting_call(&mut self, call: &Call, input: &Scope, aggregates: &mut Vec<Aggregate>) -> Result<Expr> {
+        let (name, params) = (call.func.name(), &call.params);
+        let (argument, separator) = match (&params.args[..], params.distinct, params.null_treatment) {
+            ([argument], false, None) if name == "array_agg" => (argument, None),
+            ([argument, separator @ logical::Expr::Literal(..)], false, None) => {
+                (argument, Some(self.expr(separator, input)?))
+            }
+            _ => return Err(unknown_aggregate(name)),
+        };
+        let field = checked(argument.to_field(&*input.schema))?.1;
+        // In an array, these types have another form than the executor's values.
+        let is_converted = field.data_type().is_floating() || stored_type(&field) == Some(ColumnType::Uuid);
+        let is_collectable = match separator {
+            Some(_) => field.data_type().is_string(),
+            None => is_representable_as_value(field.data_type()) && !field.data_type().is_null() && !is_converted,
+        };
+        if !is_collectable {
+            return Err(unknown_aggregate(name));
+        }
+        let value = self.expr(argument, input)?;
+        let mut conditions = params.filter.iter().map(|filter| self.expr(filter, input)).collect::<Result<Vec<_>>>()?;
+        if separator.is_some() {
+            self.charge(value.size_bytes())?;
+            conditions.push(Expr::IsNull(Box::new(value.clone())).negated());
+        }
+        let (argument, result) = (Expr::List(vec![value]), self.new_slot());
+        let argument = conditions.into_iter().rfold(argument, |inner, it| Expr::Case(vec![it, inner, Expr::NULL]));
+        aggregates.push(Aggregate { function: AggregateFunction::Concatenate, argument, is_distinct: false, result });
+        Ok(separator.map_or(Expr::Slot(result), |it| Expr::Joined(Box::new(Expr::Slot(result)), Box::new(it))))
+    }
+
     /// Builds the division of a sum of values of this type by their count.
     fn quotient(&mut self, ty: &DataType, slots: Vec<Slot>) -> Result<Expr> {
         let (sum, count) = match ty {
@@ -85,6 +126,13 @@ impl Lowering<'_> {
         let quotient = checked(replan_arithmetic(col("sum") / col("count"), &schema))?.data;
         self.expr(&quotient, &Scope { schema, slots })
     }
+}
+
+fn call_of(mut expr: &logical::Expr) -> Result<&Call> {
+    while let logical::Expr::Alias(alias) = expr {
+        expr = &alias.expr;
+    }
+    if let logical::Expr::AggregateFunction(call) = expr { Ok(call) } else { Err(unknown_aggregate("an aggregate")) }
 }
 
 fn unknown_aggregate(name: &str) -> model::Error {

@@ -4,6 +4,7 @@
 use super::kernel::{self, is_representable_as_value};
 use super::{Lowering, Scope, checked};
 use crate::engine::functions::markers::PAD_FUNCTION;
+use crate::engine::functions::session::SESSION_VALUE;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::expr::{Case, InList, SetQuantifier};
 use datafusion::logical_expr::{self as logical, Between, BinaryExpr, ExprSchemable, Like, Operator};
@@ -262,6 +263,8 @@ impl Lowering<'_> {
             ("integer_multiply", [a, b]) => return self.arithmetic(whole, Multiply, [a, b], scope),
             ("coalesce" | "nvl", _) => Expr::Coalesce(self.in_sequence(args, scope)?),
             ("as_written", [value, _]) => self.lower_subexpression(value, scope)?,
+            // A plan without arguments, not even the time, is run once and never cached.
+            (SESSION_VALUE, [value]) if self.parameters.types.is_empty() => self.lower_subexpression(value, scope)?,
             ("trim_padding", [value]) => Expr::Convert(Conversion::TrimPadding, self.boxed(value, scope)?),
             (PAD_FUNCTION, [value, length]) => {
                 let Expr::Constant(Value::Integer(length)) = self.lower_subexpression(length, scope)? else {
@@ -283,7 +286,14 @@ impl Lowering<'_> {
             let when = for_comparison(std::mem::replace(&mut branch[0], Expr::NULL));
             branch[0] = Expr::Compare(Comparison::Equal, tested.clone(), Box::new(when));
         }
-        Ok(Expr::Case(parts))
+        // With its constant conditions decided, `CASE WHEN $1 THEN a = $2 ELSE TRUE END` can use an index.
+        while let [Expr::Constant(condition), _, _, ..] = &parts[..] {
+            if *condition == Value::Boolean(true) {
+                return Ok(parts.swap_remove(1));
+            }
+            parts.drain(..2);
+        }
+        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { Expr::Case(parts) })
     }
 
     fn in_subquery(&mut self, value: &logical::Expr, subquery: &logical::Subquery, scope: &Scope) -> Result<Expr> {

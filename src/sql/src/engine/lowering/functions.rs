@@ -1,7 +1,14 @@
 //! The functions that the light executor may call.
 //!
 //! They run on the tx thread, so their time and the size of their result must be bounded by the size of their
-//! arguments, which the budget counts. That excludes regular expressions, and functions that take a length or a count.
+//! arguments, which the budget counts. That excludes regular expressions, and functions that take a length or a count,
+//! unless that is a small literal.
+
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+
+/// The longest string that `lpad` and `rpad` may build.
+const PADDED_LENGTH_MAX: i64 = 1_024;
 
 /// The functions whose time and result are bounded, so that the tx thread may call them: their names in plans,
 /// separated by white space.
@@ -23,7 +30,7 @@ const BOUNDED: &str = "
     add_in_zone convert_in_zone round_time
 
     json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
-    json_part_text json_typeof to_json
+    json_part_text json_typeof to_json json_joined json_member json_object_of json_value
     jsonb_concat jsonb_contains jsonb_delete jsonb_delete_path jsonb_element jsonb_element_text jsonb_exists
     jsonb_exists_all jsonb_exists_any jsonb_greatest jsonb_insert jsonb_least jsonb_nullif jsonb_scalar_text jsonb_set
     jsonb_sort_key jsonb_strip_nulls
@@ -38,6 +45,20 @@ const BOUNDED: &str = "
 
 pub(super) fn has_bounded_cost(name: &str) -> bool {
     BOUNDED.split_ascii_whitespace().any(|known| known == name)
+}
+
+/// Whether a query may make this call, although its function is not in `BOUNDED`.
+pub(super) fn is_bounded_in_query(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    match (call.func.name(), &call.args[..]) {
+        ("lpad" | "rpad", [_, Expr::Literal(ScalarValue::Int64(Some(length)), _), ..]) => *length <= PADDED_LENGTH_MAX,
+        (name, _) => name == "timezone",
+    }
+}
+
+/// Whether a function's result may be many times as long as all its arguments.
+pub(super) fn may_grow(name: &str) -> bool {
+    matches!(name, "concat_ws" | "lpad" | "replace" | "rpad")
 }
 
 /// Whether a function's time, or the size of its result, may be the product of two arguments' lengths.

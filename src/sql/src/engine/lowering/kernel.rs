@@ -4,7 +4,7 @@
 //! the expression that computes it is part of the kernel too. The definition of a kernel is that expression in
 //! DataFusion's protobuf format, with the types of its inputs.
 
-use super::functions::{has_bounded_cost, is_quadratic};
+use super::functions::{has_bounded_cost, is_bounded_in_query, is_quadratic, may_grow};
 use super::{Lowering, Scope, checked, standalone};
 use crate::engine::functions::markers::not_computable_once_error as unsupported_call;
 use crate::engine::functions::values::{scalar_of, value_of};
@@ -13,7 +13,7 @@ use crate::engine::plan::semantics::security_barriers::is_leakproof;
 use crate::engine::types::{UTC, stored_type_of};
 use crate::syntax::server_functions::is_server_function;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -63,7 +63,7 @@ pub(super) fn is_representable_as_value(ty: &DataType) -> bool {
 }
 
 fn unsupported_type() -> Error {
-    unsupported("it has an array, an interval or a row as a column or a result")
+    unsupported("it has an array or a row as a column or a result")
 }
 
 impl ExprKernel {
@@ -163,7 +163,10 @@ struct Inputs {
 impl Lowering<'_> {
     /// Whether a value of this type can be the result of a call, or a constant.
     fn can_compute(&self, ty: &DataType) -> bool {
-        is_representable_as_value(ty) || self.computes_all_column_types && stored_type_of(ty).is_some()
+        let is_interval_in_query = !self.is_standalone && *ty == DataType::Interval(IntervalUnit::MonthDayNano);
+        is_representable_as_value(ty)
+            || is_interval_in_query
+            || self.computes_all_column_types && stored_type_of(ty).is_some()
     }
 
     /// Converts a DataFusion literal to a value of the light executor.
@@ -185,6 +188,10 @@ impl Lowering<'_> {
             |part: &logical::Expr| matches!(part, logical::Expr::ScalarFunction(it) if is_server_function(it.name()));
         if checked(body.exists(&mut |part| Ok(is_server_call(part))))? {
             return Err(unsupported("it calls a function that waits or acts on sessions"));
+        }
+        // The budget is charged for the inputs and the result of a kernel, and does not see the values between its calls.
+        if !self.is_standalone && checked(body.exists(&mut multiplies_grown_text))? {
+            return Err(unsupported("it nests functions that lengthen a text"));
         }
         let is_volatile = body.is_volatile();
         // Allow volatile calls only in the select list: a storage may run a fragment twice, to check that its rows have
@@ -234,7 +241,11 @@ impl Lowering<'_> {
         use logical::Expr as E;
         let expr = without_placeholder_functions(expr, scope)?;
         let is_lazy = is_lazy || matches!(expr, E::Case(_));
-        if !(self.is_standalone && depth < DEPTH_MAX && standalone::is_allowed_outside_query(&expr, is_lazy)) {
+        let is_allowed = match self.is_standalone {
+            true => standalone::is_allowed_outside_query(&expr, is_lazy),
+            false => is_bounded_in_query(&expr),
+        };
+        if !is_allowed || depth >= DEPTH_MAX {
             check_bounded(&expr, depth)?;
         }
         let mut failure = None;
@@ -257,6 +268,18 @@ impl Lowering<'_> {
         }))?;
         failure.map_or(Ok(body.data), Err)
     }
+}
+
+/// Whether this is a call whose cost is quadratic in the result of a call that may lengthen a text.
+fn multiplies_grown_text(expr: &logical::Expr) -> DfResult<bool> {
+    let logical::Expr::ScalarFunction(call) = expr else { return Ok(false) };
+    let mut grows = |part: &logical::Expr| Ok(matches!(part, logical::Expr::ScalarFunction(it) if may_grow(it.name())));
+    for argument in call.args.iter().filter(|_| is_quadratic(call.name())) {
+        if argument.exists(&mut grows)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Rewrites the functions that DataFusion does not evaluate, but leaves to its optimizer to turn into CASE.

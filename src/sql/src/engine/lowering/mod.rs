@@ -9,6 +9,7 @@ mod exprs;
 mod functions;
 mod kernel;
 mod patterns;
+mod recursion;
 mod relations;
 pub mod standalone;
 
@@ -23,6 +24,7 @@ use light::planner::{Query, unsupported};
 use light::relation::JoinKind;
 use light::{Expr, Projection, Relation, Slot};
 use model::{ColumnType, Result};
+use recursion::WorkTable;
 
 /// The columns that expressions can read, and their slots.
 #[derive(Clone)]
@@ -42,6 +44,8 @@ struct Lowering<'p> {
     /// The correlated subqueries of the expressions that were lowered since the last operator was built.
     pending: Vec<Subquery>,
     uncorrelated: Vec<Subquery>,
+    /// The work table of the recursive term that is being lowered, until the term reads it.
+    work_table: Option<WorkTable>,
     /// Whether the current expression may be skipped for some rows, as a branch of CASE is.
     is_conditional: bool,
     /// Whether the current expression is evaluated only for the rows of the result.
@@ -110,6 +114,7 @@ impl<'p> Lowering<'p> {
             outer: Vec::new(),
             pending: Vec::new(),
             uncorrelated: Vec::new(),
+            work_table: None,
             is_conditional: false,
             is_output: false,
             is_standalone: false,

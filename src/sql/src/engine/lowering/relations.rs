@@ -3,6 +3,7 @@
 use super::{Lowering, Scope};
 use crate::engine::run::provider::ClusterTable;
 use datafusion::common::NullEquality;
+use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{self as logical, Distinct, JoinType, LogicalPlan, TableScan};
@@ -22,6 +23,12 @@ impl Lowering<'_> {
     /// Lowers the input of an operator, or a subquery. Also returns the scope that has its columns.
     pub(super) fn lower_input(&mut self, plan: &LogicalPlan) -> Result<(Relation, Scope)> {
         self.lower_operator(plan, false)
+    }
+
+    /// Lowers a branch of a union, which must fill these slots.
+    pub(super) fn lower_into(&mut self, plan: &LogicalPlan, slots: &[Slot]) -> Result<Relation> {
+        let (relation, input) = self.lower_input(plan)?;
+        Ok(relation.compute(slots.iter().copied().zip(input.slots.into_iter().map(Expr::Slot)).collect()))
     }
 
     fn lower_operator(&mut self, plan: &LogicalPlan, is_result: bool) -> Result<(Relation, Scope)> {
@@ -50,15 +57,7 @@ impl Lowering<'_> {
             LogicalPlan::Join(join) => self.join(join)?,
             LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
                 let (relation, input) = self.lower_input(&sort.input)?;
-                let (relation, slots) =
-                    self.compute_into_slots(relation, sort.expr.iter().map(|key| &key.expr), &input)?;
-                let key = |(slot, key): (Slot, &logical::SortExpr)| SortKey {
-                    slot,
-                    descending: !key.asc,
-                    nulls_first: key.nulls_first,
-                };
-                let keys = slots.into_iter().zip(&sort.expr).map(key).collect();
-                (Relation::Sort { input: Box::new(relation), keys }, input)
+                (self.sort(relation, &sort.expr, &input)?, input)
             }
             LogicalPlan::Limit(limit) => {
                 let (relation, input) = self.lower_operator(&limit.input, is_result)?;
@@ -76,26 +75,35 @@ impl Lowering<'_> {
             }
             LogicalPlan::Union(union) => {
                 let output = self.new_scope(&union.schema);
-                let branch = |plan: &Arc<LogicalPlan>| {
-                    let (relation, input) = self.lower_input(plan)?;
-                    Ok(relation
-                        .compute(output.slots.iter().copied().zip(input.slots.into_iter().map(Expr::Slot)).collect()))
-                };
+                let branch = |plan: &Arc<LogicalPlan>| self.lower_into(plan, &output.slots);
                 (Relation::Append(union.inputs.iter().map(branch).collect::<Result<_>>()?), output)
             }
             LogicalPlan::Values(values) => self.values(values)?,
             LogicalPlan::Window(_) => return Err(unsupported("it has a window function")),
             LogicalPlan::Distinct(Distinct::On(_)) => return Err(unsupported("it has DISTINCT ON")),
             LogicalPlan::Unnest(_) => return Err(unsupported("it has a set-returning function")),
-            LogicalPlan::RecursiveQuery(_) => return Err(unsupported("it is recursive")),
+            LogicalPlan::RecursiveQuery(query) => self.recursive_query(query, plan.schema())?,
             _ => return Err(unsupported("it has an operator that only DataFusion implements")),
         })
+    }
+
+    pub(super) fn sort(&mut self, relation: Relation, keys: &[logical::SortExpr], scope: &Scope) -> Result<Relation> {
+        let (relation, slots) = self.compute_into_slots(relation, keys.iter().map(|key| &key.expr), scope)?;
+        let key = |(slot, key): (Slot, &logical::SortExpr)| SortKey {
+            slot,
+            descending: !key.asc,
+            nulls_first: key.nulls_first,
+        };
+        Ok(Relation::Sort { input: Box::new(relation), keys: slots.into_iter().zip(keys).map(key).collect() })
     }
 
     fn table(&mut self, scan: &TableScan) -> Result<(Relation, Scope)> {
         let provider = source_as_provider(&scan.source).ok();
         let source = provider.as_ref().and_then(|provider| provider.downcast_ref::<ClusterTable>());
         let is_whole = scan.projection.is_none() && scan.filters.is_empty() && scan.fetch.is_none();
+        if is_whole && provider.as_ref().is_some_and(|provider| provider.downcast_ref::<CteWorkTable>().is_some()) {
+            return self.work_table(scan);
+        }
         let Some(source) = source.filter(|source| is_whole && !source.table.is_internal()) else {
             return Err(unsupported("it reads a system table or a table function"));
         };

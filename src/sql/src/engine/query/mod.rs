@@ -1,11 +1,14 @@
 //! Takes a query through its steps: the logical plan, the parts that must run first, the physical plan and the rows.
 //!
-//! `streaming` passes the rows on instead of collecting them, and `calls` makes the calls that have effects.
+//! `streaming` passes the rows on instead of collecting them, `calls` makes the calls that have effects, and
+//! `light_rows` lets the light executor find the rows of a part.
 
 mod calls;
 mod interpreted_calls;
+mod light_rows;
 mod sequence_calls;
 mod server_calls;
+mod short_subplans;
 mod streaming;
 
 use super::distribution::DistributionOptions;
@@ -37,7 +40,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, TableId, Value};
+use model::{Code, Error, Result, Table, TableId, Value};
 use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
@@ -73,6 +76,8 @@ pub struct QueryInput<'a> {
     pub limits: Limits,
     /// Cancels the query, even in the middle of a poll.
     pub stop: StopFlag,
+    /// Whether the light executor may find some of the rows.
+    pub may_use_light: bool,
     /// Runs the interpreted functions that the query calls.
     pub caller: Option<&'a dyn FunctionCaller>,
 }
@@ -104,7 +109,10 @@ struct RunningQuery {
     site: Arc<ExecutionSite>,
     limits: Limits,
     /// All tables of the query, including those of subqueries.
-    tables: Vec<TableId>,
+    tables: Vec<Arc<Table>>,
+    may_use_light: bool,
+    /// The plan and the counts of the part that the light executor has run.
+    light_rows: Option<(Arc<light::Plan>, light::RowCounts)>,
     /// The read views that the query's parts share; created once the query turns out to have several parts.
     read_views: OnceLock<Arc<SharedReadViews>>,
     /// Whether the cluster's snapshot covers the parts that are not planned yet.
@@ -119,27 +127,27 @@ struct RunningQuery {
 impl RunningQuery {
     /// Whether the plan may contain a value from a table that the user can read only through a view or a function.
     fn has_hidden_values(&self) -> bool {
-        if !self.has_subquery_values.load(Ordering::Relaxed) || self.site.cluster.is_admin() {
-            return false;
-        }
-        let schema = &self.site.schema;
-        let is_read = |name: &String| schema.table(name).is_some_and(|table| self.tables.contains(&table.id));
-        let names = schema.table_names().into_iter().filter(is_read);
-        let needs: Vec<RequiredRights> =
-            names.map(|name| RequiredRights { on: PrivilegeTarget::Table(name), rights: Rights::SELECT }).collect();
-        needs.len() < self.tables.len() || schema.authorize(&needs).is_err()
+        self.has_subquery_values.load(Ordering::Relaxed) && self.has_hidden_tables()
+    }
+
+    fn has_hidden_tables(&self) -> bool {
+        !self.site.cluster.is_admin() && !self.site.schema.may_read_all(&self.tables)
+    }
+
+    fn table_ids(&self) -> Vec<TableId> {
+        self.tables.iter().map(|table| table.id).collect()
     }
 
     /// Makes all later parts of the query use one read view on each replicaset.
     fn share_read_views(&self) {
-        self.read_views.get_or_init(|| Arc::new(SharedReadViews::new(self.site.cluster.clone(), self.tables.clone())));
+        self.read_views.get_or_init(|| Arc::new(SharedReadViews::new(self.site.cluster.clone(), self.table_ids())));
     }
 
     /// Returns the context in which a plan of this query runs on this instance, with its read view.
     async fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Arc<ExecutionSite>> {
         let has_later_parts = self.read_views.get().is_some();
         if !self.tables.is_empty() && !self.has_snapshot_for_all_parts.swap(has_later_parts, Ordering::Relaxed) {
-            let reads = read_views::query_reads(plan, self.tables.clone(), has_later_parts);
+            let reads = read_views::query_reads(plan, self.table_ids(), has_later_parts);
             self.site.cluster.begin_query(reads, self.site.deadline).await?;
         }
         if read_views::count_storage_readers(plan) > 1 {
@@ -277,7 +285,9 @@ impl Engine {
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
             let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
-            Ok(if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) })
+            let lines =
+                if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) };
+            Ok([lines, running.describe_light_rows()].concat())
         };
         with_deadline(limits.deadline, explain).await
     }
@@ -289,10 +299,11 @@ impl Engine {
             let mut running = self.start(cluster, &input, true);
             let (output, plan) = self.run(&mut running, &input).await?;
             let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed())];
-            lines.extend(match running.has_hidden_values() {
-                true => explain::redacted_lines(&plan),
-                false => explain::analyzed_lines(&plan),
-            });
+            let analyzed = explain::analyzed_lines(&plan);
+            let is_redacted =
+                running.has_hidden_values() || explain::may_quote_rows(&analyzed) && running.has_hidden_tables();
+            lines.extend(if is_redacted { explain::redacted_lines(&plan) } else { analyzed });
+            lines.extend(running.describe_light_rows());
             Ok(lines)
         };
         with_deadline(limits.deadline, analyze).await
@@ -331,6 +342,8 @@ impl Engine {
             site: Arc::new(site),
             limits,
             tables: Vec::new(),
+            may_use_light: input.may_use_light,
+            light_rows: None,
             read_views: OnceLock::new(),
             has_snapshot_for_all_parts: AtomicBool::new(false),
             reservations: Vec::new(),
@@ -362,7 +375,7 @@ impl Engine {
         depth::check_depth(&input.query)?;
         let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
         running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
-        running.site.cluster.check_scans(&running.tables)?;
+        running.site.cluster.check_scans(&running.table_ids())?;
         Ok((plan, outputs))
     }
 
@@ -373,6 +386,7 @@ impl Engine {
         plan: LogicalPlan,
         caller: Option<&dyn FunctionCaller>,
     ) -> Result<LogicalPlan> {
+        let plan = self.with_light_rows(running, plan).await?;
         let plan = running.prepare_server_calls(plan).await?;
         let plan = self.materialize_shared_subplans(running, plan, caller).await?;
         let plan = self.inline_scalar_subqueries(running, plan).await?;
@@ -453,7 +467,8 @@ impl Engine {
         running: &RunningQuery,
         logical: &LogicalPlan,
     ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
-        let (plan, domains) = unnest::unnest(logical.clone()).map_err(from_datafusion_error)?;
+        let (plan, domains) =
+            unnest::unnest(logical.clone(), running.light_rows.is_some()).map_err(from_datafusion_error)?;
         let (mut computed, mut reservations) = (Vec::new(), Vec::new());
         for domain in domains {
             running.share_read_views();

@@ -15,7 +15,9 @@
 use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
 use crate::engine::resolve::scope::QueryLevel;
 use crate::syntax::fold_case;
-use crate::syntax::index_matching::{IndexPattern, compared_operands, conjuncts, implied_conditions, normal_form};
+use crate::syntax::index_matching::{
+    IndexPattern, compared_operands, implied_conditions, leaf_conditions, normal_form,
+};
 use crate::syntax::parts::{alias, column, quoted};
 use crate::syntax::types::{dimensions_and_element, is_plain_numeric};
 use generics::walk::{self, ReadingVisitor};
@@ -84,7 +86,7 @@ fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, so
     let keys = patterns.iter().flat_map(|pattern| pattern.keys.iter().zip(pattern.index.columns_of_keys()));
     let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_)) && is_replaceable(key)).collect();
     let mut is_changed = false;
-    let operands = conditions.iter_mut().flat_map(|it| conjuncts(it)).flat_map(compared_operands);
+    let operands = conditions.iter_mut().flat_map(|it| leaf_conditions(it)).flat_map(compared_operands);
     for operand in operands.chain(sorts.iter_mut().map(|sort| &mut sort.expr)) {
         let normal = normal_form(operand, table, Some(name));
         if let Some((_, at)) = keys.iter().find(|(key, _)| Some(*key) == normal.as_ref()) {

@@ -32,8 +32,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::PartitionStream;
 use generics::{Plan, Tree};
 use model::error::closest_name;
-use model::{Code, Error, Table, TableId, Value};
-use std::collections::BTreeSet;
+use model::{Code, Error, Table, Value};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -244,16 +244,16 @@ impl ContextProvider for CatalogContext<'_> {
 }
 
 /// Returns all tables that a plan and its subqueries scan.
-pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<TableId>> {
-    let mut tables = BTreeSet::new();
+pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<Arc<Table>>> {
+    let mut tables = BTreeMap::new();
     plan.apply_deep(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
             && let Some(known) = provider.downcast_ref::<ClusterTable>()
         {
-            tables.insert(known.table.id);
+            tables.insert(known.table.id, Arc::clone(&known.table));
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(tables.into_iter().collect())
+    Ok(tables.into_values().collect())
 }

@@ -8,6 +8,8 @@ use crate::engine::types::value_of;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Between, BinaryExpr, Expr, Operator};
+use light::statistics::{ColumnStatistics, TableStatistics};
+use light::value::to_expression_value;
 use model::{BucketId, Distribution, Table, Value, ValueSet};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +62,7 @@ pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr
     if known.is_empty() {
         return AccessPath::full();
     }
-    let mut access = best_index(table, &known);
+    let mut access = best_index(table, &known, schema.statistics(table).as_deref().filter(|it| it.is_large()));
     if known.values().any(Constraint::is_empty) {
         access.ranges.clear();
     }
@@ -77,6 +79,22 @@ pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr
 impl Constraint {
     fn is_empty(&self) -> bool {
         self.values.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// The estimated share of the rows that have one of the listed values, or else are within the bounds.
+    fn share(&self, column: &ColumnStatistics, is_listed: bool) -> f64 {
+        if let Some(values) = self.values.as_ref().filter(|_| is_listed) {
+            return values
+                .iter()
+                .map(|value| column.share_of(&to_expression_value(value.clone())))
+                .sum::<f64>()
+                .min(1.0);
+        }
+        let (lower, upper) = extent(self);
+        let [lower, upper] =
+            [lower, upper].map(|bound| bound.map(|(value, is_in)| (to_expression_value(value), is_in)));
+        let [lower, upper] = [&lower, &upper].map(|bound| bound.as_ref().map(|(value, is_in)| (value, *is_in)));
+        column.share_between(lower, upper)
     }
 
     fn restrict_values(&mut self, mut values: Vec<Value>) {
@@ -244,19 +262,21 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
 }
 
 /// Chooses the index that the constraints restrict most, and its ranges.
-fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> AccessPath {
+fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>, statistics: Option<&TableStatistics>) -> AccessPath {
     let primary = (0, &table.primary_key, true);
     let secondary = table.built_indexes().map(|index| (index.id, &index.columns, index.unique));
-    let mut best = (AccessPath::full(), 0);
+    let mut best = (AccessPath::full(), (false, -1.0, 0));
     for (index, columns, unique) in std::iter::once(primary).chain(secondary) {
         let (ranges, pinned, tail) = ranges(columns, known);
         let is_lookup = pinned == columns.len();
-        // Prefer a whole unique key, then the longest prefix of equalities, then a range on the next column.
-        // The predicate of a partial index may hold for most rows, so it counts least.
+        // Prefer a whole unique key, then the fewest estimated rows, then the longest prefix of equalities, then a range
+        // on the next column. The predicate of a partial index may hold for most rows, so it counts least.
+        let share_of =
+            |(at, column): (usize, &usize)| Some(known.get(column)?.share(statistics?.column(*column)?, at < pinned));
+        let share: f64 = columns[..pinned + usize::from(tail)].iter().enumerate().filter_map(share_of).product();
         let predicate =
             usize::from(pinned > 0 && table.indexes.iter().any(|it| it.id == index && it.predicate().is_some()));
-        let score =
-            usize::from(is_lookup && unique) * 1000 + (pinned - predicate) * 10 + usize::from(tail) * 2 + predicate;
+        let score = (is_lookup && unique, -share, (pinned - predicate) * 10 + usize::from(tail) * 2 + predicate);
         if score > best.1 {
             let rows_max = (is_lookup && unique).then_some(ranges.len());
             best = (AccessPath { index, ranges, buckets: None, rows_max }, score);

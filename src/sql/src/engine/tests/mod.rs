@@ -98,7 +98,14 @@ pub fn limits() -> Limits {
 }
 
 pub fn input(sql: &str) -> QueryInput<'static> {
-    QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: StopFlag::default(), caller: None }
+    QueryInput {
+        query: parse(sql),
+        params: Vec::new(),
+        limits: limits(),
+        stop: StopFlag::default(),
+        may_use_light: false,
+        caller: None,
+    }
 }
 
 pub fn rows_as_strings(output: &QueryOutput) -> Vec<Vec<String>> {

@@ -197,6 +197,7 @@ impl DmlExecution<'_> {
             memory_bytes_max: self.memory_bytes_max,
             deadline: self.deadline,
             stop: self.stop.clone(),
+            executor: self.executor,
             caller: self.caller,
         }
     }

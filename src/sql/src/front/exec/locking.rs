@@ -6,8 +6,8 @@ use crate::cluster::{LockRequest, Schema};
 use crate::front::expand::inlining::reaches_routine;
 use crate::front::expand::views::referenced_relations;
 use crate::front::locking::{
-    FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
-    row_count,
+    Claim, FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys,
+    may_have_locks, row_count,
 };
 use crate::front::names::NameResolver;
 use crate::front::parse::Parsed;
@@ -15,6 +15,7 @@ use crate::front::parse::shadowing;
 use crate::front::rights::required_rights;
 use crate::front::routine::typed::walk_whole_statement;
 use crate::front::statement::{Delete, Part, Statement, Update};
+use crate::front::triggered::fires_triggers;
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::{Code, Error, LockMode, LockWait, Result, Value, text};
@@ -34,17 +35,39 @@ impl Executor {
     pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
         let parsed =
             if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
-        match &*parsed.ok()? {
-            Parsed { statement: statement @ Statement::Query(query), params_count, uses_current_user: false }
-                if !query.locks.is_empty()
-                    && shadowing::ambiguous_names(text, schema).is_empty()
-                    && !may_call_interpreter(statement, schema) =>
-            {
-                let query = LockingQuery::new(query, NameResolver { schema, text }, &*self.engine).ok()?;
-                LockingText::new(&query, *params_count)
+        let Parsed { statement, params_count, uses_current_user: false } = &*parsed.ok()? else { return None };
+        self.locking_text(statement, *params_count, text, schema)
+    }
+
+    pub(super) fn locking_text(
+        &self,
+        statement: &Statement,
+        params_count: usize,
+        text: &str,
+        schema: &dyn Schema,
+    ) -> Option<LockingText> {
+        let (claim, query) = match statement {
+            Statement::Query(query) if !query.locks.is_empty() => (None, Query::clone(query)),
+            _ => {
+                let mut subqueries = StripLocks::default();
+                walk_whole_statement(&mut statement.clone(), &mut subqueries).ok()?;
+                let [query] = <[Query; 1]>::try_from(subqueries.0).ok()?;
+                (Some(Claim::recognise(statement, &query, text, schema)?), query)
             }
-            _ => None,
+        };
+        if !shadowing::ambiguous_names(text, schema).is_empty() || may_call_interpreter(statement, schema) {
+            return None;
         }
+        let query = LockingQuery::new(&query, NameResolver { schema, text }, &*self.engine).ok()?;
+        // If the light executor declines the statement of a claim, its subquery runs again. That must not be noticed.
+        let has_effects = || {
+            let is_volatile = |name: &str| schema.routine(name).is_none_or(|routine| routine.is_volatile());
+            self.engine.is_nondeterministic(&query.query).unwrap_or(true) || calls(statement, schema, &is_volatile)
+        };
+        if claim.is_some() && (query.needs_recheck || fires_triggers(statement, schema) || has_effects()) {
+            return None;
+        }
+        LockingText::new(&query, params_count, claim)
     }
 }
 
@@ -53,8 +76,12 @@ fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
     let may_write = |name: &str| {
         schema.routine(name).is_some_and(|it| it.is_interpreted || schema.routines_named(it.sql_name()).len() > 1)
     };
+    calls(statement, schema, &may_write)
+}
+
+fn calls(statement: &Statement, schema: &dyn Schema, is_wanted: &dyn Fn(&str) -> bool) -> bool {
     schema.has_routines()
-        && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, &may_write))
+        && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, is_wanted))
 }
 
 impl Execution<'_> {

@@ -377,7 +377,7 @@ impl Execution<'_> {
                 }
             }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
-            Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance),
+            Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance).await,
             Statement::LockTables { tables, has_one_holder, waits } => {
                 self.lock_tables(tables, *has_one_holder, *waits).await
             }
@@ -411,6 +411,7 @@ impl Execution<'_> {
             memory_bytes_max: self.context.memory_bytes_max,
             deadline: self.deadline,
             stop: self.context.stop.clone(),
+            executor: self.context.executor,
             caller: self,
         }
     }
@@ -475,11 +476,15 @@ impl Execution<'_> {
             let error = Error::new(Code::Unsupported, "EXPLAIN ANALYZE of a locking clause is not supported");
             return Err(error.with_hint("leave ANALYZE or the locking clause out"));
         }
+        let is_claim = self.context.executor != ExecutorChoice::DataFusion
+            && unlocked.is_some()
+            && self.executor.locking_text(statement, self.params.len(), self.text, &*self.cluster.schema()).is_some();
         let (statement, locks) = unlocked.as_ref().map_or((statement, &[][..]), |(plain, locks)| (plain, locks));
         let is_query = matches!(statement, Statement::Query(_));
         let mut lines = match unlocked.is_some() && !is_query {
+            true if is_claim => vec!["executor: light, if the subquery and then the statement are short".to_owned()],
             true => vec!["executor: DataFusion, because a subquery locks rows".to_owned()],
-            false => self.explain_executor(statement, analyze)?,
+            false => self.explain_executor(statement, analyze).await?,
         };
         lines.extend_from_slice(locks);
         let plan = match statement {

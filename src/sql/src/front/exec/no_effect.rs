@@ -1,4 +1,5 @@
-//! Accepts statements and clauses that only tune PostgreSQL's storage, and tells the client that they have no effect.
+//! Runs ANALYZE. Accepts the statements and clauses that only tune PostgreSQL's storage, and tells the client that they
+//! have no effect.
 
 use crate::front::exec::Execution;
 use crate::front::names::NameResolver;
@@ -12,11 +13,14 @@ use model::{Result, sqlstate};
 use postgres::session::{Notice, Severity};
 
 impl Execution<'_> {
-    /// Executes a statement such as VACUUM, which only checks its names.
-    pub(super) fn execute_maintenance(&self, statement: &Maintenance) -> Result<StatementResult> {
-        let names = NameResolver { schema: &*self.cluster.schema(), text: self.text };
+    /// Executes ANALYZE, or a statement such as VACUUM, which only checks its names.
+    pub(super) async fn execute_maintenance(&self, statement: &Maintenance) -> Result<StatementResult> {
+        let schema = self.cluster.schema();
+        let (names, mut tables) = (NameResolver { schema: &*schema, text: self.text }, Vec::new());
         for (table, columns) in &statement.tables {
-            names.columns(&*names.table(table)?, columns)?;
+            let table = names.table(table)?;
+            names.columns(&table, columns)?;
+            tables.push(table);
         }
         if let Some(index) = &statement.index {
             match statement.tables.first() {
@@ -33,9 +37,17 @@ impl Execution<'_> {
         if let Some(schema) = statement.schema.as_ref().filter(|it| !names.schema.namespaces().contains(&it.text)) {
             return Err(missing_error(&schema.text));
         }
+        if statement.analyzes {
+            if tables.is_empty() {
+                tables.extend(schema.table_names().iter().filter_map(|name| schema.table(name)));
+            }
+            // A user who cannot read a table has no reason to make all instances sample it.
+            tables.retain(|table| schema.may_read_all(std::slice::from_ref(table)));
+            self.cluster.analyze(tables.iter().map(|table| table.id).collect(), self.deadline).await?;
+        }
         let reason = match statement.kind {
             MaintenanceKind::Vacuum => "space is reclaimed automatically",
-            MaintenanceKind::Analyze => "row counts are estimated automatically",
+            MaintenanceKind::Analyze => return Ok(StatementResult::Count(0)),
             MaintenanceKind::Reindex => "indexes need no rebuilding",
             MaintenanceKind::Cluster => "rows are stored in the order of their primary key",
             MaintenanceKind::Checkpoint => "each instance writes its snapshots by itself",

@@ -1,14 +1,15 @@
 //! Describes statements, compiles them for the light executor, and says in EXPLAIN which executor runs one.
 
 use super::{Execution, Executor, Nesting, StatementContext};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, LightQuery};
 use crate::front::describe::{CacheableDescription, describe};
 use crate::front::params::wrong_count_error;
 use crate::front::parse::{Parsed, parse_with};
 use crate::front::point::recognise;
-use crate::front::prepared::{Compiled, NormalizedText, light_refusal_error};
+use crate::front::prepared::{Compiled, NormalizedText, Prepared, light_refusal_error, work_limit_error};
 use crate::front::rights;
 use crate::front::statement::Statement;
+use light::Abort;
 use light::planner::unsupported;
 use model::{Code, ExecutorChoice, Result, Value};
 use postgres::excerpt::with_position_of_name;
@@ -52,53 +53,84 @@ impl Executor {
         let execution =
             Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
         let dml = execution.dml_execution(&parsed.statement);
-        Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema())
+        Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema(), false)
     }
 }
 
 impl Execution<'_> {
-    /// Returns the first lines of EXPLAIN: the executor, and the light plan if there is one.
+    /// Returns the first lines of EXPLAIN: the executor, and the light plan if there is one. With `analyze`, runs that
+    /// plan.
     ///
     /// Errors: `Unsupported` if the caller asks for the light executor, and it cannot run the statement.
-    pub(super) fn explain_executor(&self, statement: &Statement, analyze: bool) -> Result<Vec<String>> {
+    pub(super) async fn explain_executor(&self, statement: &Statement, analyze: bool) -> Result<Vec<String>> {
         let on_datafusion = |reason: &str| Ok(vec![format!("executor: DataFusion, because {reason}")]);
         if self.context.executor == ExecutorChoice::DataFusion {
             return on_datafusion("the option executor says so");
         }
-        let schema = self.cluster.schema();
+        let (schema, is_forced) = (self.cluster.schema(), self.context.executor == ExecutorChoice::Light);
         let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
         let is_by_key =
             !analyze && recognise(&parsed, &*schema).is_some_and(|plan| plan.is_valid_in_zone(schema.time_zone()));
-        let prepared = NormalizedText::new(self.text).and_then(|text| {
-            let Parsed { params_count, uses_current_user, .. } = *self.executor.parse(self.cluster, self.text)?;
-            if analyze {
-                return Err(unsupported("EXPLAIN ANALYZE measures only DataFusion"));
+        let mut compiled = self.compile_for_explain(statement, analyze);
+        if let Ok((prepared, _)) = &compiled {
+            let tables: Vec<_> = prepared.statistics().map(|(table, _)| Arc::clone(table)).collect();
+            self.cluster.refresh_statistics(&tables, self.deadline).await?;
+            if !prepared.has_statistics_of(&|table| schema.statistics(table)) {
+                compiled = self.compile_for_explain(statement, analyze);
             }
-            let arguments = text.arguments(self.params[..params_count].to_vec(), 0);
-            let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user };
-            Compiled::new(parsed, &text, &arguments, &self.dml_execution(statement), &schema)?.statement
-        });
-        let is_forced = self.context.executor == ExecutorChoice::Light;
-        match prepared {
-            Ok(prepared) => match prepared.table_too_large_to_scan(&*schema).filter(|_| !is_forced) {
-                Some(table) => {
-                    on_datafusion(&format!("it is expected to read all rows of the large table \"{}\"", table.name))
-                }
-                None => {
-                    let plan = prepared.explain().into_iter().map(|line| format!("  {line}"));
-                    let mut lines: Vec<String> = std::iter::once("executor: light".to_owned()).chain(plan).collect();
-                    lines.push("if it turns out large, DataFusion runs this plan:".to_owned());
-                    Ok(lines)
-                }
-            },
-            Err(reason) if is_forced && reason.code == Code::Unsupported => Err(light_refusal_error(reason)),
-            Err(_) if is_by_key => Ok(vec![
-                "executor: none, because a statement on keys goes straight to the masters, without the plan below"
-                    .into(),
-            ]),
-            Err(reason) if reason.code == Code::Unsupported => on_datafusion(&reason.message),
-            // If the statement is invalid, planning it for DataFusion reports that next.
-            Err(_) => on_datafusion("it cannot be planned without the values of its parameters and literals"),
         }
+        let suggestions = compiled.iter().flat_map(|(prepared, _)| prepared.suggested_indexes(&*schema));
+        let suggestions: Vec<String> = suggestions.map(|index| format!("this index would help: {index}")).collect();
+        let plan = match compiled {
+            Ok((prepared, arguments)) if analyze => self.analyze_light_plan(&prepared, arguments).await?,
+            Ok((prepared, _)) => match prepared.table_too_large_to_scan(&*schema).filter(|_| !is_forced) {
+                Some(table) => {
+                    Err(unsupported(format!("it is expected to read all rows of the large table \"{}\"", table.name)))
+                }
+                None => Ok(prepared.explain()),
+            },
+            Err(reason) if reason.code == Code::Unsupported && (is_forced || !is_by_key) => Err(reason),
+            Err(_) if is_by_key => {
+                let line =
+                    "executor: none, because a statement on keys goes straight to the masters, without the plan below";
+                return Ok(vec![line.into()]);
+            }
+            // If the statement is invalid, planning it for DataFusion reports that next.
+            Err(_) => return on_datafusion("it cannot be planned without the values of its parameters and literals"),
+        };
+        match plan {
+            Ok(plan) => {
+                let mut lines = vec!["executor: light".to_owned()];
+                lines.extend(plan.into_iter().map(|line| format!("  {line}")));
+                lines.extend(suggestions);
+                lines.push("if it turns out large, DataFusion runs this plan:".to_owned());
+                Ok(lines)
+            }
+            Err(reason) if is_forced => Err(light_refusal_error(reason)),
+            Err(reason) => on_datafusion(&reason.message).map(|first| [first, suggestions].concat()),
+        }
+    }
+
+    /// Compiles the statement inside EXPLAIN, and also returns its arguments.
+    fn compile_for_explain(&self, statement: &Statement, analyze: bool) -> Result<(Arc<Prepared>, Vec<Value>)> {
+        let (text, schema) = (NormalizedText::new(self.text)?, self.cluster.schema());
+        let Parsed { params_count, uses_current_user, .. } = *self.executor.parse(self.cluster, self.text)?;
+        let arguments = text.arguments(self.params[..params_count].to_vec(), schema.now_us());
+        let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user };
+        let compiled = Compiled::new(parsed, &text, &arguments, &self.dml_execution(statement), &schema, analyze)?;
+        Ok((compiled.statement?, arguments))
+    }
+
+    /// Runs a query on the light executor. Returns its plan with the counts of rows, or the reason why it was declined.
+    async fn analyze_light_plan(&self, prepared: &Prepared, arguments: Vec<Value>) -> Result<Result<Vec<String>>> {
+        let Some(plan) = prepared.query_plan() else { return Ok(Err(unsupported("only a query can be analyzed"))) };
+        self.cluster.check_scans(&prepared.table_ids())?;
+        let query = LightQuery { plan: Arc::clone(plan), arguments, shares_snapshot_with: None };
+        Ok(match self.cluster.run_light(query, self.deadline).await? {
+            Ok(result) => Ok(plan.explain_analyzed(&result.counts, self.cluster.schema().may_read_all(&plan.tables))),
+            Err(Abort::TooLarge) => Err(work_limit_error()),
+            // The error of an expression may quote a row that the query would not return.
+            Err(_) => Err(unsupported("the light executor could not finish it")),
+        })
     }
 }

@@ -2,8 +2,10 @@
 //!
 //! `targets` finds the tables that a query locks. `rewrite` makes the query return their keys, and the values that it
 //! read. `machine` then tells a driver when to run that query and which rows to lock. There are two drivers: `exec` on
-//! worker threads, and the module on a fiber, which runs the query as a `text`.
+//! worker threads, and the module on a fiber, which runs the query as a `text`, and then the statement of a
+//! `claim`.
 
+mod claim;
 mod keys;
 mod machine;
 mod rechecks;
@@ -13,6 +15,7 @@ mod targets;
 mod text;
 
 pub use crate::syntax::locks::may_have_locks;
+pub use claim::Claim;
 pub(super) use keys::fixed_keys;
 pub use machine::{Locking, Step};
 pub(super) use rewrite::{LockingQuery, row_count, table_references};

@@ -1,5 +1,6 @@
 //! A rewritten locking query as SQL text, which the light executor's plan cache can serve.
 
+use super::claim::Claim;
 use super::machine::{Locking, Step};
 use super::rewrite::{LockingQuery, row_count};
 use super::targets::Target;
@@ -25,6 +26,8 @@ pub struct LockingText {
     /// Whether it must keep its snapshot while it waits for locks.
     pub needs_recheck: bool,
     pub is_ordered: bool,
+    /// The statement that gets the rows, if the query is its subquery.
+    pub claim: Option<Claim>,
     params_count: usize,
     /// For each other parameter of `text`, its position among those of the statement.
     positions: Vec<usize>,
@@ -60,7 +63,7 @@ impl RewritingVisitor for Renumber {
 
 impl LockingText {
     /// Returns None for a query that only a worker thread can run.
-    pub(in crate::front) fn new(query: &LockingQuery, params_count: usize) -> Option<Self> {
+    pub(in crate::front) fn new(query: &LockingQuery, params_count: usize, claim: Option<Claim>) -> Option<Self> {
         let mut plain = query.with_limit(None);
         if query.targets.iter().any(Target::has_hidden_key) || crate::syntax::locks::reject_locks(&plain).is_err() {
             return None;
@@ -75,6 +78,7 @@ impl LockingText {
             targets: Arc::clone(&query.targets),
             needs_recheck: query.needs_recheck,
             is_ordered: query.is_ordered(),
+            claim,
             params_count,
             positions: renumber.0,
             limit,

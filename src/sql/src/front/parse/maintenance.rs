@@ -5,6 +5,7 @@ use crate::front::parse::name_scope::NameKind;
 use crate::front::statement::{Maintenance, MaintenanceKind, Statement};
 use crate::syntax::position::{Position, syntax_error};
 use model::Result;
+use sqlparser::ast::Expr;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
@@ -34,14 +35,15 @@ pub(super) fn parse_maintenance(source: &mut StatementParser) -> Result<Statemen
         "CHECKPOINT" => (MaintenanceKind::Checkpoint, NO_OPTIONS),
         _ => (MaintenanceKind::Analyze, ANALYZE_OPTIONS),
     };
-    let has_options = take_options(source, options)?;
-    let mut statement = Maintenance { kind, tables: Vec::new(), index: None, schema: None };
+    let options = take_options(source, options)?;
+    let analyzes = kind == MaintenanceKind::Analyze || options.iter().flatten().any(|name| name == "analyze");
+    let mut statement = Maintenance { kind, analyzes, tables: Vec::new(), index: None, schema: None };
     match kind {
         MaintenanceKind::Vacuum | MaintenanceKind::Analyze => {
             let is_vacuum = kind == MaintenanceKind::Vacuum;
             let words = if is_vacuum { &["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"][..] } else { &["VERBOSE"] };
-            if !has_options {
-                words.iter().for_each(|word| _ = source.take_word(word));
+            for word in words.iter().filter(|_| options.is_none()) {
+                statement.analyzes |= source.take_word(word) && word.starts_with("ANALY");
             }
             let mut has_next = !is_at_end(source);
             while has_next {
@@ -66,10 +68,10 @@ fn is_at_end(source: &StatementParser) -> bool {
     matches!(source.parser.peek_token_ref().token, Token::SemiColon | Token::EOF)
 }
 
-/// Parses options in parentheses; false if none follow.
-fn take_options(source: &mut StatementParser, known: &[&str]) -> Result<bool> {
+/// Parses options in parentheses, and returns the names of those that are not turned off; None if none follow.
+fn take_options(source: &mut StatementParser, known: &[&str]) -> Result<Option<Vec<String>>> {
     if source.parser.peek_token_ref().token != Token::LParen {
-        return Ok(false);
+        return Ok(None);
     }
     let options = source.parse_with(Parser::parse_utility_options)?;
     let mut names = options.iter().map(|option| &option.name);
@@ -77,7 +79,12 @@ fn take_options(source: &mut StatementParser, known: &[&str]) -> Result<bool> {
         Some(name) => {
             Err(syntax_error(format!("unknown option \"{name}\""), source.text, Position::of(name.span.start)))
         }
-        None => Ok(true),
+        None => {
+            let is_off =
+                |value: &Expr| ["false", "off", "0"].contains(&value.to_string().to_lowercase().trim_matches('\''));
+            let given = options.iter().filter(|option| !option.arg.as_ref().is_some_and(is_off));
+            Ok(Some(given.map(|option| option.name.value.to_lowercase()).collect()))
+        }
     }
 }
 

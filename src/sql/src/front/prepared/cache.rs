@@ -2,6 +2,7 @@
 //!
 //! A lookup takes two steps. The entry of the normalized text says where each argument occurs. That gives the key of
 //! the plan: the text and the session's dialect, with the type or the value of each argument that the plan depends on.
+//! If the arguments are of another class than those that this plan was made for, the class extends the key.
 
 use super::Prepared;
 use super::parameterize::{Dependency, Usage};
@@ -21,13 +22,15 @@ const VALUE_BYTES_MAX: usize = 4_096;
 const ENTRY_BYTES: usize = 1_024;
 /// An estimate of the memory that names, result columns and VALUES take for each byte of SQL.
 const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
+/// The maximum number of plans of one statement for other classes of arguments. Further classes use the first plan.
+const VARIANTS_MAX: u32 = 32;
 /// The most executions that are skipped between two attempts.
 const SKIPS_MAX: u32 = 1_024;
 
 /// Spaces out the attempts at something that keeps failing. After the first failure in a row one execution is skipped,
 /// then 2, 4 and so on, so that one unusual value costs little, and a statement that is always large is rarely tried.
 #[derive(Debug, Default)]
-pub struct Backoff {
+pub(super) struct Backoff {
     skips_left: AtomicU32,
     last_skips: AtomicU32,
 }
@@ -113,12 +116,30 @@ impl PlanCache {
         if let Err(reason) = write_key(&text.key, dialect, usages, arguments, &mut self.key) {
             return Lookup::Refused(reason);
         }
-        match self.entries.get(&self.key, version).map(AsRef::as_ref) {
-            Some(Entry::Plan(Ok(prepared))) => Lookup::Hit(Arc::clone(prepared)),
-            Some(Entry::Plan(Err(reason))) => Lookup::Refused(reason.clone()),
-            _ if may_skip && backoff.skips() => Lookup::Skipped,
-            _ => Lookup::Miss,
+        match self.plan_under_key(version) {
+            Some(Ok(first)) if self.extend_key(&first, arguments) => match self.plan_under_key(version) {
+                Some(Ok(variant)) => Lookup::Hit(variant),
+                None if first.variant_count.load(Ordering::Relaxed) < VARIANTS_MAX => Lookup::Miss,
+                _ => Lookup::Hit(first),
+            },
+            Some(Ok(first)) => Lookup::Hit(first),
+            Some(Err(reason)) => Lookup::Refused(reason),
+            None if may_skip && backoff.skips() => Lookup::Skipped,
+            None => Lookup::Miss,
         }
+    }
+
+    fn plan_under_key(&mut self, version: u64) -> Option<Result<Arc<Prepared>>> {
+        match &**self.entries.get(&self.key, version)? {
+            Entry::Plan(plan) => Some(plan.clone()),
+            Entry::Text { .. } => None,
+        }
+    }
+
+    /// Adds the class of the arguments to the key, and returns true, unless `first` was made for that class.
+    fn extend_key(&mut self, first: &Prepared, arguments: &[Value]) -> bool {
+        let class = first.class_of(arguments);
+        class != first.class && write!(self.key, "\0{class:x}").is_ok()
     }
 
     pub fn insert(
@@ -145,6 +166,18 @@ impl PlanCache {
         }
         let plans = statement.as_ref().map_or(0, |prepared| prepared.size_bytes());
         if has_key {
+            // A plan that has newer statistics replaces the first one, whatever its class.
+            let has_same_statistics = |first: &Arc<Prepared>| match &statement {
+                Ok(new) => {
+                    first.has_statistics_of(&|table| new.statistics().find(|(own, _)| own.id == table.id)?.1.cloned())
+                }
+                Err(_) => true,
+            };
+            if let Some(first) = self.plan_under_key(version).and_then(Result::ok).filter(has_same_statistics)
+                && self.extend_key(&first, arguments)
+            {
+                first.variant_count.fetch_add(1, Ordering::Relaxed);
+            }
             let bytes = ENTRY_BYTES + plans + self.key.len() * PLAN_BYTES_PER_TEXT_BYTE;
             self.entries.insert_sized(&self.key, version, Arc::new(Entry::Plan(statement)), bytes);
         }

@@ -25,7 +25,7 @@ use crate::syntax::nextval::nextval_of;
 use crate::syntax::parameter::Parameters;
 use crate::syntax::time_zone::defer_instant_literal;
 use crud::change::ChangeColumns;
-use light::planner::unsupported;
+use light::planner::{PlanningContext, unsupported};
 use light::{KeyLookup, Plan, Projection};
 use model::{Code, ColumnType, Engine, Result, Table, TableId, Value};
 use sqlparser::ast::{self, Expr, Query};
@@ -35,10 +35,11 @@ struct Compiler<'c> {
     dml: &'c DmlExecution<'c>,
     schema: &'c Arc<dyn Schema>,
     parameters: Parameters,
+    context: PlanningContext<'c>,
 }
 
 impl Compiled {
-    /// Compiles a statement. `dml.params` are the parameters among the arguments.
+    /// Compiles a statement. `dml.params` are the parameters among the arguments. `counts_rows` is for EXPLAIN ANALYZE.
     ///
     /// Errors: `Internal`. The statement's own errors are part of the result.
     pub(in crate::front) fn new(
@@ -47,6 +48,7 @@ impl Compiled {
         arguments: &[Value],
         dml: &DmlExecution<'_>,
         schema: &Arc<dyn Schema>,
+        counts_rows: bool,
     ) -> Result<Self> {
         let Parsed { statement, uses_current_user, .. } = parsed;
         let ambiguous = shadowing::ambiguous_names(text.as_str(), &**schema).pop_first();
@@ -62,6 +64,7 @@ impl Compiled {
         let needs = required_rights(&statement, &**schema);
         let converted = columns_converted_in_zone(&statement, &**schema);
         let indexed = IndexedExpressions::new(needs.as_deref().unwrap_or_default(), &**schema);
+        let context = PlanningContext { arguments, statistics: &|table| schema.statistics(table), counts_rows };
         let attempt = |keeps_values| -> Result<Self> {
             let mut statement = statement.clone();
             let (parameters, usages) =
@@ -71,9 +74,8 @@ impl Compiled {
                     return Err(unsupported("it calls an overloaded function"));
                 }
                 write_key("", None, &usages, arguments, &mut String::new())?;
-                let action = Compiler { dml, schema, parameters }.action(&statement)?;
-                let needs = needs.clone()?;
-                Ok(Arc::new(Prepared { action, needs, backoff: Default::default(), authorized: Default::default() }))
+                let action = Compiler { dml, schema, parameters, context }.action(&statement)?;
+                Ok(Arc::new(Prepared::new(action, needs.clone()?, arguments)))
             };
             Ok(Self { version: schema.definitions_version(), statement: compile(), usages })
         };
@@ -128,7 +130,7 @@ impl Compiler<'_> {
                 let mut query = query.clone();
                 substitute(&mut query, self.dml.params);
                 let (plan, columns, _) = self.plan(query, &[], None)?;
-                Ok(Action::Query { plan: Box::new(plan), columns: columns.into_iter().collect() })
+                Ok(Action::Query { plan: Arc::new(plan), columns: columns.into_iter().collect() })
             }
             Statement::Insert(insert) if is_task_insert(insert, &**self.schema) => Err(unsupported("it submits tasks")),
             Statement::Insert(insert) => self.insert(insert).map(|insert| Action::Insert(Box::new(insert))),
@@ -152,7 +154,7 @@ impl Compiler<'_> {
         let casts = SourceCasts::new(&query.output_types, targets);
         // Do not push the changes down if values need casts: a storage does not know their source types.
         let changes = changes.filter(|_| casts.is_empty());
-        Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns, casts))
+        Ok((light::planner::plan(light::planner::Query { changes, ..query }, &self.context)?, columns, casts))
     }
 
     fn projection(&self, mut query: Box<Query>) -> Result<(Projection, Vec<ResultColumn>)> {

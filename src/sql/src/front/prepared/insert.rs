@@ -79,6 +79,11 @@ pub(super) struct Update {
 }
 
 impl Insert {
+    /// The plan of the query in INSERT ... SELECT.
+    pub fn source_plan(&self) -> Option<&Plan> {
+        if let Source::Query(query) = &self.source { Some(&query.plan) } else { None }
+    }
+
     pub fn plans(&self) -> Vec<&Plan> {
         let source = match &self.source {
             Source::Values { computed, .. } => computed.as_ref(),

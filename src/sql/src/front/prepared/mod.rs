@@ -16,17 +16,22 @@ mod run;
 mod text;
 
 pub use crate::front::dml::Attempts;
-pub use cache::{Backoff, Compiled, Lookup, PlanCache};
+use cache::Backoff;
+pub use cache::{Compiled, Lookup, PlanCache};
 pub(super) use parameterize::literal_locations;
 pub use run::Host;
 pub use text::{NormalizedText, is_dml_or_query};
 
 use crate::front::dml::SourceCasts;
 use crate::result::ResultColumns;
+use crate::syntax::parts::quoted_text;
 use crud::change::ChangeColumns;
+use light::plan::WideScan;
+use light::statistics::TableStatistics;
 use light::{Plan, Projection};
-use model::{Code, Error, RequiredRights, Table, TableId};
+use model::{Code, Error, RequiredRights, Table, TableId, Value};
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The number of users whose authorization a statement remembers.
@@ -38,8 +43,12 @@ pub struct Prepared {
     action: Action,
     /// The privileges that a user needs.
     pub needs: Vec<RequiredRights>,
-    /// Counts the executions that go straight to DataFusion, because recent ones turned out large.
-    pub backoff: Backoff,
+    /// The class of the arguments that it was planned for, and the number of plans made since for other classes.
+    class: u64,
+    variant_count: AtomicU32,
+    /// Counts the executions that go straight to DataFusion, because all so far have turned out large.
+    backoff: Backoff,
+    has_been_short: AtomicBool,
     authorized: Mutex<Vec<Authorization>>,
 }
 
@@ -53,7 +62,7 @@ pub struct Authorization {
 
 #[derive(Debug)]
 enum Action {
-    Query { plan: Box<Plan>, columns: ResultColumns },
+    Query { plan: Arc<Plan>, columns: ResultColumns },
     Change(Box<Change>),
     Insert(Box<insert::Insert>),
 }
@@ -82,6 +91,53 @@ struct Returning {
 }
 
 impl Prepared {
+    fn new(action: Action, needs: Vec<RequiredRights>, arguments: &[Value]) -> Self {
+        let (variant_count, backoff, has_been_short, authorized) = Default::default();
+        let prepared = Self { action, needs, class: 0, variant_count, backoff, has_been_short, authorized };
+        Self { class: prepared.class_of(arguments), ..prepared }
+    }
+
+    /// The plan that finds the rows of the statement.
+    pub fn main_plan(&self) -> Option<&Plan> {
+        match &self.action {
+            Action::Query { plan, .. } => Some(plan),
+            Action::Change(change) => Some(&change.plan),
+            Action::Insert(insert) => insert.source_plan(),
+        }
+    }
+
+    pub(in crate::front) fn query_plan(&self) -> Option<&Arc<Plan>> {
+        if let Action::Query { plan, .. } = &self.action { Some(plan) } else { None }
+    }
+
+    fn class_of(&self, arguments: &[Value]) -> u64 {
+        self.main_plan().map_or(0, |plan| plan.class_of(arguments))
+    }
+
+    /// The tables whose statistics have guided the plan, each with those that it had.
+    pub fn statistics(&self) -> impl Iterator<Item = (&Arc<Table>, Option<&Arc<TableStatistics>>)> {
+        self.main_plan().into_iter().flat_map(|plan| &plan.statistics).map(|(table, it)| (table, it.as_ref()))
+    }
+
+    /// Whether the tables still have the statistics that have guided the plan.
+    pub fn has_statistics_of(&self, current: &dyn Fn(&Table) -> Option<Arc<TableStatistics>>) -> bool {
+        self.statistics().all(|(table, used)| used.map(Arc::as_ptr) == current(table).as_ref().map(Arc::as_ptr))
+    }
+
+    /// Whether this execution should go straight to DataFusion. A plan that has been short once is always tried, so that
+    /// large executions never slow small ones down.
+    pub fn skips_execution(&self) -> bool {
+        !self.has_been_short.load(Ordering::Relaxed) && self.backoff.skips()
+    }
+
+    pub fn on_short_execution(&self) {
+        self.has_been_short.store(true, Ordering::Relaxed);
+    }
+
+    pub fn on_large_execution(&self) {
+        self.backoff.on_failure();
+    }
+
     fn plans(&self) -> Vec<&Plan> {
         match &self.action {
             Action::Query { plan, .. } => vec![plan],
@@ -137,7 +193,21 @@ impl Prepared {
             let replicasets: BTreeSet<_> = owners.iter().map(|range| &range.replicaset).collect();
             schema.row_count(table.id).unwrap_or(0) > (light::ENTRIES_MAX * replicasets.len().max(1)) as u64
         };
-        self.plans().into_iter().flat_map(|plan| &plan.full_scans).find(is_large)
+        let scans = self.plans().into_iter().flat_map(|plan| &plan.wide_scans);
+        scans.filter(|scan| scan.is_full).map(|scan| &scan.table).find(is_large)
+    }
+
+    /// The statements that create the indexes with which this one is expected to read far fewer rows. They follow from
+    /// statistics, so they are only for tables that the caller may read.
+    pub fn suggested_indexes(&self, schema: &dyn crate::cluster::Schema) -> BTreeSet<String> {
+        let suggestion = |scan: &WideScan| {
+            let columns =
+                scan.better_index.as_ref().filter(|_| schema.may_read_all(std::slice::from_ref(&scan.table)))?;
+            let columns: Vec<String> = columns.iter().map(|at| quoted_text(&scan.table.columns[*at].name)).collect();
+            let (namespace, name) = schema.split_name(&scan.table.name);
+            Some(format!("CREATE INDEX ON {}.{} ({})", quoted_text(namespace), quoted_text(name), columns.join(", ")))
+        };
+        self.main_plan().into_iter().flat_map(|plan| &plan.wide_scans).filter_map(suggestion).collect()
     }
 
     /// The lines of EXPLAIN.

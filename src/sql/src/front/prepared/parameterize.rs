@@ -9,11 +9,12 @@ use super::text::{NormalizedText, negated};
 use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
 use crate::syntax::literal;
 use crate::syntax::parameter::{ParameterType, Parameters};
+use crate::syntax::types::column_type;
 use generics::walk::{self, RewritingVisitor, Tree};
-use model::{Result, Value};
+use model::{ColumnType, Result, Value};
 use sqlparser::ast::{
     self, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    LimitClause, Query, Select, SelectItem, SetExpr, UnaryOperator, ValueWithSpan,
+    LimitClause, Query, Select, SelectItem, SetExpr, TypedString, UnaryOperator, ValueWithSpan,
 };
 use sqlparser::tokenizer::Location;
 use std::collections::{HashMap, HashSet};
@@ -268,8 +269,16 @@ impl Parameterizer<'_> {
     /// Like `replace`, but also for the members of a row.
     fn offer(&mut self, expr: &mut Expr, place: Place) {
         match expr {
-            Expr::Tuple(members) if place == Place::Scalar => {
-                members.iter_mut().for_each(|one| _ = self.replace(one, place))
+            Expr::Tuple(members) if place == Place::Scalar => members.iter_mut().for_each(|one| self.offer(one, place)),
+            // The visitor then offers the operand of the CAST.
+            Expr::TypedString(TypedString { data_type, value, .. })
+                if place == Place::Scalar
+                    && column_type(data_type).is_ok_and(ColumnType::is_temporal)
+                    && !self.keeps_values
+                    && !self.pinned.contains(&value.span.start) =>
+            {
+                let (operand, data_type) = (Box::new(Expr::Value(value.clone())), data_type.clone());
+                *expr = Expr::Cast { kind: ast::CastKind::Cast, expr: operand, data_type, array: false, format: None };
             }
             _ => _ = self.replace(expr, place),
         }

@@ -47,6 +47,26 @@ pub struct Execution<'e> {
     pub outcome: Result<u64, Code>,
     pub duration_ns: u64,
     pub is_slow: bool,
+    pub path: PathCounts,
+}
+
+/// Counts the costly turns that executions have taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PathCounts {
+    /// The plans that were compiled for the light executor, because the cache had none that was current.
+    pub compilations: u64,
+    /// The executions that turned out too large for the light executor.
+    pub hand_overs: u64,
+    /// The executions on worker threads.
+    pub worker_calls: u64,
+}
+
+impl PathCounts {
+    fn add(&mut self, other: Self) {
+        self.compilations += other.compilations;
+        self.hand_overs += other.hand_overs;
+        self.worker_calls += other.worker_calls;
+    }
 }
 
 /// The counters of one user and text. Instances send them to each other.
@@ -61,6 +81,8 @@ pub struct Entry {
     total_ns: u64,
     max_ns: u64,
     slow_calls: u64,
+    #[serde(default)]
+    path: PathCounts,
     /// The total time, reduced at each eviction. The entries with the least are evicted, so that both frequent and slow
     /// statements stay.
     #[serde(skip)]
@@ -106,6 +128,7 @@ impl Entry {
         self.weight_ns = self.weight_ns.saturating_add(execution.duration_ns);
         self.max_ns = self.max_ns.max(execution.duration_ns);
         self.slow_calls += u64::from(execution.is_slow);
+        self.path.add(execution.path);
     }
 
     fn add(&mut self, other: &Entry) {
@@ -115,6 +138,7 @@ impl Entry {
         self.total_ns = self.total_ns.saturating_add(other.total_ns);
         self.max_ns = self.max_ns.max(other.max_ns);
         self.slow_calls += other.slow_calls;
+        self.path.add(other.path);
     }
 
     /// The entry as a row of `_pico_statement`.
@@ -131,6 +155,9 @@ impl Entry {
             ms(self.total_ns / self.calls.max(1)),
             ms(self.max_ns),
             number(self.slow_calls),
+            number(self.path.compilations),
+            number(self.path.hand_overs),
+            number(self.path.worker_calls),
         ]
     }
 }

@@ -54,15 +54,16 @@ pub use simple::has_subquery;
 use std::sync::Arc;
 
 /// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
-/// materialized before the plan runs, in order: each may read the earlier ones.
+/// materialized before the plan runs, in order: each may read the earlier ones. `has_few_rows`: the outer query is known
+/// to have few rows, so that a subquery of a select list should look their groups up, and not compute all groups.
 ///
 /// Errors: `Unsupported` for the few plan nodes that a subquery cannot be correlated through.
-pub fn unnest(plan: LogicalPlan) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
+pub fn unnest(plan: LogicalPlan, has_few_rows: bool) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_subquery_of(join).is_some());
         Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
     })?;
-    let mut unnester = Unnester { name_count: 0, domains: Vec::new() };
+    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows };
     let plan = if has_some { unnester.plan(plan)? } else { plan };
     Ok((plan, unnester.domains))
 }
@@ -72,6 +73,7 @@ struct Unnester {
     name_count: usize,
     /// The subplans of distinct outer values that must be materialized first. The plan has placeholders for them.
     domains: Vec<SharedSubplan>,
+    has_few_rows: bool,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {
@@ -220,6 +222,7 @@ impl Unnester {
     /// Rewrites a node with one input, which gets columns for the node's subqueries.
     fn single_input_node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         let is_easy = matches!(node, LogicalPlan::Projection(_))
+            && !self.has_few_rows
             && node.expressions().iter().all(simple::has_only_simple_subqueries);
         let [input] = node.inputs()[..] else {
             return Ok(Transformed::no(node));

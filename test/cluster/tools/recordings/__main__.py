@@ -7,21 +7,7 @@ import argparse
 
 from harness import postgres, recordings
 from tools.recordings.clients import CLIENTS
-from tools.recordings.proxy import Proxy
-
-
-def as_statement(connection, sent):
-    """Converts binary parameters to text. PostgreSQL infers their types and prints them."""
-    if sent.parameters is None:
-        return recordings.Statement(sent.step, sent.text)
-    server, values = connection.pgconn, []
-    server.prepare(b"", sent.text.encode(), sent.types)
-    described = server.describe_prepared(b"")
-    for at, (is_binary, value) in enumerate(sent.parameters):
-        if is_binary:
-            value = server.exec_params(b"SELECT $1", [value], [described.param_type(at)], [1]).get_value(0, 0)
-        values.append(None if value is None else value.decode())
-    return recordings.Statement(sent.step, sent.text, sent.types, tuple(values))
+from tools.recordings.proxy import Proxy, as_statement
 
 
 def without_repeated_queries(statements):

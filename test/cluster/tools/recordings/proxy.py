@@ -8,6 +8,8 @@ import socketserver
 import struct
 import threading
 
+from harness import recordings
+
 # The codes of SSLRequest and GSSENCRequest.
 ENCRYPTION_REQUESTS = (80877103, 80877104)
 # A client in another process names its next step by sending this comment, with the name, as a statement.
@@ -22,6 +24,20 @@ class Sent:
     text: str
     types: tuple | None = None
     parameters: list | None = None
+
+
+def as_statement(connection, sent):
+    """Converts binary parameters to text. PostgreSQL infers their types and prints them."""
+    if sent.parameters is None:
+        return recordings.Statement(sent.step, sent.text)
+    server, values = connection.pgconn, []
+    server.prepare(b"", sent.text.encode(), sent.types)
+    described = server.describe_prepared(b"")
+    for at, (is_binary, value) in enumerate(sent.parameters):
+        if is_binary:
+            value = server.exec_params(b"SELECT $1", [value], [described.param_type(at)], [1]).get_value(0, 0)
+        values.append(None if value is None else value.decode())
+    return recordings.Statement(sent.step, sent.text, sent.types, tuple(values))
 
 
 class Proxy(socketserver.ThreadingTCPServer):

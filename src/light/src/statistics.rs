@@ -1,7 +1,7 @@
 //! Statistics of a table's columns, computed from a random sample of its rows.
 //!
-//! They answer one kind of question: which share of the rows has a value, or a value in a range. The answers only guide
-//! the choice of a plan, so no result depends on them.
+//! They tell which share of the rows has a value, or a value in a range. Some of the rows are kept, so that other
+//! conditions can be tried on them. The answers only guide the choice of a plan, so no result depends on them.
 
 use crate::value::{compare, heap_bytes, read_stored};
 use crud::Layout;
@@ -17,6 +17,9 @@ const FREQUENT_COUNT_MIN: usize = 4;
 const HISTOGRAM_BUCKETS: usize = 64;
 /// The size of the longest value that is kept. Longer bounds are truncated, and longer values are never frequent.
 const VALUE_BYTES_MAX: usize = 96;
+/// The limits on the rows that are kept.
+const KEPT_ROWS_MAX: usize = 2_048;
+const KEPT_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Debug, Default)]
 pub struct TableStatistics {
@@ -24,7 +27,9 @@ pub struct TableStatistics {
     pub rows: u64,
     /// The columns in the table's order; empty if no row was sampled.
     columns: Vec<ColumnStatistics>,
-    /// An estimate of their memory.
+    /// Random rows, as stored tuples.
+    pub sample: Vec<Vec<u8>>,
+    /// An estimate of the memory of the columns and the rows.
     pub size_bytes: usize,
 }
 
@@ -63,7 +68,10 @@ impl TableStatistics {
         }
         columns.retain(|values| !values.is_empty());
         let columns: Vec<_> = columns.into_iter().map(|values| ColumnStatistics::new(values, rows)).collect();
-        Ok(Self { rows, size_bytes: columns.iter().map(ColumnStatistics::size_bytes).sum(), columns })
+        let sample = thinned(tuples);
+        let sample_bytes = sample.iter().map(|tuple| size_of_val(tuple) + tuple.len());
+        let size_bytes = columns.iter().map(ColumnStatistics::size_bytes).chain(sample_bytes).sum();
+        Ok(Self { rows, columns, sample, size_bytes })
     }
 
     pub fn column(&self, position: usize) -> Option<&ColumnStatistics> {
@@ -81,6 +89,15 @@ impl TableStatistics {
             && self.is_large() == other.is_large()
             && (!self.is_large() || are_columns_similar())
     }
+}
+
+/// Returns evenly spaced tuples, within the limits.
+fn thinned(tuples: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let bytes: usize = tuples.iter().map(Vec::len).sum();
+    let step = tuples.len().div_ceil(KEPT_ROWS_MAX).max(bytes.div_ceil(KEPT_BYTES_MAX)).max(1);
+    let mut room = KEPT_BYTES_MAX;
+    let fits = |tuple: &&Vec<u8>| room.checked_sub(tuple.len()).map(|left| room = left).is_some();
+    tuples.iter().step_by(step).filter(fits).cloned().collect()
 }
 
 /// Whether a table has grown or shrunk too little for a new sample. The fixed allowance keeps a short queue, whose size
@@ -140,6 +157,15 @@ impl ColumnStatistics {
     pub fn peer_share(&self) -> f64 {
         let shares = self.frequent.iter().map(|(_, share)| *share).chain([self.null_share]);
         shares.map(|share| share * share).sum::<f64>() + self.rare_share
+    }
+
+    /// The share of the pairs of a row with this column and a row with the other that have equal values. The values of
+    /// the column that has fewer are taken to occur in the other.
+    pub fn match_share(&self, other: &Self) -> f64 {
+        let of_frequent: f64 = self.frequent.iter().map(|(value, share)| share * other.share_of(value)).sum();
+        let evenly = (1.0 - self.null_share) * (1.0 - other.null_share) / self.distinct.max(other.distinct);
+        let frequent_share: f64 = self.frequent.iter().map(|(_, share)| share).sum();
+        of_frequent + evenly * (1.0 - frequent_share).max(0.0)
     }
 
     /// Whether some values are far more frequent than others.
@@ -253,6 +279,20 @@ mod tests {
         let between = |a, b| column.share_between(Some((&Value::Integer(a), true)), Some((&Value::Integer(b), false)));
         assert!(is_near(between(500, 600), 0.001) && is_near(between(50_000, 2 * ROWS), 0.5));
         assert!(between(ROWS, 2 * ROWS) < 0.000_1);
+    }
+
+    #[test]
+    fn a_join_of_two_columns_with_the_same_frequent_value_is_large() {
+        let skewed = |row: i64| Value::Integer(if row % 10 == 0 { 0 } else { row });
+        assert!(is_near(sampled(1, skewed).match_share(&sampled(2, skewed)), 0.01));
+        assert!(is_near(sampled(1, skewed).match_share(&sampled(2, Value::Integer)), 1.0 / ROWS as f64));
+    }
+
+    #[test]
+    fn the_kept_rows_are_bounded() {
+        assert_eq!(thinned(&vec![vec![0; 10]; 4_096]).len(), KEPT_ROWS_MAX);
+        let wide = [vec![vec![0; 2 * KEPT_BYTES_MAX]], vec![vec![0; 1_000]; 1_000]].concat();
+        assert!((1..=KEPT_BYTES_MAX).contains(&thinned(&wide).iter().map(Vec::len).sum()));
     }
 
     #[test]

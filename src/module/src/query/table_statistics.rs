@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of masters that are asked for one sample.
 const MASTERS_MAX: usize = 8;
 /// The memory of all statistics. Those that were sampled longest ago are dropped first.
-const BYTES_MAX: usize = 64 << 20;
+const BYTES_MAX: usize = 256 << 20;
 
 struct Entry {
     /// The version of the table's definition.

@@ -1,7 +1,7 @@
 //! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::cluster::Schema;
-use crate::engine::distribution::ChooseBuildSides;
+use crate::engine::distribution::{ChooseBuildSides, ReorderJoins};
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::arithmetic::OperatorPlanner;
 use crate::engine::functions::catalog::QueryCatalog;
@@ -131,6 +131,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 /// once: a second pass confuses the columns of a filter that the first pass has narrowed.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
+        Arc::new(ReorderJoins),
         Arc::new(ChooseBuildSides),
         Arc::new(CombinePartialFinalAggregate::new()),
         Arc::new(PlaceSorts),

@@ -1,19 +1,17 @@
 //! Estimates how many rows a physical plan returns in the whole cluster.
 //!
-//! The only statistic used here is the row count of each table, so conditions have fixed selectivities, and an equi-join is taken
-//! to follow a foreign key: to the table whose unique key it compares, or else to its smaller table. DataFusion's
-//! estimates need statistics of columns: without them, a range condition keeps all rows.
+//! The conditions on a table are tried on its sample, and joins and groups follow from the statistics of their columns.
+//! Without statistics, conditions have fixed selectivities, and an equi-join is taken to follow a foreign key: to the
+//! table whose unique key it compares, or else to its smaller table.
 //!
 //! With 1,000 customers and 10,000 orders, `city = 'Oslo'` leaves 100 customers, a tenth of their table. So their join
 //! with the orders has a tenth of those: 1,000 rows.
 
-use super::column_sources::{Broadcasts, column_source};
+use super::column_sources::{Broadcasts, Source, column_source};
+use super::conditions::selectivity;
 use crate::engine::run::gather::{BroadcastExec, GatherExec};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::JoinType;
-use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, NotExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
@@ -22,21 +20,17 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::union::UnionExec;
 
-/// The selectivities of an equality or a pattern, of an inequality, and of any other condition.
-const EQUAL: f64 = 0.1;
-const LESS: f64 = 1.0 / 3.0;
-const UNKNOWN: f64 = 0.5;
-/// The number of groups for each row of an aggregate's input.
+/// The number of groups for each row of an aggregate's input, unless statistics tell.
 const GROUPS_PER_ROW: f64 = 0.25;
 const VALUE_BYTES: f64 = 16.0;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Estimate {
     pub rows: f64,
-    /// The estimated rows if only the conditions that an index applies removed any.
+    /// The estimated rows if the conditions whose selectivity is only guessed removed none.
     pub unfiltered_rows: f64,
     /// The estimated rows if no condition removed any. For a scan, this is the size of its table.
-    table_rows: f64,
+    pub table_rows: f64,
 }
 
 impl Estimate {
@@ -80,21 +74,23 @@ pub(super) fn estimate(plan: &dyn ExecutionPlan, broadcasts: Broadcasts<'_>) -> 
     let children = plan.children();
     let input = |at: usize| estimate(&***children.get(at)?, broadcasts);
     let estimate = if let Some(scan) = plan.downcast_ref::<ScanExec>() {
-        Estimate { table_rows: scan.table_rows? as f64, ..Estimate::exactly(scan.estimated_rows()? as f64) }
+        estimate_scan(scan)?
     } else if let Some(broadcast) = plan.downcast_ref::<BroadcastExec>() {
         estimate(&**broadcasts.get(broadcast.id as usize)?, broadcasts)?
     } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-        input(0)?.filtered(selectivity(&**filter.predicate()))
+        estimate_filter(filter, input(0)?)
     } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
         match aggregate.mode() {
             _ if aggregate.group_expr().is_empty() => Estimate::exactly(1.0),
             AggregateMode::Final | AggregateMode::FinalPartitioned => input(0)?,
-            _ => input(0)?.times(Estimate::exactly(GROUPS_PER_ROW)),
+            _ => estimate_groups(aggregate, input(0)?, broadcasts),
         }
     } else if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         let (left, right) = (input(0)?, input(1)?);
-        let key_count = unique_key_count(join, broadcasts).unwrap_or(left.table_rows.min(right.table_rows)).max(1.0);
-        let matches = left.times(right).times(Estimate::exactly(1.0 / key_count));
+        let sides = join.on().iter().map(|(a, b)| [(join.left(), a), (join.right(), b)]);
+        let keys: Vec<_> = sides.map(|it| it.map(|(input, key)| column_source(&**input, &**key, broadcasts))).collect();
+        let share = key_share(&keys, left.table_rows.min(right.table_rows));
+        let matches = left.times(right).times(Estimate::exactly(share));
         join_result(*join.join_type(), left, right, matches, join.filter())
     } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
         let (left, right) = (input(0)?, input(1)?);
@@ -114,17 +110,66 @@ pub(super) fn estimate(plan: &dyn ExecutionPlan, broadcasts: Broadcasts<'_>) -> 
     Some(plan.fetch().map_or(estimate, |rows| estimate.at_most(limit(rows))))
 }
 
-/// If a join compares a whole unique key of a table, returns the number of that table's rows.
-fn unique_key_count(join: &HashJoinExec, broadcasts: Broadcasts<'_>) -> Option<f64> {
-    let sources = join.on().iter().flat_map(|(left, right)| [(join.left(), left), (join.right(), right)]);
-    let sources: Vec<_> = sources.filter_map(|(input, key)| column_source(&**input, &**key, broadcasts)).collect();
-    let is_key_compared = |scan: &&ScanExec| {
-        let is_compared = |column: &usize| sources.iter().any(|(of, at)| of.id == scan.id && at == column);
-        let unique = scan.table.indexes.iter().filter(|index| index.unique).map(|index| &index.columns);
-        unique.chain([&scan.table.primary_key]).any(|key| key.iter().all(is_compared))
+fn estimate_scan(scan: &ScanExec) -> Option<Estimate> {
+    let guess = Estimate { table_rows: scan.table_rows? as f64, ..Estimate::exactly(scan.estimated_rows()? as f64) };
+    let Some(statistics) = scan.statistics.as_ref().filter(|it| it.table.is_large()) else { return Some(guess) };
+    // The table may have grown since it was sampled.
+    let table_rows = guess.table_rows.max(statistics.table.rows as f64);
+    let rows = scan.access.rows_max.map_or(table_rows * statistics.range_share, |rows| rows as f64);
+    Some(Estimate { table_rows, ..Estimate::exactly(rows) })
+}
+
+fn estimate_filter(filter: &FilterExec, input: Estimate) -> Estimate {
+    let sampled = filter.input().downcast_ref::<ScanExec>().and_then(|scan| match scan.access.rows_max {
+        Some(_) => scan.statistics.as_ref().map(|_| input.rows),
+        None => Some(input.table_rows * scan.statistics.as_ref()?.share_of(filter.predicate(), scan)?),
+    });
+    match sampled {
+        Some(rows) => Estimate { table_rows: input.table_rows, ..Estimate::exactly(rows.min(input.rows).max(1.0)) },
+        None => input.filtered(selectivity(&**filter.predicate())),
+    }
+}
+
+fn estimate_groups(aggregate: &AggregateExec, input: Estimate, broadcasts: Broadcasts<'_>) -> Estimate {
+    let keys = aggregate.group_expr().expr().iter();
+    let distinct = keys.map(|(key, _)| column_source(&**aggregate.input(), &**key, broadcasts)?.distinct());
+    match distinct.product::<Option<f64>>() {
+        Some(groups) => input.at_most(Estimate::exactly(groups)),
+        None => input.times(Estimate::exactly(GROUPS_PER_ROW)),
+    }
+}
+
+/// The sources of two columns that a join compares.
+pub(super) type KeySources<'p> = [Option<Source<'p>>; 2];
+
+/// Returns the share of all pairs of rows whose keys are equal. `table_rows` is that of the smaller input.
+pub(super) fn key_share(keys: &[KeySources<'_>], table_rows: f64) -> f64 {
+    let share_of = |[left, right]: &KeySources<'_>| match (left.and_then(Source::statistics), right.and_then(Source::statistics)) {
+        (Some(left), Some(right)) => Some(left.match_share(right)),
+        (left, right) => left.or(right).map(|column| column.average_share()),
     };
-    let counts = sources.iter().map(|(scan, _)| *scan).filter(is_key_compared).filter_map(|scan| scan.table_rows);
-    counts.max().map(|rows| rows as f64)
+    if let Some((scan, key, rows)) = compared_unique_key(keys) {
+        let is_of_key = |source: &Source<'_>| source.scan.id == scan.id && key.contains(&source.column);
+        let others = keys.iter().filter(|pair| !pair.iter().flatten().any(is_of_key));
+        return others.filter_map(share_of).product::<f64>() / rows.max(1.0);
+    }
+    let follows_foreign_key = 1.0 / table_rows.max(1.0);
+    let Some(shares) = keys.iter().map(share_of).collect::<Option<Vec<f64>>>() else { return follows_foreign_key };
+    // The columns of a composite key are seldom independent.
+    shares.iter().product::<f64>().max(shares.iter().copied().fold(follows_foreign_key, f64::min))
+}
+
+/// Finds the largest table of which a join compares a whole unique key. Returns its scan, the key and its rows.
+fn compared_unique_key<'p>(keys: &[KeySources<'p>]) -> Option<(&'p ScanExec, &'p Vec<usize>, f64)> {
+    let sources = || keys.iter().flatten().flatten();
+    let with_key = |source: &Source<'p>| {
+        let scan = source.scan;
+        let is_compared = |column: &usize| sources().any(|it| it.scan.id == scan.id && it.column == *column);
+        let unique = scan.table.indexes.iter().filter(|index| index.unique).map(|index| &index.columns);
+        let key = unique.chain([&scan.table.primary_key]).find(|key| key.iter().all(is_compared))?;
+        Some((scan, key, estimate_scan(scan)?.table_rows))
+    };
+    sources().filter_map(with_key).max_by(|a, b| a.2.total_cmp(&b.2))
 }
 
 /// Estimates a join from its inputs and from the pairs of their rows that have equal keys.
@@ -145,31 +190,5 @@ fn join_result(
         JoinType::RightSemi => matches.at_most(right),
         JoinType::LeftAnti | JoinType::LeftMark => left,
         JoinType::RightAnti | JoinType::RightMark => right,
-    }
-}
-
-/// The share of rows for which a condition holds.
-fn selectivity(condition: &dyn PhysicalExpr) -> f64 {
-    let negated_if = |is_negated: bool, share: f64| if is_negated { 1.0 - share } else { share };
-    if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
-        let operands = || (selectivity(&**binary.left()), selectivity(&**binary.right()));
-        match (binary.op(), matches!(binary.op(), Operator::And | Operator::Or).then(operands)) {
-            (Operator::And, Some((a, b))) => a * b,
-            (_, Some((a, b))) => a + b - a * b,
-            (Operator::Eq | Operator::IsNotDistinctFrom, _) => EQUAL,
-            (Operator::NotEq | Operator::IsDistinctFrom, _) => 1.0 - EQUAL,
-            (Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq, _) => LESS,
-            _ => UNKNOWN,
-        }
-    } else if let Some(list) = condition.downcast_ref::<InListExpr>() {
-        negated_if(list.negated(), UNKNOWN.min(EQUAL * list.list().len() as f64))
-    } else if let Some(like) = condition.downcast_ref::<LikeExpr>() {
-        negated_if(like.negated(), EQUAL)
-    } else if let Some(not) = condition.downcast_ref::<NotExpr>() {
-        1.0 - selectivity(&**not.arg())
-    } else if condition.is::<IsNullExpr>() || condition.is::<IsNotNullExpr>() {
-        negated_if(condition.is::<IsNotNullExpr>(), EQUAL)
-    } else {
-        UNKNOWN
     }
 }

@@ -14,7 +14,7 @@ use model::Error;
 use std::sync::Arc;
 
 /// The limits on the estimated rows and bytes of a broadcast input.
-const BROADCAST_ROWS_MAX: usize = 200_000;
+pub(super) const BROADCAST_ROWS_MAX: usize = 200_000;
 const BROADCAST_BYTES_MAX: usize = 16 << 20;
 /// An input of at most this many rows is broadcast, whatever the estimate for the other side.
 const FEW_ROWS: usize = 1000;

@@ -23,12 +23,17 @@
 mod aggregate;
 mod build_side;
 mod column_sources;
+mod conditions;
 mod estimates;
 mod join;
+mod join_order;
 mod keys;
 mod order;
+mod scan_statistics;
 
 pub use build_side::ChooseBuildSides;
+pub use join_order::ReorderJoins;
+pub use scan_statistics::ScanStatistics;
 
 use crate::cluster::{BucketRange, Schema};
 use crate::engine::functions::catalog::Operation;

@@ -235,33 +235,49 @@ fn with_lookup_scan(
     }
 }
 
-fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &ExecutionSite) -> LookupScan {
+/// An index in which a scan can look up the keys of a join.
+struct LookupIndex {
+    id: u32,
+    /// The columns of the build side that give its first columns.
+    columns: Vec<usize>,
+    is_unique: bool,
+}
+
+/// Chooses the index for a join. `key_of` gives the column of the build side that a column of the table must equal.
+fn lookup_index(scan: &ScanExec, key_of: &dyn Fn(usize) -> Option<usize>) -> Option<LookupIndex> {
     if scan.access.ranges != AccessPath::full().ranges || scan.fetch.is_some() {
         return None;
     }
     let table = &scan.table;
-    let (rows, bucket_count) = rows_here(scan, site)?;
     let known = |column: &usize| {
-        let exact = !matches!(table.columns[*column].ty, ColumnType::Double | ColumnType::Real);
-        let pair = pairs.iter().find(|(_, right)| scan.projection.get(*right) == Some(column));
-        pair.filter(|_| exact).map(|(left, _)| *left)
+        key_of(*column).filter(|_| !matches!(table.columns[*column].ty, ColumnType::Double | ColumnType::Real))
     };
     let primary = (0, &table.primary_key, true);
-    let secondary = table.indexes.iter().map(|index| (index.id, &index.columns, index.unique));
-    let best = std::iter::once(primary).chain(secondary).filter_map(|(index, columns, unique)| {
+    let secondary = table.built_indexes().map(|index| (index.id, &index.columns, index.unique));
+    let usable = std::iter::once(primary).chain(secondary).filter_map(|(id, columns, unique)| {
         let prefix: Vec<usize> = columns.iter().map_while(known).collect();
         let has_bucket = match &table.distribution {
-            Distribution::Sharded { key, .. } if index == 0 => {
+            Distribution::Sharded { key, .. } if id == 0 => {
                 key.iter().all(|column| columns[..prefix.len()].contains(column))
             }
             _ => true,
         };
         let is_unique = unique && prefix.len() == columns.len();
-        (has_bucket && !prefix.is_empty()).then_some((is_unique, prefix.len(), index, prefix))
+        (has_bucket && !prefix.is_empty()).then_some(LookupIndex { id, columns: prefix, is_unique })
     });
     // Among equally good indexes take the first: the primary index needs no second lookup.
-    let best = best.reduce(|a, b| if (b.0, b.1) > (a.0, a.1) { b } else { a });
-    let (is_unique, _, index, columns) = best?;
+    usable.reduce(|a, b| if (b.is_unique, b.columns.len()) > (a.is_unique, a.columns.len()) { b } else { a })
+}
+
+/// Whether a join on this column of the table could replace the scan with lookups.
+pub fn can_look_up(scan: &ScanExec, column: usize) -> bool {
+    lookup_index(scan, &|own| (own == column).then_some(0)).is_some()
+}
+
+fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &ExecutionSite) -> LookupScan {
+    let key_of = |column| Some(pairs.iter().find(|(_, right)| scan.projection.get(*right) == Some(&column))?.0);
+    let LookupIndex { id: index, columns, is_unique } = lookup_index(scan, &key_of)?;
+    let (table, (rows, bucket_count)) = (&scan.table, rows_here(scan, site)?);
     // Both sides of the join have the same types, but only the build side's keys may be NULL.
     let field = |at: &usize| Field::new("", arrow_type(table.columns[*at].ty), true);
     let fields: Vec<Field> = index_columns(table, index)[..columns.len()].iter().map(field).collect();

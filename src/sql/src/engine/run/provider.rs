@@ -1,6 +1,7 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
+use crate::engine::distribution::ScanStatistics;
 use crate::engine::errors::{missing_parameter_error, to_datafusion_error};
 use crate::engine::functions::arrays::array_of;
 use crate::engine::functions::catalog::QueryCatalog;
@@ -80,11 +81,12 @@ impl TableProvider for ClusterTable {
             Some(wanted) => wanted.iter().map(|at| self.columns[*at]).collect(),
             None => self.columns.clone(),
         };
-        let access = choose_access_path(&self.table, &*self.schema, filters);
+        let (access, range_share) = choose_access_path(&self.table, &*self.schema, filters);
         let id = self.scans.fetch_add(1, Ordering::Relaxed);
         let fetch = limit.filter(|rows| filters.is_empty() && *rows <= ROW_LIMIT_MAX);
         let mut scan = ScanExec::try_new(self.table.clone(), id, projection, access, fetch)?;
         scan.table_rows = self.schema.row_count(self.table.id);
+        scan.statistics = self.schema.statistics(&self.table).map(|it| Arc::new(ScanStatistics::new(it, range_share)));
         Ok(Arc::new(scan))
     }
 }

@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const RANGES_MAX: usize = 64;
 /// The maximum number of sharding keys that are hashed to prune buckets.
 const KEYS_MAX: usize = 4096;
+/// The share of a table's rows above which a full scan, which can use a columnar copy, is cheaper than an index.
+const INDEXED_SHARE_MAX: f64 = 0.25;
 
 /// The index ranges and buckets that a scan must read.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,14 +57,15 @@ pub fn can_narrow_scan(table: &Table, predicate: &Expr) -> bool {
     !found.is_empty()
 }
 
-/// Chooses the narrowest access path for a conjunction of predicates.
-pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> AccessPath {
+/// Chooses the narrowest access path for a conjunction of predicates. Also returns the share of the rows that it reads,
+/// which is 1 unless statistics say otherwise.
+pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> (AccessPath, f64) {
     let mut known = BTreeMap::new();
     predicates.iter().for_each(|predicate| collect(table, predicate, &mut known));
     if known.is_empty() {
-        return AccessPath::full();
+        return (AccessPath::full(), 1.0);
     }
-    let mut access = best_index(table, &known, schema.statistics(table).as_deref().filter(|it| it.is_large()));
+    let (mut access, share) = best_index(table, &known, schema.statistics(table).as_deref().filter(|it| it.is_large()));
     if known.values().any(Constraint::is_empty) {
         access.ranges.clear();
     }
@@ -73,7 +76,7 @@ pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr
             range.bucket = bucket_of_range(table, access.index, key, range, count);
         }
     }
-    access
+    (access, share)
 }
 
 impl Constraint {
@@ -261,8 +264,8 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
     value_of(scalar, table.columns[column].ty)
 }
 
-/// Chooses the index that the constraints restrict most, and its ranges.
-fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>, statistics: Option<&TableStatistics>) -> AccessPath {
+/// Chooses the index that the constraints restrict most. Returns its ranges, and the share of the rows in them.
+fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>, statistics: Option<&TableStatistics>) -> (AccessPath, f64) {
     let primary = (0, &table.primary_key, true);
     let secondary = table.built_indexes().map(|index| (index.id, &index.columns, index.unique));
     let mut best = (AccessPath::full(), (false, -1.0, 0));
@@ -277,12 +280,13 @@ fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>, statistics: Op
         let predicate =
             usize::from(pinned > 0 && table.indexes.iter().any(|it| it.id == index && it.predicate().is_some()));
         let score = (is_lookup && unique, -share, (pinned - predicate) * 10 + usize::from(tail) * 2 + predicate);
-        if score > best.1 {
+        let is_too_wide = index != 0 && statistics.is_some() && share > INDEXED_SHARE_MAX && !score.0;
+        if score > best.1 && !is_too_wide {
             let rows_max = (is_lookup && unique).then_some(ranges.len());
             best = (AccessPath { index, ranges, buckets: None, rows_max }, score);
         }
     }
-    best.0
+    (best.0, -best.1.1)
 }
 
 /// Returns the ranges over a prefix of the columns, the number of columns fixed by equalities, and whether a range on

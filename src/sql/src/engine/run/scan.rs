@@ -4,6 +4,7 @@
 //! of tuples is requested while the current one is decoded and processed.
 
 use crate::cluster::{Bound, BucketRange, ColumnarCopyState, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
+use crate::engine::distribution::ScanStatistics;
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::decode::Decoder;
 use crate::engine::run::lookups::{self, LOOKUP_COST_IN_COLUMNAR_ROWS, LOOKUP_COST_IN_ROWS, LookupKeys};
@@ -53,6 +54,8 @@ pub struct ScanExec {
     pub fetch: Option<usize>,
     /// The estimated number of rows in the whole table.
     pub table_rows: Option<u64>,
+    /// Only the router has them, and EXPLAIN does not show them.
+    pub statistics: Option<Arc<ScanStatistics>>,
     /// The keys to look up, if this scan is the probe side of a join.
     keys: Option<Arc<LookupKeys>>,
     properties: Arc<PlanProperties>,
@@ -81,6 +84,7 @@ impl ScanExec {
             access,
             fetch,
             table_rows: None,
+            statistics: None,
             keys: None,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),

@@ -17,7 +17,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Functions that never fail, whatever their arguments.
-const INFALLIBLE_FUNCTIONS: [&str; 20] = [
+pub const INFALLIBLE_FUNCTIONS: [&str; 20] = [
     "apart",
     "as_written",
     "btrim",
@@ -55,7 +55,7 @@ pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
 }
 
 /// Whether type `ty` can represent every value of type `from`.
-fn can_represent(ty: &DataType, from: &DataType) -> bool {
+pub fn can_represent(ty: &DataType, from: &DataType) -> bool {
     let digits = |ty: &DataType| match ty {
         DataType::Int8 => Some(3),
         DataType::Int16 => Some(5),

@@ -271,6 +271,9 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.growth | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.metrics | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.response_times | tee -a $(BUILD)/bench.md
+ifdef JOIN_ORDER_BENCHMARK
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.join_order | tee -a $(BUILD)/bench.md
+endif
 
 # The scale factor of `make tpch`: 1 is six million line items.
 SF ?= 1

@@ -393,6 +393,10 @@ class QueryLoop:
             raise RuntimeError(f"nothing ran beside it: {self.text}")
 
 
+def progress(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
 def machine():
     cpuinfo = pathlib.Path("/proc/cpuinfo").read_text().splitlines()
     cpu = next(

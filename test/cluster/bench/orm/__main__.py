@@ -12,7 +12,7 @@ import signal
 import sys
 import time
 
-from bench.operations import machine
+from bench.operations import machine, progress
 from bench.orm import plans, report, shop, statements, timing
 from bench.pg import Server, Servers
 from harness import pg
@@ -20,10 +20,6 @@ from harness import pg
 PARTS = ("time", "rows")
 FACTOR = 10
 TIMEOUT_S = 600
-
-
-def progress(text):
-    print(text, file=sys.stderr, flush=True)
 
 
 def parse_arguments():

@@ -15,15 +15,11 @@ import signal
 import sys
 import time
 
-from bench.operations import machine
+from bench.operations import machine, progress
 from bench.short import servers
 from bench.short.sets import SETS
 from bench.short.workload import Workload
 from harness import ROOT
-
-
-def progress(text):
-    print(text, file=sys.stderr, flush=True)
 
 
 def parse_arguments():

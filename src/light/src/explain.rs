@@ -73,6 +73,7 @@ impl Plan {
             Node::Aggregate { groups, .. } if groups.is_empty() => "aggregate".into(),
             Node::Aggregate { presorted, .. } if presorted.is_empty() => "aggregate by groups".into(),
             Node::Aggregate { .. } => "aggregate by groups, input ordered".into(),
+            Node::Window { .. } => "window".into(),
             Node::Append(_) => "append".into(),
             Node::Page(_) => "first rows of the join, repeated with more outer rows if they are too few".into(),
             Node::PageInput { .. } => "outer rows".into(),

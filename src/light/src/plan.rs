@@ -2,7 +2,7 @@
 
 use crate::expr::KernelLoader;
 use crate::probes::Probe;
-use crate::relation::{Aggregate, JoinKind, RowRange, SortKey};
+use crate::relation::{Aggregate, JoinKind, RowRange, SortKey, Window};
 use crate::statistics::TableStatistics;
 use crate::{Expr, Slot};
 use crud::change::ChangeColumns;
@@ -86,6 +86,13 @@ pub(crate) enum Node {
         input: Box<Node>,
         counter: Counter,
     },
+    /// Computes window functions over sorted rows, which consist of `slots`. Occurs only on the router.
+    #[serde(skip)]
+    Window {
+        input: Box<Node>,
+        window: Box<Window>,
+        slots: Vec<Slot>,
+    },
     /// Occurs only on the router.
     #[serde(skip)]
     Recursion(Box<Recursion>),
@@ -106,6 +113,8 @@ pub(crate) enum Node {
     PageInput {
         input: Box<Node>,
         count: Slot,
+        /// The estimated number of all outer rows.
+        estimated_rows: f64,
     },
 }
 
@@ -225,7 +234,7 @@ pub(crate) struct Counter {
 }
 
 /// Returns the first rows of joins on the router, of which operators above them may drop some. Joins as many outer rows
-/// as it needs rows, and starts again with more until there are enough.
+/// as it expects to need, and starts again with more until there are enough.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub input: Node,
@@ -233,6 +242,8 @@ pub(crate) struct Page {
     pub rows: RowRange,
     /// The slot with the number of outer rows to read.
     pub count: Slot,
+    /// The number of outer rows that the first attempt reads for each row that it needs.
+    pub outer_rows_per_row: usize,
     /// The slots that make up a row.
     pub slots: Vec<Slot>,
 }
@@ -268,6 +279,9 @@ pub struct Fragment {
     /// The id and the version of each table.
     pub(crate) tables: Vec<(TableId, u64)>,
     pub reads_global_tables: bool,
+    /// Whether the router understands a response that ends with the number of rows read.
+    #[serde(default)]
+    pub(crate) reports_rows_read: bool,
     /// The table to change and the meaning of the rows, if they describe an UPDATE or DELETE.
     pub changes: Option<(TableId, ChangeColumns)>,
     #[serde(skip)]
@@ -305,6 +319,7 @@ impl Fragment {
             outputs: Vec::new(),
             tables: Vec::new(),
             reads_global_tables: false,
+            reports_rows_read: true,
             changes: None,
             encoded: Vec::new(),
             was_sent: AtomicBool::new(false),
@@ -388,7 +403,7 @@ impl Node {
             Node::Append(inputs) => inputs.iter().collect(),
             Node::Gather(gather) => vec![&gather.fragment.root],
             Node::Page(page) => vec![&page.input],
-            Node::PageInput { input, .. } => vec![input],
+            Node::PageInput { input, .. } | Node::Window { input, .. } => vec![input],
         }
     }
 
@@ -413,7 +428,7 @@ impl Node {
         match self {
             Node::Single | Node::Scan(_) | Node::DistinctScan(_) | Node::Merge(_) => None,
             Node::Page(_) | Node::PageInput { .. } | Node::Recursion(_) | Node::WorkTable { .. } => None,
-            Node::Counted { input, .. } => input.first_gather(),
+            Node::Counted { input, .. } | Node::Window { input, .. } => input.first_gather(),
             Node::Gather(gather) => Some(gather),
             Node::Filter { input, .. } | Node::Compute { input, .. } => input.first_gather(),
             Node::Limit { input, .. } | Node::Aggregate { input, .. } => input.first_gather(),
@@ -426,7 +441,7 @@ impl Node {
     fn load_kernels(&mut self, load: KernelLoader<'_>) -> Result<()> {
         let (exprs, inputs): (Vec<&mut Expr>, Vec<&mut Node>) = match self {
             Node::Single | Node::Gather(_) | Node::Page(_) | Node::PageInput { .. } => (Vec::new(), Vec::new()),
-            Node::Recursion(_) | Node::WorkTable { .. } => (Vec::new(), Vec::new()),
+            Node::Recursion(_) | Node::WorkTable { .. } | Node::Window { .. } => (Vec::new(), Vec::new()),
             Node::Scan(scan) | Node::DistinctScan(scan) => (scan.exprs_mut(), Vec::new()),
             Node::Counted { input, .. } => (Vec::new(), vec![input]),
             Node::Merge(merge) => {

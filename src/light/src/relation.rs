@@ -47,6 +47,11 @@ pub enum Relation {
         groups: Vec<Slot>,
         aggregates: Vec<Aggregate>,
     },
+    /// The input must be sorted by the window's partition and order.
+    Window {
+        input: Box<Relation>,
+        window: Window,
+    },
     /// The rows of all inputs, which fill the same slots.
     Append(Vec<Relation>),
     Recursive(Box<RecursiveUnion>),
@@ -124,6 +129,38 @@ pub enum AggregateFunction {
     Concatenate,
 }
 
+/// Window functions that share PARTITION BY and ORDER BY.
+#[derive(Clone, Debug)]
+pub struct Window {
+    pub partition: Vec<Slot>,
+    pub order: Vec<Slot>,
+    /// The ranking functions, each with the slot of its result.
+    pub ranks: Vec<(Ranking, Slot)>,
+    /// The aggregates, whose frames all begin with the partition. None is DISTINCT.
+    pub aggregates: Vec<(Aggregate, FrameEnd)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ranking {
+    RowNumber,
+    Rank,
+    DenseRank,
+}
+
+/// The last row of a window frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameEnd {
+    CurrentRow,
+    LastPeer,
+    Partition,
+}
+
+impl Window {
+    pub(crate) fn results(&self) -> impl Iterator<Item = Slot> {
+        self.ranks.iter().map(|(_, slot)| *slot).chain(self.aggregates.iter().map(|(one, _)| one.result))
+    }
+}
+
 impl Relation {
     pub fn filter(self, condition: Expr) -> Relation {
         if condition.conjuncts().is_empty() { self } else { Relation::Filter { input: Box::new(self), condition } }
@@ -143,7 +180,7 @@ impl Relation {
             Single | Table { .. } | WorkTable { .. } => Vec::new(),
             Recursive(union) => vec![&union.first, &union.step],
             Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
-            Aggregate { input, .. } => vec![input],
+            Aggregate { input, .. } | Window { input, .. } => vec![input],
             Join { left, right, .. } => vec![left, right],
             Append(inputs) => inputs.iter().collect(),
         }
@@ -155,6 +192,7 @@ impl Relation {
             Relation::Compute { values, .. } => values.iter().map(|(_, value)| value).collect(),
             Relation::Limit { rows, .. } => vec![&rows.offset, &rows.count],
             Relation::Aggregate { aggregates, .. } => aggregates.iter().map(|one| &one.argument).collect(),
+            Relation::Window { window, .. } => window.aggregates.iter().map(|(one, _)| &one.argument).collect(),
             _ => Vec::new(),
         }
     }
@@ -166,7 +204,7 @@ impl Relation {
             Single | Table { .. } | WorkTable { .. } => Vec::new(),
             Recursive(union) => vec![&mut union.first, &mut union.step],
             Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
-            Aggregate { input, .. } => vec![input],
+            Aggregate { input, .. } | Window { input, .. } => vec![input],
             Join { left, right, .. } => vec![left, right],
             Append(inputs) => inputs.iter_mut().collect(),
         };
@@ -181,6 +219,9 @@ impl Relation {
             Relation::Compute { values, .. } => values.iter_mut().for_each(|(_, value)| change(value)),
             Relation::Limit { rows, .. } => [&mut rows.offset, &mut rows.count].into_iter().for_each(&mut *change),
             Relation::Aggregate { aggregates, .. } => aggregates.iter_mut().for_each(|one| change(&mut one.argument)),
+            Relation::Window { window, .. } => {
+                window.aggregates.iter_mut().for_each(|(one, _)| change(&mut one.argument))
+            }
             _ => {}
         });
     }
@@ -210,6 +251,7 @@ impl Relation {
             Relation::Compute { values, .. } => slots.extend(values.iter().map(|(slot, _)| slot)),
             Relation::Aggregate { aggregates, .. } => slots.extend(aggregates.iter().map(|one| one.result)),
             Relation::Join { kind: JoinKind::Subquery { result, .. }, .. } => slots.extend([result]),
+            Relation::Window { window, .. } => slots.extend(window.results()),
             Relation::WorkTable { slots: own } => slots.extend(own),
             _ => {}
         });

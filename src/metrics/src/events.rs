@@ -1,8 +1,12 @@
-//! The instruments for transactions and locks. Only the tx thread updates them.
+//! The instruments for SQL statements, transactions and locks. Only the tx thread updates them.
 
 use crate::{Counter, Histogram, Snapshot, registry};
 use model::Code;
 
+pub static SQL_ROWS: Counter = Counter::new();
+pub static SQL_ROWS_READ: Counter = Counter::new();
+pub static SQL_COMPILATIONS: Counter = Counter::new();
+pub static SQL_HAND_OVERS: Counter = Counter::new();
 pub static TRANSACTIONS_BEGUN: Counter = Counter::new();
 pub static LOCK_WAIT_DURATION: Histogram = Histogram::new();
 pub static DEADLOCKS: Counter = Counter::new();
@@ -23,6 +27,10 @@ pub fn record_commit(seconds: f64, error: Option<Code>) {
 }
 
 pub fn collect(snapshot: &mut Snapshot) {
+    snapshot.add(&registry::SQL_ROWS, &[], SQL_ROWS.get());
+    snapshot.add(&registry::SQL_ROWS_READ, &[], SQL_ROWS_READ.get());
+    snapshot.add(&registry::SQL_COMPILATIONS, &[], SQL_COMPILATIONS.get());
+    snapshot.add(&registry::SQL_HAND_OVERS, &[], SQL_HAND_OVERS.get());
     snapshot.add(&registry::TRANSACTIONS_BEGUN, &[], TRANSACTIONS_BEGUN.get());
     for (outcome, count) in [("committed", &COMMITTED), ("failed", &COMMITS_FAILED), ("unknown", &COMMITS_UNKNOWN)] {
         snapshot.add(&registry::COMMITS, &[outcome], count.get());

@@ -21,7 +21,12 @@ impl Counter {
 
     #[inline]
     pub fn increment(&self) {
-        self.0.store(self.get() + 1, Relaxed);
+        self.add(1);
+    }
+
+    #[inline]
+    pub fn add(&self, count: u64) {
+        self.0.store(self.get() + count, Relaxed);
     }
 
     #[inline]

@@ -57,6 +57,16 @@ metrics! {
         /// IPROTO traffic that was `received` or `sent` on those connections.
         NETWORK_BYTES: Counter "picodata_iproto_bytes_total" ["direction"];
     }
+    "SQL statements" {
+        /// Rows that the statements which this instance received have returned or changed.
+        SQL_ROWS: Counter "picodata_sql_rows_total" [];
+        /// Rows that they have read, on all instances.
+        SQL_ROWS_READ: Counter "picodata_sql_rows_read_total" [];
+        /// Plans that were compiled for the light executor, because the cache had none that was current.
+        SQL_COMPILATIONS: Counter "picodata_sql_compilations_total" [];
+        /// Executions that turned out too large for the light executor, and began again on DataFusion.
+        SQL_HAND_OVERS: Counter "picodata_sql_hand_overs_total" [];
+    }
     "Transactions and locks" {
         /// Transactions that this instance began to coordinate: those opened with BEGIN, and single statements that
         /// need locks or several replicasets. Those without a commit were rolled back.

@@ -89,6 +89,11 @@ impl Activity {
         }
     }
 
+    /// The value of `statement_timestamp()`.
+    pub fn statement_start_us(&self) -> i64 {
+        self.lock().progress.query_start_us.unwrap_or_else(now_us)
+    }
+
     pub fn progress(&self) -> ActivitySnapshot {
         self.lock().progress.clone()
     }

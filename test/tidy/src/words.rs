@@ -27,11 +27,13 @@ const RENAMED: &[(&str, &str)] = &[
     ("standalone::expression", "lower_expression"),
 ];
 
-/// Whether the rule applies to the file. The changelog and the compatibility data record earlier releases.
+/// Whether the rule applies to the file. The changelog and the compatibility data record earlier releases, and the
+/// values of the Join Order Benchmark are those that its queries name.
 fn is_checked(source: &Source) -> bool {
     matches!(source.extension(), "rs" | "lua" | "py" | "md")
         && source.path != "CHANGELOG.md"
         && source.path != "test/tidy/src/words.rs"
+        && source.path != "test/cluster/bench/join_order/values.py"
         && !source.path.starts_with("test/compat/")
 }
 

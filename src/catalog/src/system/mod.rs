@@ -75,6 +75,8 @@ pub const STATEMENTS: SystemTable = SystemTable::own(
         ("compilations", NUMBER),
         ("hand_overs", NUMBER),
         ("worker_calls", NUMBER),
+        ("rows_read", NUMBER),
+        ("suggested_indexes", TEXT),
     ],
     |_, _| Vec::new(),
 );

@@ -107,14 +107,14 @@ impl<'a> Execution<'a> {
 }
 
 impl AggregateFunction {
-    fn initial(self) -> Value {
+    pub(super) fn initial(self) -> Value {
         match self {
             Self::Count | Self::SumOfCounts => Value::Integer(0),
             Self::Sum | Self::Min | Self::Max | Self::Concatenate => Value::Null,
         }
     }
 
-    fn add(self, state: &mut Value, value: &Value) -> Outcome<()> {
+    pub(super) fn add(self, state: &mut Value, value: &Value) -> Outcome<()> {
         match (self, &mut *state, value) {
             (_, _, Value::Null) => {}
             (Self::Count, Value::Integer(count), _) => *count += 1,

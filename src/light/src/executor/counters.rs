@@ -34,10 +34,11 @@ impl RowCounts {
         }
     }
 
-    pub(super) fn add_encoded(&mut self, mut bytes: &[u8]) -> Result<()> {
-        while !bytes.is_empty() {
-            let id = take_length(&mut bytes)? as u32;
-            self.add(id, RowCount { runs: take_length(&mut bytes)?, rows: take_length(&mut bytes)? });
+    /// Adds the counts at the start of `bytes`, and leaves what is too short to be one.
+    pub(super) fn take_encoded(&mut self, bytes: &mut &[u8]) -> Result<()> {
+        while bytes.len() >= size_of::<[u32; 3]>() {
+            let id = take_length(bytes)? as u32;
+            self.add(id, RowCount { runs: take_length(bytes)?, rows: take_length(bytes)? });
         }
         Ok(())
     }

@@ -7,8 +7,10 @@
 //! 2. The router looks up item 7, which is on A too. It adds the first fragment to the request, with its digest.
 //! 3. A runs both. If the order line has changed, the execution is aborted with `RowsChanged`. Otherwise the line and
 //!    the item are both as they are at this moment.
+//!
+//! Nothing is repeated once the transport vouches for the snapshot itself.
 
-use super::{Changes, Consumer, Execution, Flow, RowCounts, Step};
+use super::{Changes, Consumer, Execution, Flow, Step};
 use crate::plan::{Fragment, Gather, KeyValues, Routing};
 use crate::protocol::{Part, Request, digest};
 use crate::value::{decode, encode, search_key, take_length, take_length_prefixed};
@@ -40,13 +42,21 @@ pub trait Transport {
 
     /// Runs the requests concurrently, and returns what `serve` returned for each.
     fn send(&self, requests: &[(FragmentTarget, Request)]) -> Outcome<Vec<Vec<u8>>>;
+
+    /// Whether `send` fails from now on unless all reads of the execution, even at one site, belong to one snapshot.
+    fn checks_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Notes rows that storages have read, for the statistics of the statement.
+    fn count_rows_read(&self, _rows: usize) {}
 }
 
 /// The router's record of the requests and responses of one execution.
 pub(super) struct Exchange<'a> {
     transport: &'a dyn Transport,
     rounds_left: usize,
-    /// The parts that have run, with their digests; None if the plan has only one round.
+    /// The parts that have run, with their digests; None if no later round must repeat them.
     history: Option<Vec<(FragmentTarget, Part, u64)>>,
     /// The rows that enclosing joins have fetched for their current outer rows, by fragment.
     prefetched: Vec<(u128, Rc<BatchResponses>, usize)>,
@@ -171,8 +181,7 @@ impl<'a> Execution<'a> {
         if let [(_, request)] = &mut batch.requests[..] {
             request.is_write = true;
             // The budget must not abort the execution once the rows are changed.
-            let (responses, batch) = self.exchange_batch(batch)?;
-            let fetched = split(responses, batch, &Budget::unlimited(), &mut self.counts)?;
+            let fetched = self.exchange_batch(batch, &Budget::unlimited())?;
             fetched.read(0, &gather.fragment, self, &mut |this| sink(&this.frame).map(|()| Flow::Continue))?;
             return Ok(Changes::Applied);
         }
@@ -226,14 +235,13 @@ impl<'a> Execution<'a> {
     }
 
     pub(crate) fn send(&mut self, batch: Batch) -> Outcome<Rc<BatchResponses>> {
-        let (responses, batch) = self.exchange_batch(batch)?;
-        split(responses, batch, self.budget, &mut self.counts).map(Rc::new)
+        self.exchange_batch(batch, self.budget).map(Rc::new)
     }
 
-    fn exchange_batch(&mut self, mut batch: Batch) -> Outcome<(Vec<Vec<u8>>, Batch)> {
+    fn exchange_batch(&mut self, mut batch: Batch, budget: &Budget) -> Outcome<BatchResponses> {
         let exchange = self.exchange()?;
         if batch.requests.is_empty() {
-            return Ok((Vec::new(), batch));
+            return Ok(BatchResponses { responses: Vec::new(), results: Vec::new(), row_ends: batch.row_ends });
         }
         exchange.rounds_left = exchange.rounds_left.checked_sub(1).ok_or(Abort::TooLarge)?;
         for (site, request) in &mut batch.requests {
@@ -242,28 +250,41 @@ impl<'a> Execution<'a> {
             let earlier = exchange.history.iter().flatten().filter(|(visited, ..)| visited == site);
             request.earlier.extend(earlier.map(|(_, part, digest)| (part.clone(), *digest)));
         }
-        let responses = exchange.transport.send(&batch.requests)?;
-        if let Some(history) = &mut exchange.history {
+        let transport = exchange.transport;
+        let mut responses = transport.send(&batch.requests)?;
+        budget.charge_bytes(responses.iter().map(Vec::len).sum())?;
+        let (results, mut rows_read) = (find_results(&responses, &batch.visits)?, 0);
+        for (at, response) in responses.iter_mut().enumerate() {
+            let end = results.iter().rfind(|result| result.response == at).map_or(0, |result| result.bytes.end);
+            let mut rest = &response[end..];
+            self.counts.take_encoded(&mut rest)?;
+            // The number of rows read is no part of the digest. A storage of an older build does not send it.
+            let digested = response.len() - rest.len();
+            rows_read += if rest.is_empty() { 0 } else { take_length(&mut rest)? };
+            response.truncate(digested);
+        }
+        transport.count_rows_read(rows_read);
+        let history = &mut self.exchange()?.history;
+        history.take_if(|_| transport.checks_snapshot());
+        if let Some(history) = history {
             let parts = batch.requests.drain(..).zip(&responses);
             history.extend(parts.map(|((site, request), rows)| (site, request.part, digest(rows))));
         }
-        Ok((responses, batch))
+        Ok(BatchResponses { responses, results, row_ends: batch.row_ends })
     }
 }
 
-/// Finds the rows of each outer row in the responses, and adds the storages' counts to `counts`.
-fn split(responses: Vec<Vec<u8>>, batch: Batch, budget: &Budget, counts: &mut RowCounts) -> Outcome<BatchResponses> {
-    budget.charge_bytes(responses.iter().map(Vec::len).sum())?;
+/// Finds the rows of each visit in the responses.
+fn find_results(responses: &[Vec<u8>], visits: &[usize]) -> Outcome<Vec<SiteResult>> {
     let mut unread: Vec<&[u8]> = responses.iter().map(Vec::as_slice).collect();
-    let mut results = Vec::with_capacity(batch.visits.len());
-    for response in batch.visits {
+    let mut results = Vec::with_capacity(visits.len());
+    for &response in visits {
         let rest = &mut unread[response];
         let (count, length) = (take_length(rest)?, take_length_prefixed(rest)?.len());
         let end = responses[response].len() - rest.len();
         results.push(SiteResult { response, bytes: end - length..end, count });
     }
-    unread.into_iter().try_for_each(|rest| counts.add_encoded(rest))?;
-    Ok(BatchResponses { responses, results, row_ends: batch.row_ends })
+    Ok(results)
 }
 
 /// The values that each column of a key may have, in stored form and in ascending order.

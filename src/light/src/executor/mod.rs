@@ -1,7 +1,7 @@
 //! Runs plans and fragments.
 //!
 //! Each operator fills its slots of the frame, and calls its consumer once for each row. A consumer can stop its input,
-//! which is how LIMIT ends a scan. Only sorts, aggregations and gathers hold rows. The same operators run on the router
+//! which is how LIMIT ends a scan. Only sorts, aggregations, windows and gathers hold rows. The same operators run on the router
 //! (`gather`) and on a storage (`storage`, `scan`).
 
 mod aggregate;
@@ -15,6 +15,7 @@ mod recursion;
 mod scan;
 mod sort;
 mod storage;
+mod window;
 
 pub use counters::RowCounts;
 pub use gather::{FragmentTarget, Transport};
@@ -48,6 +49,8 @@ pub(crate) struct Execution<'a> {
     /// The messages to the storages, if the execution runs on the router.
     exchange: Option<Exchange<'a>>,
     counts: RowCounts,
+    /// The rows that scans have returned.
+    rows_read: usize,
 }
 
 /// A row of a result.
@@ -129,7 +132,7 @@ impl Plan {
             frame[*slot] = expr.evaluate(&frame, budget)?.into_owned();
         }
         let exchange = Some(Exchange::new(transport, self.rounds_max));
-        Ok(Execution { frame, budget, local: None, exchange, counts: RowCounts::default() })
+        Ok(Execution { frame, budget, local: None, exchange, counts: RowCounts::default(), rows_read: 0 })
     }
 }
 
@@ -164,6 +167,7 @@ impl<'a> Execution<'a> {
             Node::Aggregate { input, groups, aggregates, presorted } => {
                 self.aggregate(input, Grouping { groups, aggregates, presorted }, consumer)
             }
+            Node::Window { input, window, slots } => self.window(input, window, slots, consumer),
             Node::Merge(merge) => self.merge_inputs(merge, consumer),
             Node::Counted { input, counter } => self.count_rows(input, counter.id, consumer),
             Node::Recursion(recursion) => self.recursion(recursion, consumer),
@@ -179,7 +183,7 @@ impl<'a> Execution<'a> {
             }
             Node::Gather(gather) => self.gather(gather, consumer),
             Node::Page(page) => self.page(page, consumer),
-            Node::PageInput { input, count } => self.page_input(input, *count, consumer),
+            Node::PageInput { input, count, .. } => self.page_input(input, *count, consumer),
         }
     }
 

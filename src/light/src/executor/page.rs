@@ -15,7 +15,7 @@ const GROWTH_MAX: usize = 8;
 impl<'a> Execution<'a> {
     pub(super) fn page(&mut self, page: &Page, consumer: Consumer<'_, 'a>) -> Step {
         let wanted = self.bounds_of(&page.rows)?.1;
-        let mut outer_rows = i64::try_from(wanted).unwrap_or(i64::MAX);
+        let mut outer_rows = i64::try_from(wanted.saturating_mul(page.outer_rows_per_row)).unwrap_or(i64::MAX);
         let (mut values, count) = loop {
             let (mut values, mut count) = (Vec::new(), 0);
             self.frame[page.count] = Value::Integer(outer_rows);

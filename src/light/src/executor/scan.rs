@@ -213,6 +213,7 @@ impl<'a> Execution<'a> {
         if !search.is_visible(tuple)? {
             return Ok(Flow::Continue);
         }
+        self.rows_read += 1;
         self.budget.charge(search.scan.columns.len())?;
         for (position, slot) in &search.scan.columns {
             read_stored(search.field(tuple, *position)?, layout.table.columns[*position].ty, &mut self.frame[*slot])?;

@@ -1,7 +1,7 @@
 //! The storage's side of a gather: runs the fragments of a request on the local rows, without yielding.
 //!
 //! The result of a part has, for each row of arguments, the count of rows, their size in bytes, and their values. The
-//! `RowCounts` follow, if the fragment has counters.
+//! `RowCounts` follow, if the fragment has counters. The response ends with the number of rows that its last part read.
 
 use super::{Execution, Flow, RowCounts};
 use crate::plan::Fragment;
@@ -64,17 +64,22 @@ pub fn run_request(request: &Request, storage: &dyn Storage, budget: &Budget) ->
         }
         rows.clear();
     }
-    run_part(&request.part, storage, budget, &mut rows)?;
+    let rows_read = run_part(&request.part, storage, budget, &mut rows)?;
+    if request.part.fragment.reports_rows_read {
+        rows.extend((rows_read as u32).to_le_bytes());
+    }
     Ok(rows)
 }
 
-fn run_part(part: &Part, storage: &dyn Storage, budget: &Budget, out: &mut Vec<u8>) -> Outcome<()> {
+/// Returns the number of rows read.
+fn run_part(part: &Part, storage: &dyn Storage, budget: &Budget, out: &mut Vec<u8>) -> Outcome<usize> {
     let fragment = &*part.fragment;
     let tables = fragment.tables.iter().map(|(id, version)| storage.table(*id, *version));
     let local = LocalRows { storage, buckets: &part.buckets, tables: tables.collect::<Result<_>>()? };
     storage.begin_read(&part.buckets, local.tables.iter().any(|(layout, _)| layout.is_replicated()))?;
     let frame = vec![Value::Null; fragment.slot_count];
-    let mut execution = Execution { frame, budget, local: Some(&local), exchange: None, counts: RowCounts::default() };
+    let mut execution =
+        Execution { frame, budget, local: Some(&local), exchange: None, counts: RowCounts::default(), rows_read: 0 };
     let mut arguments = &part.arguments[..];
     budget.charge_bytes(arguments.len())?;
     for _ in 0..part.argument_rows {
@@ -93,7 +98,7 @@ fn run_part(part: &Part, storage: &dyn Storage, budget: &Budget, out: &mut Vec<u
         out[header + 4..][..4].copy_from_slice(&length.to_le_bytes());
     }
     execution.counts.encode(out);
-    Ok(())
+    Ok(execution.rows_read)
 }
 
 /// The changes that a write request has found.

@@ -67,7 +67,7 @@ impl Planner<'_> {
                 let partial = Stream { sorted: 0, has_at_most_one_row: false, ..partial.on_router() };
                 let first =
                     aggregate(partial, aggregates.iter().map(combining).collect()).sort_in_place(&keys, Some(&limit));
-                page.into_iter().fold(first, Stream::into_page_input)
+                page.into_iter().fold(Stream { rows, ..first }, Stream::into_page_input)
             }
             None => {
                 cost = cost.blocking();

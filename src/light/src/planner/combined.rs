@@ -46,7 +46,7 @@ impl Planner<'_> {
                     others.extend(self.union(source, branches, &Needs { order: Vec::new(), ..rest }));
                 }
                 Expr::In(value, list) if is_page => {
-                    others.extend(self.merged_list(source, value, list, &needs.without(condition)));
+                    others.extend(self.merged_list(source, value, list, &needs.without(condition), single.rows));
                 }
                 _ => {}
             }
@@ -91,7 +91,15 @@ impl Planner<'_> {
         Some(Stream { node: merge(inputs, None, needs, sorted), sorted, cost, ..all })
     }
 
-    fn merged_list(&mut self, source: Source<'_>, value: &Expr, list: &Expr, needs: &Needs) -> Option<Stream> {
+    /// `rows` is the estimate for the whole list. That of one scan is for an average value, which may be far more frequent.
+    fn merged_list(
+        &mut self,
+        source: Source<'_>,
+        value: &Expr,
+        list: &Expr,
+        needs: &Needs,
+        rows: f64,
+    ) -> Option<Stream> {
         let Expr::Slot(column) = *value else { return None };
         if !list.reads_only(&|slot| needs.known.contains(&slot)) {
             return None;
@@ -103,11 +111,12 @@ impl Planner<'_> {
         let equality = Expr::Compare(Comparison::Equal, Box::new(value.clone()), Box::new(Expr::Slot(item)));
         let part = self.part(source, &needs, &[equality]).filter(|part| part.sorted > 0)?;
         let length = self.estimator.list_length(list).max(1.0);
-        let cost = Cost { startup: length * part.cost.startup, total: length * part.cost.total };
+        let runs = length.min(rows / part.rows);
+        let cost = Cost { startup: runs * part.cost.startup, total: runs * part.cost.total };
         Some(Stream {
             node: merge(vec![part.node], Some((list.clone(), item)), &needs, part.sorted),
             has_at_most_one_row: false,
-            rows: length * part.rows,
+            rows: runs * part.rows,
             cost: cost.after(length * 2.0 * SCAN_COST),
             ..part
         })

@@ -162,6 +162,13 @@ impl Pruner<'_> {
                 live.extend(groups.iter());
                 self.prune(input, live)?;
             }
+            Node::Window { input, window, slots } => {
+                window.ranks.retain(|(_, result)| live.remove(result));
+                window.aggregates.retain(|(aggregate, _)| live.remove(&aggregate.result));
+                window.aggregates.iter().for_each(|(aggregate, _)| aggregate.argument.add_slots_to(live));
+                live.extend(window.partition.iter().chain(&window.order));
+                *slots = self.filled_by(input, live)?;
+            }
             Node::Append(inputs) => self.alternatives(inputs, live)?,
             Node::Merge(merge) => {
                 live.extend(merge.keys.iter().map(|key| key.slot));

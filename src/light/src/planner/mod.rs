@@ -17,6 +17,7 @@ mod pages;
 mod restrictions;
 mod stream;
 mod subqueries;
+mod windows;
 
 use crate::expr::Slots;
 use crate::plan::{Counter, Node, Plan, Recursion};
@@ -294,6 +295,7 @@ impl<'p> Planner<'p> {
                 self.filter(stream, needs.conditions, &needs.known)
             }
             Relation::Aggregate { input, groups, aggregates } => self.aggregate(input, groups, aggregates, needs)?,
+            Relation::Window { input, window } => self.window(input, window, needs)?,
             Relation::Append(inputs) => self.append(inputs, needs)?,
             Relation::Recursive(union) => {
                 let stream = self.recursion(union, &needs.known)?;

@@ -10,6 +10,10 @@ use crate::relation::RowRange;
 use crate::{Expr, Relation, Slot};
 use model::Result;
 
+/// The number of outer rows for each result from which the first attempt trusts the estimate, and its limit.
+const TRUSTED_RATIO_MIN: f64 = 4.0;
+const TRUSTED_RATIO_MAX: f64 = 32.0;
+
 /// The offer of a LIMIT to run again if it gets too few rows.
 #[derive(Clone)]
 pub(super) struct PageRequest {
@@ -41,8 +45,9 @@ impl Planner<'_> {
             stream = stream.sort_in_place(&[], of_input.limit.as_ref()).on_router();
         }
         if let Some(count) = page_count.filter(|_| stream.is_paged) {
-            let rows = rows.clone();
-            stream = stream.then(|input| Node::Page(Box::new(Page { input: *input, rows, count, slots: Vec::new() })));
+            let (rows, slots, outer_rows_per_row) = (rows.clone(), Vec::new(), stream.outer_rows_per_row(count));
+            stream = stream
+                .then(|input| Node::Page(Box::new(Page { input: *input, rows, count, outer_rows_per_row, slots })));
         }
         let wanted = of_input.stops_after.unwrap_or(f64::INFINITY);
         let cost = Cost { total: stream.cost.of_first(wanted, stream.rows), ..stream.cost };
@@ -54,7 +59,19 @@ impl Planner<'_> {
 impl Stream {
     /// Makes a stream that is limited to `page.rows()` tell its page whether there are more.
     pub(super) fn into_page_input(self, page: &PageRequest) -> Self {
-        Self { is_paged: true, ..self.on_router().then(|input| Node::PageInput { input, count: page.count }) }
+        let (count, estimated_rows) = (page.count, self.rows);
+        Self { is_paged: true, ..self.on_router().then(|input| Node::PageInput { input, count, estimated_rows }) }
+    }
+
+    /// The number of outer rows with which the page of this slot begins, for each row that it needs. Half as many again
+    /// as the estimate calls for cost less than another attempt.
+    fn outer_rows_per_row(&self, page: Slot) -> usize {
+        let mut ratio = 1.0;
+        self.node.visit(&mut |node| match node {
+            Node::PageInput { count, estimated_rows, .. } if *count == page => ratio = estimated_rows / self.rows,
+            _ => {}
+        });
+        if ratio >= TRUSTED_RATIO_MIN { (1.5 * ratio).min(TRUSTED_RATIO_MAX) as usize } else { 1 }
     }
 
     /// Brings to the router the rows that a join there must read: all, unless the needs allow fewer.

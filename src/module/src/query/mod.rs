@@ -64,11 +64,11 @@ use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::locking::may_have_locks;
 use sql::front::parse::{parse_with_names, secrets};
 use sql::front::prepared::{NormalizedText, is_dml_or_query, light_refusal_error};
-use sql::front::statistics::PathCounts;
 use sql::front::{Executor, Limits, PointPlan, RetryCause, StatementCache, StatementContext, can_parse_on_small_stack};
 use sql::result::{RowSink, StatementResult};
 use sql::stop::StopFlag;
-use std::cell::{Cell, RefCell};
+use statistics::Tally;
+use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -171,8 +171,7 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
 pub fn execute_into(session: &Session, text: &str, params: &[u8], channel: Channel<'_>) -> Result<StatementResult> {
     let normalized = NormalizedText::new(text);
     let statement_text = StatementText { raw: text, normalized: &normalized };
-    let run =
-        |path: &Cell<PathCounts>| activity::track(session, || dispatch(session, statement_text, params, channel, path));
+    let run = |tally: &Tally| activity::track(session, || dispatch(session, statement_text, params, channel, tally));
     statistics::measure(session, text, normalized.as_ref().ok(), channel.map(Arc::as_ref), run)
 }
 
@@ -197,13 +196,7 @@ pub struct Execution<'e> {
     statement: &'e StatementScope,
     deadline: Deadline,
     /// The counts for `_pico_statement`.
-    path: &'e Cell<PathCounts>,
-}
-
-fn count(path: &Cell<PathCounts>, counter: fn(&mut PathCounts) -> &mut u64) {
-    let mut counts = path.get();
-    *counter(&mut counts) += 1;
-    path.set(counts);
+    tally: &'e Tally,
 }
 
 /// Runs a statement in the session's transaction or by itself, or a statement that controls transactions.
@@ -212,11 +205,11 @@ fn dispatch(
     text: StatementText<'_>,
     params: &[u8],
     channel: Channel<'_>,
-    path: &Cell<PathCounts>,
+    tally: &Tally,
 ) -> Result<StatementResult> {
     let (sql, deadline) = (SqlRuntime::get()?, deadline_of(session));
     let run = |statement: &StatementScope| {
-        run_statement(Execution { sql, session, statement, deadline, path }, text, params, channel)
+        run_statement(Execution { sql, session, statement, deadline, tally }, text, params, channel)
     };
     let control = control::parse(text.raw).map(|control| match read_params(params)?.len() {
         0 => control,
@@ -271,12 +264,15 @@ fn run_statement(
     params: &[u8],
     channel: Channel<'_>,
 ) -> Result<StatementResult> {
-    let Execution { sql, session, statement, deadline, path } = execution;
+    let Execution { sql, session, statement, deadline, tally } = execution;
     activity::attach(session, statement, text.raw)?;
     let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
-        count(path, |counts| &mut counts.worker_calls);
+        tally.worker_calls.update(|count| count + 1);
         let cluster = ClusterAdapter::for_session(session, statement)?;
-        run_on_threads(sql, session, text, params, cluster, channel, deadline)
+        let rows_read = cluster.rows_read();
+        let result = run_on_threads(sql, session, text, params, cluster, channel, deadline);
+        tally.rows_read.update(|sum| sum + rows_read.load(Ordering::Relaxed));
+        result
     };
     let run = |text: StatementText<'_>, params: &[u8], channel: Channel<'_>| {
         let result = run_on_fiber(execution, text, params)?;

@@ -6,7 +6,7 @@
 
 use super::admission::StatementAuthorization;
 use super::recheck::KeptSnapshot;
-use super::{ClusterAdapter, Execution, SqlRuntime, count, read_params, search_path, table_statistics};
+use super::{ClusterAdapter, Execution, SqlRuntime, Tally, read_params, search_path, table_statistics};
 use crate::access::{self, latest};
 use crate::host::{Deadline, Session, clock, logical_clock, session};
 use crate::router::coordinator::StatementScope;
@@ -19,12 +19,11 @@ use light::planner::unsupported;
 use model::access::ADMIN;
 use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
 use postgres::dialect::Dialect;
-use sql::cluster::Cluster;
+use sql::cluster::{Cluster, DataReader};
 use sql::front::prepared::{Attempts, Authorization, Lookup, NormalizedText, PlanCache, Prepared, work_limit_error};
-use sql::front::statistics::PathCounts;
 use sql::front::{StatementContext, may_be_stale_catalog};
 use sql::result::StatementResult;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -70,7 +69,7 @@ struct Invocation<'i> {
     /// The end of the wait for storages, and the statement's own deadline.
     wait_deadline: Deadline,
     deadline: Deadline,
-    path: &'i Cell<PathCounts>,
+    tally: &'i Tally,
 }
 
 /// Runs a statement with the light executor. A locking query that has met a lock passes its snapshot as `kept`.
@@ -82,7 +81,7 @@ pub fn execute(
     params: &[u8],
     kept: Option<&KeptSnapshot>,
 ) -> Result<Attempt> {
-    let Execution { sql, session, statement, deadline, path } = execution;
+    let Execution { sql, session, statement, deadline, tally } = execution;
     let settings = session.settings();
     if settings.memory_bytes_max.min(sql.bounds.memory_bytes_max.load(Ordering::Relaxed)) < light::BYTES_MAX {
         return Ok(Attempt::Declined(unsupported("its memory limit is below the light executor's own")));
@@ -92,7 +91,7 @@ pub fn execute(
         None => (None, clock::wall_us()),
     };
     let arguments = match read_params(params) {
-        Ok(params) => text.arguments(params, now_us),
+        Ok(params) => text.arguments(params, now_us, session.client_session().map(Arc::as_ref)),
         Err(error) => return Ok(Attempt::Declined(error)),
     };
     let is_forced = settings.executor == ExecutorChoice::Light;
@@ -112,7 +111,7 @@ pub fn execute(
         is_forced,
         wait_deadline,
         deadline,
-        path,
+        tally,
     };
     let router = router::get()?;
     match router.with_retries(wait_deadline, RequestKind::Read, || invocation.attempt(&router.routes())) {
@@ -145,8 +144,10 @@ impl Invocation<'_> {
                 return Ok(prepared);
             }
             let replanned = self.compile(text, version)?;
+            replanned.succeed(&prepared);
             self.authorize(&replanned).map(|()| replanned)
         });
+        prepared.iter().filter(|prepared| prepared.lacks_index()).for_each(|prepared| self.suggest_indexes(prepared));
         let prepared = match prepared {
             Ok(prepared) if self.is_forced || !prepared.skips_execution() => prepared,
             Ok(_) => return Ok(Attempt::Declined(work_limit_error())),
@@ -178,6 +179,7 @@ impl Invocation<'_> {
             statement: &self.statement.with_lock_waits(waits),
             client: self.session.client_session().map(Arc::as_ref),
             reads: ExecutionReads::at(None).into(),
+            rows_read: &self.tally.rows_read,
         };
         if let Some(kept) = self.kept {
             return kept.run(&prepared, &self.arguments, &host).map(|attempt| match attempt {
@@ -240,12 +242,20 @@ impl Invocation<'_> {
 
     fn on_large_execution(&self, prepared: &Prepared) {
         prepared.on_large_execution();
-        count(self.path, |counts| &mut counts.hand_overs);
+        self.tally.hand_overs.update(|count| count + 1);
         let seemed_short =
             prepared.main_plan().is_some_and(|plan| plan.estimated_cost < light::ENTRIES_MAX as f64 / 4.0);
         for (table, _) in prepared.statistics().filter(|(_, statistics)| seemed_short || statistics.is_none()) {
             table_statistics::correct(table, self.deadline);
         }
+    }
+
+    /// The plan reads so many rows that building the suggestion each time costs little beside it.
+    #[cold]
+    fn suggest_indexes(&self, prepared: &Prepared) {
+        let Ok(cluster) = ClusterAdapter::for_planning(self.session) else { return };
+        let indexes = Vec::from_iter(prepared.suggested_indexes(&*cluster.schema()));
+        self.tally.suggested_indexes.set((!indexes.is_empty()).then(|| indexes.join("; ")));
     }
 
     fn check_rows_max(&self, prepared: &Prepared, result: StatementResult) -> Attempt {
@@ -260,7 +270,7 @@ impl Invocation<'_> {
 
     /// Compiles the statement on a worker thread, and caches the outcome under the key of `keyed`.
     fn compile(&self, keyed: &NormalizedText<'_>, version: u64) -> Result<Arc<Prepared>> {
-        count(self.path, |counts| &mut counts.compilations);
+        self.tally.compilations.update(|count| count + 1);
         let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session, self.statement)?);
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());

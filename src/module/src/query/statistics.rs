@@ -8,6 +8,7 @@ use crate::node::{self, TIMEOUT_DEFAULT, propose};
 use catalog::op::FORMAT_WITH_OPERATIONS;
 use catalog::{Setting, State};
 use crud::request::Args;
+use metrics::events;
 use model::access::ADMIN;
 use model::{InstanceName, Result, RoleId, Value};
 use serde_json::json;
@@ -33,6 +34,27 @@ tx_local! {
     static SLOW_NS: Cell<u64> = const { Cell::new(u64::MAX) };
 }
 
+/// The facts about one execution that its executors record while it runs.
+#[derive(Default)]
+pub struct Tally {
+    pub compilations: Cell<u64>,
+    pub hand_overs: Cell<u64>,
+    pub worker_calls: Cell<u64>,
+    pub rows_read: Cell<u64>,
+    pub suggested_indexes: Cell<Option<String>>,
+}
+
+impl Tally {
+    fn counts(&self) -> PathCounts {
+        PathCounts {
+            compilations: self.compilations.get(),
+            hand_overs: self.hand_overs.get(),
+            worker_calls: self.worker_calls.get(),
+            rows_read: self.rows_read.get(),
+        }
+    }
+}
+
 /// Applies the settings after a catalog change.
 pub fn on_catalog_change(state: &State) {
     IS_COUNTING.set(state.settings.boolean(Setting::SqlStatistics));
@@ -46,10 +68,11 @@ pub fn measure(
     text: &str,
     normalized: Option<&NormalizedText<'_>>,
     channel: Option<&ResultChannel>,
-    execute: impl FnOnce(&Cell<PathCounts>) -> Result<StatementResult>,
+    execute: impl FnOnce(&Tally) -> Result<StatementResult>,
 ) -> Result<StatementResult> {
-    let (began_ns, path) = (clock::precise_ns(), Cell::default());
-    let result = execute(&path);
+    let (began_ns, tally) = (clock::precise_ns(), Tally::default());
+    let result = execute(&tally);
+    let suggested_indexes = tally.suggested_indexes.take();
     let duration_ns = clock::precise_ns().saturating_sub(began_ns);
     let rows =
         |result: &StatementResult| result.returned_or_changed_rows() + channel.map_or(0, ResultChannel::rows_sent);
@@ -61,8 +84,13 @@ pub fn measure(
         outcome: result.as_ref().map(rows).map_err(|error| error.code),
         duration_ns,
         is_slow: duration_ns >= SLOW_NS.get(),
-        path: path.get(),
+        path: tally.counts(),
+        suggested_indexes: suggested_indexes.as_deref(),
     };
+    events::SQL_ROWS.add(execution.outcome.unwrap_or(0));
+    events::SQL_ROWS_READ.add(execution.path.rows_read);
+    events::SQL_COMPILATIONS.add(execution.path.compilations);
+    events::SQL_HAND_OVERS.add(execution.path.hand_overs);
     if IS_COUNTING.get() {
         STATISTICS.with_borrow_mut(|statistics| statistics.record(&execution));
     }

@@ -36,6 +36,7 @@ pub struct StatementHost<'s> {
     pub statement: &'s StatementScope,
     pub client: Option<&'s ClientSession>,
     pub reads: Cell<ExecutionReads>,
+    pub rows_read: &'s Cell<u64>,
 }
 
 /// The reads of one execution.
@@ -145,6 +146,16 @@ impl Transport for StatementHost<'_> {
         };
         self.reads.set(reads);
         responses
+    }
+
+    fn checks_snapshot(&self) -> bool {
+        // Responses have no range of timestamps until the whole cluster has transactions.
+        let reads = self.reads.get();
+        reads.has_several_sites && reads.validity != Validity::ALWAYS
+    }
+
+    fn count_rows_read(&self, rows: usize) {
+        self.rows_read.update(|sum| sum + rows as u64);
     }
 }
 

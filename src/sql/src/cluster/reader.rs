@@ -63,6 +63,9 @@ pub trait DataReader: Authorizer + 'static {
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>>;
 
+    /// Notes the rows that a query has read, for the statistics of its statement.
+    fn count_rows_read(&self, _rows: u64) {}
+
     /// Samples those of these tables whose statistics are missing or outdated.
     async fn refresh_statistics(&self, _tables: &[Arc<Table>], _deadline: Instant) -> Result<()> {
         Ok(())

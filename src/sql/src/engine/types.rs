@@ -232,7 +232,7 @@ pub fn parameter_field(ty: ParameterType) -> Field {
         ParameterType::Date => (String::new(), arrow_type(ColumnType::Date)),
         ParameterType::Time => (String::new(), arrow_type(ColumnType::Time)),
         ParameterType::Timestamp => (String::new(), arrow_type(ColumnType::Timestamp)),
-        ParameterType::TimestampTz | ParameterType::StatementTime => {
+        ParameterType::TimestampTz | ParameterType::StatementTime | ParameterType::ClientStatementTime => {
             (String::new(), arrow_type(ColumnType::TimestampTz))
         }
     };

@@ -30,8 +30,10 @@ pub enum ParameterType {
     Time,
     Timestamp,
     TimestampTz,
-    /// The time when the statement began.
+    /// The time when the statement began, or the transaction of a PostgreSQL client.
     StatementTime,
+    /// The time when a PostgreSQL client sent the statement.
+    ClientStatementTime,
 }
 
 /// The placeholders of a statement that is planned without their values.
@@ -108,8 +110,8 @@ impl Parameters {
         placeholder.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(self.skipped + 1)
     }
 
-    /// The placeholder of the statement's time.
-    pub fn statement_time(&self) -> Option<String> {
-        self.types.iter().position(|(ty, _)| *ty == ParameterType::StatementTime).map(|at| self.placeholder(at))
+    /// The placeholder of one of the current times.
+    pub fn time_placeholder(&self, time: ParameterType) -> Option<String> {
+        self.types.iter().position(|(ty, _)| *ty == time).map(|at| self.placeholder(at))
     }
 }

@@ -105,7 +105,7 @@ impl Session {
     ) -> Outcome<StatementResult> {
         let normalized = NormalizedText::new(text).map_err(Abort::evaluation)?;
         let now_us = UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_micros() as i64);
-        let (arguments, schema) = (normalized.arguments(params.to_vec(), now_us), self.nodes[at].schema());
+        let (arguments, schema) = (normalized.arguments(params.to_vec(), now_us, None), self.nodes[at].schema());
         let mut plans = lock(&self.plans);
         let prepared = match plans.get(&normalized, None, &arguments, schema.definitions_version(), false) {
             Lookup::Hit(prepared) if prepared.has_statistics_of(&|table| schema.statistics(table)) => Ok(prepared),

@@ -76,7 +76,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let rows = decoder().decode(&batch).expect("tuples of the table");
     let schema = rows.schema();
     let mut encoder = Encoder::new(&schema).expect("encodable types");
-    let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into())))];
+    let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into()), 3))];
     let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.expect("a frame")).collect();
     let shipped = encode_broadcast(&schema, &[rows]).expect("encodable rows");
     let request = RunFragmentRequest {

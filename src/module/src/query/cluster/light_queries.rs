@@ -11,6 +11,8 @@ use light::planner::unsupported;
 use light::{Abort, Outcome};
 use model::{Durability, Result};
 use sql::cluster::{LightQuery, LightResult};
+use std::cell::Cell;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 use transactions::protocol::SnapshotRef;
 
@@ -25,7 +27,14 @@ impl ClusterAdapter {
             Some(tables) => self.pin_for_all_parts(tables, deadline).await?,
             None => None,
         };
-        self.in_statement(move |statement| Ok(run(statement, &query, snapshot, Deadline::at(deadline)))).await
+        let total = self.rows_read();
+        self.in_statement(move |statement| {
+            let rows_read = Cell::new(0);
+            let outcome = run(statement, &query, snapshot, Deadline::at(deadline), &rows_read);
+            total.fetch_add(rows_read.get(), Ordering::Relaxed);
+            Ok(outcome)
+        })
+        .await
     }
 }
 
@@ -34,6 +43,7 @@ fn run(
     query: &LightQuery,
     snapshot: Option<SnapshotRef>,
     deadline: Deadline,
+    rows_read: &Cell<u64>,
 ) -> Outcome<LightResult> {
     if query.shares_snapshot_with.is_some() && !logical_clock::cluster_has_transactions() {
         return Err(Abort::evaluation(unsupported("the cluster has no snapshots yet")));
@@ -50,7 +60,7 @@ fn run(
         write_deadline: deadline,
     };
     let (targets, reads) = (Default::default(), ExecutionReads::at(snapshot).into());
-    let host = StatementHost { router, snapshot: &routes, options, targets, statement, client: None, reads };
+    let host = StatementHost { router, snapshot: &routes, options, targets, statement, client: None, reads, rows_read };
     for _ in 1..UNPINNED_EXECUTIONS {
         match query.run(&host) {
             Err(Abort::RowsChanged) => host.reads.set(ExecutionReads::at(snapshot)),

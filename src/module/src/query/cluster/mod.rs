@@ -30,7 +30,7 @@ use nesting::CalledRoutines;
 use postgres::session::ClientSession;
 use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use transactions::protocol::Context;
 
@@ -63,6 +63,8 @@ pub struct ClusterAdapter {
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
     last_timeout: LastTimeoutError,
+    /// The rows that the statement's queries have read.
+    rows_read: Arc<AtomicU64>,
 }
 
 /// The last timeout of the statement's work on the tx thread. It names what the statement was waiting for, but the
@@ -156,6 +158,10 @@ impl ClusterAdapter {
 
     pub fn last_timeout(&self) -> LastTimeoutError {
         self.last_timeout.clone()
+    }
+
+    pub fn rows_read(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.rows_read)
     }
 
     pub fn unreplicated_reads(&self) -> UnreplicatedReads {

@@ -39,6 +39,7 @@ impl ClusterAdapter {
             call: Arc::clone(&self.call),
             is_for_body: self.is_for_body,
             last_timeout: self.last_timeout(),
+            rows_read: self.rows_read(),
             ..Self::default()
         }
     }

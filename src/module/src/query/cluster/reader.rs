@@ -98,6 +98,10 @@ impl DataReader for ClusterAdapter {
             .await
     }
 
+    fn count_rows_read(&self, rows: u64) {
+        self.rows_read.fetch_add(rows, Ordering::Relaxed);
+    }
+
     async fn refresh_statistics(&self, tables: &[Arc<Table>], deadline: Instant) -> Result<()> {
         let Some(schema) = schema::current() else { return Ok(()) };
         let is_due = |table: &&Arc<Table>| {

@@ -55,7 +55,11 @@ pub(super) fn column_source<'p>(
     }
 }
 
-pub(super) fn source_of_column<'p>(plan: &'p dyn ExecutionPlan, at: usize, broadcasts: Broadcasts<'p>) -> Option<Source<'p>> {
+pub(super) fn source_of_column<'p>(
+    plan: &'p dyn ExecutionPlan,
+    at: usize,
+    broadcasts: Broadcasts<'p>,
+) -> Option<Source<'p>> {
     let selected = |kept: Option<&[usize]>| kept.map_or(Some(at), |kept| kept.get(at).copied());
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return Some(Source { scan, column: *scan.projection.get(at)? });

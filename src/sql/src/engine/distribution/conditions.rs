@@ -73,7 +73,10 @@ pub(super) fn columns_of<'e>(exprs: impl IntoIterator<Item = &'e PhysicalExprRef
 }
 
 /// Replaces each column of an expression, given its position.
-pub(super) fn with_columns(expr: &PhysicalExprRef, new: &dyn Fn(usize) -> DfResult<Column>) -> DfResult<PhysicalExprRef> {
+pub(super) fn with_columns(
+    expr: &PhysicalExprRef,
+    new: &dyn Fn(usize) -> DfResult<Column>,
+) -> DfResult<PhysicalExprRef> {
     let replaced = Arc::clone(expr).transform_up(&mut |part| match part.downcast_ref::<Column>() {
         Some(column) => Ok(Transformed::yes(Arc::new(new(column.index())?) as PhysicalExprRef)),
         None => Ok(Transformed::no(part)),

@@ -144,7 +144,10 @@ pub(super) type KeySources<'p> = [Option<Source<'p>>; 2];
 
 /// Returns the share of all pairs of rows whose keys are equal. `table_rows` is that of the smaller input.
 pub(super) fn key_share(keys: &[KeySources<'_>], table_rows: f64) -> f64 {
-    let share_of = |[left, right]: &KeySources<'_>| match (left.and_then(Source::statistics), right.and_then(Source::statistics)) {
+    let share_of = |[left, right]: &KeySources<'_>| match (
+        left.and_then(Source::statistics),
+        right.and_then(Source::statistics),
+    ) {
         (Some(left), Some(right)) => Some(left.match_share(right)),
         (left, right) => left.or(right).map(|column| column.average_share()),
     };

@@ -36,20 +36,20 @@ impl Lowering<'_> {
         };
         let (mut slots, mut aggregates, mut computed) = (groups.clone(), Vec::new(), Vec::new());
         for call in calls {
-            slots.push(match self.aggregate_call(call, &input, &mut aggregates)? {
-                Expr::Slot(slot) => slot,
-                value => {
-                    computed.push((self.new_slot(), value));
-                    self.slot_count - 1
-                }
-            });
+            let value = self.aggregate_call(call, &input, &mut aggregates)?;
+            slots.push(self.slot_for(value, &mut computed));
         }
         let relation = Relation::Aggregate { input: Box::new(self.with_subqueries(relation)), groups, aggregates };
         Ok((relation.compute(computed), Scope { schema: plan.schema.clone(), slots }))
     }
 
     /// Adds the aggregates that a call needs, and returns the expression that gives its value.
-    fn aggregate_call(&mut self, call: &Call, input: &Scope, aggregates: &mut Vec<Aggregate>) -> Result<Expr> {
+    pub(super) fn aggregate_call(
+        &mut self,
+        call: &Call,
+        input: &Scope,
+        aggregates: &mut Vec<Aggregate>,
+    ) -> Result<Expr> {
         let (name, params) = (call.func.name(), &call.params);
         if matches!(name, "array_agg" | "string_agg") {
             return self.collecting_call(call, input, aggregates);

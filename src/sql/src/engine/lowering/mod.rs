@@ -12,6 +12,7 @@ mod patterns;
 mod recursion;
 mod relations;
 pub mod standalone;
+mod windows;
 
 pub use kernel::load as load_kernel;
 
@@ -128,6 +129,16 @@ impl<'p> Lowering<'p> {
     fn new_slot(&mut self) -> Slot {
         self.slot_count += 1;
         self.slot_count - 1
+    }
+
+    /// Returns the slot that has a value. Unless the value is a slot, adds it to those that must be computed.
+    fn slot_for(&mut self, value: Expr, computed: &mut Vec<(Slot, Expr)>) -> Slot {
+        if let Expr::Slot(slot) = value {
+            return slot;
+        }
+        let slot = self.new_slot();
+        computed.push((slot, value));
+        slot
     }
 
     /// Gives each column of a schema a new slot.

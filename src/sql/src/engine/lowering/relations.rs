@@ -79,8 +79,8 @@ impl Lowering<'_> {
                 (Relation::Append(union.inputs.iter().map(branch).collect::<Result<_>>()?), output)
             }
             LogicalPlan::Values(values) => self.values(values)?,
-            LogicalPlan::Window(_) => return Err(unsupported("it has a window function")),
-            LogicalPlan::Distinct(Distinct::On(_)) => return Err(unsupported("it has DISTINCT ON")),
+            LogicalPlan::Window(window) => self.window(window)?,
+            LogicalPlan::Distinct(Distinct::On(on)) => self.distinct_on(on)?,
             LogicalPlan::Unnest(_) => return Err(unsupported("it has a set-returning function")),
             LogicalPlan::RecursiveQuery(query) => self.recursive_query(query, plan.schema())?,
             _ => return Err(unsupported("it has an operator that only DataFusion implements")),

@@ -161,6 +161,7 @@ impl RunningQuery {
 impl Drop for RunningQuery {
     fn drop(&mut self) {
         self.site.stop.set();
+        self.site.cluster.count_rows_read(self.site.rows_read.load(Ordering::Relaxed));
     }
 }
 
@@ -336,6 +337,7 @@ impl Engine {
             read_view: None,
             shared_read_views: None,
             broadcast_failed: Arc::default(),
+            rows_read: Arc::default(),
             stop: input.stop.child(),
         };
         RunningQuery {

@@ -44,7 +44,7 @@ pub mod volatile;
 
 use crate::cluster::Schema;
 use crate::syntax::collation::check_collation;
-use crate::syntax::parameter::Parameters;
+use crate::syntax::parameter::{ParameterType, Parameters};
 use crate::syntax::{fold_case, parts};
 pub use calls::is_rewritten_aggregate;
 use generics::walk;
@@ -91,7 +91,8 @@ pub fn rewrite_query(
             trigger_depth: schema.trigger_depth(),
             zone: schema.time_zone(),
             now_us: schema.now_us(),
-            time_placeholder: parameters.and_then(Parameters::statement_time),
+            time_placeholder: parameters.and_then(|it| it.time_placeholder(ParameterType::StatementTime)),
+            client_time_placeholder: parameters.and_then(|it| it.time_placeholder(ParameterType::ClientStatementTime)),
             copies: ExprCopyBudget::new(),
             first_casts: HashMap::new(),
         },
@@ -118,6 +119,7 @@ struct QueryRewriter<'s> {
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
     time_placeholder: Option<String>,
+    client_time_placeholder: Option<String>,
     copies: ExprCopyBudget,
     /// The type of the first cast of each literal. Casts of the same literal to other types are wrapped in
     /// `as_written`.

@@ -19,7 +19,7 @@ use generics::walk;
 use model::namespace::{CATALOG_SCHEMA, SearchPath};
 use model::{Code, Error, Result, Value};
 use postgres::notifications::queue_usage;
-use postgres::session::{now_us, server_start_us};
+use postgres::session::server_start_us;
 use postgres::variables::SERVER_VERSION;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{ArrayElemTypeDef, CaseWhen, DataType, ExactNumberInfo, Expr, ObjectNamePart, Query};
@@ -106,7 +106,10 @@ impl QueryRewriter<'_> {
             ("pg_notification_queue_usage", []) => cast(text(&queue_usage().to_string()), DataType::DoublePrecision),
             ("pg_postmaster_start_time", []) => instant(server_start_us()),
             ("user", []) => text(&identity.user),
-            ("statement_timestamp", _) => instant(client.activity.progress().query_start_us.unwrap_or_else(now_us)),
+            ("statement_timestamp", _) => match &self.client_time_placeholder {
+                Some(name) => return Ok(Some(Expr::value(sqlparser::ast::Value::Placeholder(name.clone())))),
+                None => instant(client.activity.statement_start_us()),
+            },
             _ if needs_client => {
                 let message = format!("function \"{name}\" does not take {} arguments", args.len());
                 return Err(Error::new(Code::NoSuchFunction, message));

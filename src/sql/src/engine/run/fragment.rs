@@ -26,6 +26,7 @@ use futures::StreamExt;
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Serialises a fragment's plan.
@@ -66,6 +67,7 @@ pub async fn execution_site_for(
             .clone()
             .map(|(key, tables)| Arc::new(SharedReadViews::from_request(key, tables))),
         broadcast_failed: Arc::default(),
+        rows_read: Arc::default(),
         stop,
     })
 }
@@ -83,6 +85,7 @@ pub struct FrameStream {
     began: Instant,
     deadline: Instant,
     analyze: bool,
+    rows_read: Arc<AtomicU64>,
 }
 
 struct RunningFragment {
@@ -107,7 +110,8 @@ impl FrameStream {
             Ok(RunningFragment { plan, rows, rest: None, encoder })
         };
         let running = Some(Box::new(start().map_err(from_datafusion_error)?));
-        Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze })
+        let rows_read = Arc::clone(&site.rows_read);
+        Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze, rows_read })
     }
 
     /// Produces the next frame. `next` turns its errors into error frames.
@@ -132,7 +136,7 @@ impl FrameStream {
                 let elapsed_us = self.began.elapsed().as_micros() as u64;
                 let shown = DisplayableExecutionPlan::with_metrics(&**plan);
                 let plan = self.analyze.then(|| shown.indent(false).to_string());
-                let end = encoder.end(elapsed_us, plan);
+                let end = encoder.end(elapsed_us, plan, self.rows_read.load(Ordering::Relaxed));
                 self.running = None;
                 Ok(Some(end))
             }

@@ -69,6 +69,8 @@ pub struct FragmentSummary {
     pub elapsed_us: u64,
     /// The plan with its metrics, if requested.
     pub plan: Option<String>,
+    /// 0 if the storage has an older build.
+    pub rows_read: u64,
 }
 
 impl RunFragmentRequest {
@@ -192,7 +194,7 @@ impl Encoder {
         Ok(frame)
     }
 
-    pub fn end(&self, elapsed_us: u64, plan: Option<String>) -> Vec<u8> {
+    pub fn end(&self, elapsed_us: u64, plan: Option<String>, rows_read: u64) -> Vec<u8> {
         let mut frame = vec![0; HEADER_BYTES];
         frame[0] = KIND_END;
         write_uint(&mut frame, self.rows);
@@ -202,6 +204,7 @@ impl Encoder {
             Some(plan) => write_str(&mut frame, &plan),
             None => write_nil(&mut frame),
         }
+        write_uint(&mut frame, rows_read);
         frame
     }
 }
@@ -280,7 +283,8 @@ impl FrameDecoder {
                 let mut reader = Reader::new(&frame[HEADER_BYTES..]);
                 let (rows, bytes, elapsed_us) = (reader.uint()?, reader.uint()?, reader.uint()?);
                 let plan = if reader.take_nil() { None } else { Some(reader.str()?.to_owned()) };
-                Ok(Frame::End(FragmentSummary { rows, bytes, elapsed_us, plan }))
+                let rows_read = if reader.is_empty() { 0 } else { reader.uint()? };
+                Ok(Frame::End(FragmentSummary { rows, bytes, elapsed_us, plan, rows_read }))
             }
             KIND_ERROR => {
                 let mut reader = Reader::new(&frame[HEADER_BYTES..]);
@@ -396,10 +400,11 @@ mod tests {
                 let Frame::Batch(back) = decoder.decode(frame).unwrap() else { panic!("not a batch") };
                 assert_eq!(back, batch(rows, columns));
             }
-            let Frame::End(summary) = decoder.decode(encoder.end(7, Some("plan".into()))).unwrap() else {
+            let Frame::End(summary) = decoder.decode(encoder.end(7, Some("plan".into()), 3)).unwrap() else {
                 panic!("not an end")
             };
             assert_eq!((summary.rows, summary.elapsed_us, summary.plan.as_deref()), (9005, 7, Some("plan")));
+            assert_eq!(summary.rows_read, 3);
             let (shipped_schema, shipped) =
                 decode_broadcast(&encode_broadcast(&schema, &[batch(4, columns), batch(3, columns)]).unwrap()).unwrap();
             assert_eq!(shipped_schema, schema);

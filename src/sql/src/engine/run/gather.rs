@@ -42,6 +42,7 @@ use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use tokio::sync::mpsc::Sender;
@@ -263,7 +264,7 @@ async fn collect_broadcast(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskConte
         bytes += buffers.count_batch(&batch).max(text_bytes(&batch));
         rows += batch.num_rows();
         if bytes > BROADCAST_BYTES_MAX || has_too_many_dataless_rows(&schema, rows) {
-            ExecutionSite::of(context)?.broadcast_failed.store(true, std::sync::atomic::Ordering::Relaxed);
+            ExecutionSite::of(context)?.broadcast_failed.store(true, Ordering::Relaxed);
             return Err(to_datafusion_error(Error::new(
                 Code::LimitExceeded,
                 "too many rows to broadcast with a fragment",
@@ -298,6 +299,7 @@ impl FragmentTask {
             None => self.run_local(&rows).await?,
         };
         if let Some(summary) = summary {
+            self.site.rows_read.fetch_add(summary.rows_read, Ordering::Relaxed);
             let run = FragmentRunStats { replicaset: self.target.replicaset, is_local, summary };
             self.runs.lock().unwrap_or_else(PoisonError::into_inner).push(run);
         }

@@ -265,7 +265,11 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
 }
 
 /// Chooses the index that the constraints restrict most. Returns its ranges, and the share of the rows in them.
-fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>, statistics: Option<&TableStatistics>) -> (AccessPath, f64) {
+fn best_index(
+    table: &Table,
+    known: &BTreeMap<usize, Constraint>,
+    statistics: Option<&TableStatistics>,
+) -> (AccessPath, f64) {
     let primary = (0, &table.primary_key, true);
     let secondary = table.built_indexes().map(|index| (index.id, &index.columns, index.unique));
     let mut best = (AccessPath::full(), (false, -1.0, 0));

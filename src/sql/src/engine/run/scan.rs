@@ -28,6 +28,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 /// The estimated rows per key of a non-unique index.
@@ -485,6 +486,7 @@ impl Stream for ScanStream {
                 Poll::Ready(Ok(None)) => this.pending = None,
                 Poll::Ready(Ok(Some((scan, slice)))) => {
                     this.counted = slice.counted;
+                    this.site.rows_read.fetch_add((slice.rows() + slice.counted) as u64, Ordering::Relaxed);
                     if slice.rows() < this.rows_left {
                         let mut next = next_slice(scan).boxed();
                         // Polled once so that the storage works on it while this slice is decoded. A future that is

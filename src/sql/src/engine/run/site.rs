@@ -12,7 +12,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use model::Error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Instant;
 
 /// The context in which a plan runs: the router's for a whole query, or a storage's for one fragment.
@@ -35,6 +35,8 @@ pub struct ExecutionSite {
     pub shared_read_views: Option<Arc<SharedReadViews>>,
     /// Set if a broadcast input turned out too large. The query is then planned again without broadcasting.
     pub broadcast_failed: Arc<AtomicBool>,
+    /// The rows that scans have read, here and in the fragments that have ended elsewhere.
+    pub rows_read: Arc<AtomicU64>,
     /// Set when the query is cancelled or finished.
     pub stop: StopFlag,
 }
@@ -69,6 +71,7 @@ impl ExecutionSite {
             read_view: None,
             shared_read_views: self.shared_read_views.clone(),
             broadcast_failed: self.broadcast_failed.clone(),
+            rows_read: self.rows_read.clone(),
             stop: self.stop.clone(),
         }
     }

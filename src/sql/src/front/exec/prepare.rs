@@ -115,7 +115,11 @@ impl Execution<'_> {
     fn compile_for_explain(&self, statement: &Statement, analyze: bool) -> Result<(Arc<Prepared>, Vec<Value>)> {
         let (text, schema) = (NormalizedText::new(self.text)?, self.cluster.schema());
         let Parsed { params_count, uses_current_user, .. } = *self.executor.parse(self.cluster, self.text)?;
-        let arguments = text.arguments(self.params[..params_count].to_vec(), schema.now_us());
+        let arguments = text.arguments(
+            self.params[..params_count].to_vec(),
+            schema.now_us(),
+            schema.client_session().map(Arc::as_ref),
+        );
         let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user };
         let compiled = Compiled::new(parsed, &text, &arguments, &self.dml_execution(statement), &schema, analyze)?;
         Ok((compiled.statement?, arguments))

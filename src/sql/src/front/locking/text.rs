@@ -5,9 +5,10 @@ use super::machine::{Locking, Step};
 use super::rewrite::{LockingQuery, row_count};
 use super::targets::Target;
 use crate::syntax::literal;
+use crate::syntax::types::column_type;
 use generics::walk::{self, RewritingVisitor};
 use model::msgpack::{Reader, write_array_len, write_uint};
-use model::{Result, Value};
+use model::{ColumnType, Result, Value, text};
 use sqlparser::ast::{self, Expr, ValueWithSpan};
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 enum Count {
     Constant(Value),
-    Parameter(usize),
+    /// A parameter, and the type that it is cast to.
+    Parameter(usize, ColumnType),
 }
 
 #[derive(Debug)]
@@ -42,7 +44,15 @@ fn position_of(value: &ValueWithSpan) -> Option<usize> {
 
 fn count_of(expr: &Expr) -> Option<Count> {
     match expr {
-        Expr::Value(value) if position_of(value).is_some() => position_of(value).map(Count::Parameter),
+        Expr::Value(value) if position_of(value).is_some() => {
+            Some(Count::Parameter(position_of(value)?, ColumnType::BigInt))
+        }
+        Expr::Cast { expr: operand, data_type, .. }
+            if let Expr::Value(value) = &**operand
+                && let Some(at) = position_of(value) =>
+        {
+            column_type(data_type).ok().filter(|ty| ty.is_integer()).map(|ty| Count::Parameter(at, ty))
+        }
         _ => literal::constant_value(expr)?.ok().map(Count::Constant),
     }
 }
@@ -103,7 +113,10 @@ impl LockingText {
         let value = |count: &Option<Count>| match count {
             None => Some(None),
             Some(Count::Constant(value)) => row_count(value.clone()).ok()?.map(Some),
-            Some(Count::Parameter(at)) => row_count(Reader::new(params.get(*at)?).value().ok()?).ok()?.map(Some),
+            Some(Count::Parameter(at, ty)) => {
+                let given = Reader::new(params.get(*at)?).value().ok()?;
+                row_count(text::assignment_cast(given, *ty).ok()?).ok()?.map(Some)
+            }
         };
         let (limit, offset) = (value(&self.limit)?, value(&self.offset)?.unwrap_or(0));
         Some(Locking::start(Arc::clone(&self.targets), self.is_ordered, limit, offset))

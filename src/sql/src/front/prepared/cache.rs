@@ -110,7 +110,7 @@ impl PlanCache {
     ) -> Lookup {
         let Some(of_text) = self.entries.get(&text.key, version).cloned() else { return Lookup::Miss };
         let Entry::Text { usages, backoff } = &*of_text else { return Lookup::Miss };
-        if usages.len() + 1 != arguments.len() {
+        if usages.len() + super::text::TIME_ARGUMENTS != arguments.len() {
             return Lookup::Miss;
         }
         if let Err(reason) = write_key(&text.key, dialect, usages, arguments, &mut self.key) {

@@ -57,7 +57,7 @@ impl Compiled {
             let statement = Err(unsupported(reason));
             return Ok(Self {
                 version: schema.definitions_version(),
-                usages: vec![Default::default(); arguments.len() - 1],
+                usages: vec![Default::default(); arguments.len() - super::text::TIME_ARGUMENTS],
                 statement,
             });
         }

@@ -134,6 +134,11 @@ impl Prepared {
         self.has_been_short.store(true, Ordering::Relaxed);
     }
 
+    /// Carries over what executions have shown about the plan that this one replaces.
+    pub fn succeed(&self, replaced: &Prepared) {
+        self.has_been_short.fetch_or(replaced.has_been_short.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
     pub fn on_large_execution(&self) {
         self.backoff.on_failure();
     }
@@ -197,6 +202,11 @@ impl Prepared {
         scans.filter(|scan| scan.is_full).map(|scan| &scan.table).find(is_large)
     }
 
+    /// Whether `suggested_indexes` may have any.
+    pub fn lacks_index(&self) -> bool {
+        self.main_plan().is_some_and(|plan| plan.wide_scans.iter().any(|scan| scan.better_index.is_some()))
+    }
+
     /// The statements that create the indexes with which this one is expected to read far fewer rows. They follow from
     /// statistics, so they are only for tables that the caller may read.
     pub fn suggested_indexes(&self, schema: &dyn crate::cluster::Schema) -> BTreeSet<String> {
@@ -235,7 +245,7 @@ impl Prepared {
 }
 
 /// Returns the error of a statement that asks for the light executor and was declined. A reason that is `Unsupported`
-/// has a clause as its message, such as "it has a window function". Any other is the statement's own error.
+/// has a clause as its message, such as "it has grouping sets". Any other is the statement's own error.
 pub fn light_refusal_error(reason: Error) -> Error {
     if reason.code != Code::Unsupported && reason != work_limit_error() {
         return reason;

@@ -5,7 +5,7 @@
 //! the key of its plan. NULL always does.
 
 use super::index_values::IndexedExpressions;
-use super::text::{NormalizedText, negated};
+use super::text::{NormalizedText, TIME_ARGUMENTS, negated};
 use crate::front::statement::{Assignment, InsertSource, OnConflict, Statement};
 use crate::syntax::literal;
 use crate::syntax::parameter::{ParameterType, Parameters};
@@ -102,7 +102,7 @@ impl Usage {
 }
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
-/// Returns the new placeholders' types, and the usage of each argument but the statement's time. With `keeps_values`,
+/// Returns the new placeholders' types, and the usage of each argument but the current times. With `keeps_values`,
 /// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored.
 pub(super) fn parameterize(
     statement: &mut Statement,
@@ -112,7 +112,7 @@ pub(super) fn parameterize(
     converted: &[String],
     indexed: &IndexedExpressions,
 ) -> Result<(Parameters, Vec<Usage>)> {
-    let arguments = &arguments[..arguments.len().saturating_sub(1)];
+    let arguments = &arguments[..arguments.len().saturating_sub(TIME_ARGUMENTS)];
     let params_count = arguments.len() - text.literals.len();
     let mut visitor = Parameterizer {
         arguments,
@@ -135,7 +135,7 @@ pub(super) fn parameterize(
         let ty = usage.placeholder_type(value);
         parameters.types.push((ty.unwrap_or(ParameterType::Unknown), ty.is_some() && matches!(value, Value::Array(_))));
     }
-    parameters.types.push((ParameterType::StatementTime, false));
+    parameters.types.extend([(ParameterType::ClientStatementTime, false), (ParameterType::StatementTime, false)]);
     Ok((parameters, usages))
 }
 

@@ -8,8 +8,12 @@ use crate::front::cache::TEXT_BYTES_MAX;
 use light::planner::unsupported;
 use light::value::to_expression_value;
 use model::{Result, Value};
+use postgres::session::ClientSession;
 use postgres::words::Words;
 use std::borrow::Cow;
+
+/// The number of arguments after the literals: the values of `statement_timestamp()` and of `now()`.
+pub(super) const TIME_ARGUMENTS: usize = 2;
 
 /// The characters that stand for a literal in a key.
 const NUMBER_MARK: char = '\u{1}';
@@ -118,14 +122,15 @@ impl<'t> NormalizedText<'t> {
 
     /// The parameters among the arguments.
     pub fn params_of<'a>(&self, arguments: &'a [Value]) -> &'a [Value] {
-        &arguments[..arguments.len().saturating_sub(self.literals.len() + 1)]
+        &arguments[..arguments.len().saturating_sub(self.literals.len() + TIME_ARGUMENTS)]
     }
 
-    /// Returns the arguments of an execution: the parameters, the literals and the current time.
-    pub fn arguments(&self, params: Vec<Value>, now_us: i64) -> Vec<Value> {
+    /// Returns the arguments of an execution: the parameters, the literals and the current times.
+    pub fn arguments(&self, params: Vec<Value>, now_us: i64, client: Option<&ClientSession>) -> Vec<Value> {
         let mut arguments: Vec<Value> = params.into_iter().map(to_expression_value).collect();
-        arguments.reserve_exact(self.literals.len() + 1);
+        arguments.reserve_exact(self.literals.len() + TIME_ARGUMENTS);
         arguments.extend(self.literals.iter().map(|(_, value)| value.clone()));
+        arguments.push(Value::TimestampTz(client.map_or(now_us, |client| client.activity.statement_start_us())));
         arguments.push(Value::TimestampTz(now_us));
         arguments
     }

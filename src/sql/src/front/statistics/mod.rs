@@ -48,9 +48,11 @@ pub struct Execution<'e> {
     pub duration_ns: u64,
     pub is_slow: bool,
     pub path: PathCounts,
+    /// The statements that create the indexes which its plan lacks.
+    pub suggested_indexes: Option<&'e str>,
 }
 
-/// Counts the costly turns that executions have taken.
+/// Counts the costly turns that executions have taken, and the rows that they have read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PathCounts {
     /// The plans that were compiled for the light executor, because the cache had none that was current.
@@ -59,6 +61,8 @@ pub struct PathCounts {
     pub hand_overs: u64,
     /// The executions on worker threads.
     pub worker_calls: u64,
+    #[serde(default)]
+    pub rows_read: u64,
 }
 
 impl PathCounts {
@@ -66,6 +70,7 @@ impl PathCounts {
         self.compilations += other.compilations;
         self.hand_overs += other.hand_overs;
         self.worker_calls += other.worker_calls;
+        self.rows_read += other.rows_read;
     }
 }
 
@@ -83,6 +88,9 @@ pub struct Entry {
     slow_calls: u64,
     #[serde(default)]
     path: PathCounts,
+    /// Those of the last execution.
+    #[serde(default)]
+    suggested_indexes: Option<Box<str>>,
     /// The total time, reduced at each eviction. The entries with the least are evicted, so that both frequent and slow
     /// statements stay.
     #[serde(skip)]
@@ -129,6 +137,9 @@ impl Entry {
         self.max_ns = self.max_ns.max(execution.duration_ns);
         self.slow_calls += u64::from(execution.is_slow);
         self.path.add(execution.path);
+        if self.suggested_indexes.as_deref() != execution.suggested_indexes {
+            self.suggested_indexes = execution.suggested_indexes.map(Box::from);
+        }
     }
 
     fn add(&mut self, other: &Entry) {
@@ -139,6 +150,7 @@ impl Entry {
         self.max_ns = self.max_ns.max(other.max_ns);
         self.slow_calls += other.slow_calls;
         self.path.add(other.path);
+        self.suggested_indexes = self.suggested_indexes.take().or_else(|| other.suggested_indexes.clone());
     }
 
     /// The entry as a row of `_pico_statement`.
@@ -158,6 +170,8 @@ impl Entry {
             number(self.path.compilations),
             number(self.path.hand_overs),
             number(self.path.worker_calls),
+            number(self.path.rows_read),
+            self.suggested_indexes.map_or(Value::Null, |text| Value::Text(text.into())),
         ]
     }
 }

@@ -6,8 +6,9 @@ fn record(statistics: &mut Statistics, user: RoleId, text: &str, outcome: Result
     let normalized = NormalizedText::new(text).ok();
     let (normalized, duration_ns) = (normalized.as_ref(), ms * 1_000_000);
     let is_slow = ms >= 10;
-    let path = PathCounts { compilations: ms % 2, hand_overs: is_slow.into(), worker_calls: 1 };
-    statistics.record(&Execution { user, text, normalized, outcome, duration_ns, is_slow, path });
+    let path = PathCounts { compilations: ms % 2, hand_overs: is_slow.into(), worker_calls: 1, rows_read: 10 };
+    let suggested_indexes = (ms == 5).then_some("CREATE INDEX ON t (b)");
+    statistics.record(&Execution { user, text, normalized, outcome, duration_ns, is_slow, path, suggested_indexes });
 }
 
 /// The rows of the sum of some instances' statistics, with commas between the values.
@@ -32,8 +33,8 @@ fn executions_are_counted_by_user_and_text_and_summed_over_instances() {
     record(&mut first, 1, "select a from t where b=1e5", Err(Code::Timeout), 2);
     record(&mut second, 1, "SELECT a FROM t WHERE b = $1", Ok(1), 5);
     record(&mut second, 2, "SELECT a FROM t WHERE b = 3", Ok(0), 4);
-    let other = "2, 'SELECT a FROM t WHERE b = ?', 1, 0, 0, 4, 4, 4, 0, 0, 0, 1";
-    let own = "1, 'SELECT a FROM t WHERE b = ?', 4, 1, 6, 20, 5, 12, 1, 2, 1, 4";
+    let other = "2, 'SELECT a FROM t WHERE b = ?', 1, 0, 0, 4, 4, 4, 0, 0, 0, 1, 10, NULL";
+    let own = "1, 'SELECT a FROM t WHERE b = ?', 4, 1, 6, 20, 5, 12, 1, 2, 1, 4, 40, 'CREATE INDEX ON t (b)'";
     assert_eq!(rows(&[&first, &second], None), [own, other]);
     assert_eq!(rows(&[&first, &second], Some(2)), [other]);
 }
@@ -43,7 +44,7 @@ fn statements_with_syntax_errors_share_one_entry_without_text() {
     let mut statistics = Statistics::default();
     record(&mut statistics, 1, "SELECT 'a'hush'b'", Err(Code::Syntax), 1);
     record(&mut statistics, 1, "SELECT 'it's hush'", Err(Code::Timeout), 1);
-    assert_eq!(rows(&[&statistics], None), ["1, '<error SYNTAX>', 2, 2, 0, 2, 1, 1, 0, 2, 0, 2"]);
+    assert_eq!(rows(&[&statistics], None), ["1, '<error SYNTAX>', 2, 2, 0, 2, 1, 1, 0, 2, 0, 2, 20, NULL"]);
 }
 
 #[test]

@@ -34,7 +34,12 @@ struct Builder<'b> {
 }
 
 /// Builds a plan with this schema. It computes the projection from the graph's result, or else returns that result.
-pub(super) fn joins(graph: &JoinGraph, tree: &JoinTree, projection: Option<&ProjectionExec>, schema: &Schema) -> DfResult<Plan> {
+pub(super) fn joins(
+    graph: &JoinGraph,
+    tree: &JoinTree,
+    projection: Option<&ProjectionExec>,
+    schema: &Schema,
+) -> DfResult<Plan> {
     let exprs: Vec<PhysicalExprRef> = match projection {
         Some(projection) => projection.expr().iter().map(|item| Arc::clone(&item.expr)).collect(),
         None => (0..graph.outputs.len()).map(|at| Arc::new(Column::new("", at)) as _).collect(),
@@ -92,13 +97,15 @@ impl Builder<'_> {
         }
         let read_by = |conditions: &[usize]| columns_of(conditions.iter().map(|at| &graph.conditions[*at]));
         let unapplied = left.pending.iter().copied().filter(|at| right.pending.contains(at));
-        let (applied, pending): (Vec<_>, Vec<_>) = unapplied.partition(|at| graph.inputs_of(&read_by(&[*at])) & !inputs == 0);
+        let (applied, pending): (Vec<_>, Vec<_>) =
+            unapplied.partition(|at| graph.inputs_of(&read_by(&[*at])) & !inputs == 0);
         let needed = [self.outputs.clone(), read_by(&pending), keys.concat()].concat();
         let all = left.columns.iter().chain(&right.columns).copied().enumerate();
         let (projection, columns): (Vec<usize>, Vec<ColumnId>) = all.filter(|(_, id)| needed.contains(id)).unzip();
         let filter = (!applied.is_empty()).then(|| self.filter(&applied, [&left, &right])).transpose()?;
         let join = HashJoinExecBuilder::new(left.plan, right.plan, on, JoinType::Inner).with_filter(filter);
-        let plan = join.with_projection(Some(projection)).with_partition_mode(PartitionMode::CollectLeft).build_exec()?;
+        let plan =
+            join.with_projection(Some(projection)).with_partition_mode(PartitionMode::CollectLeft).build_exec()?;
         Ok(Side { plan, inputs, columns, keys, pending })
     }
 

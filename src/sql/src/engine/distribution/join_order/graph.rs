@@ -94,7 +94,10 @@ impl JoinGraph {
         if let Some(filter) = join.filter() {
             let id_of = |at: usize| {
                 let source = &filter.column_indices()[at];
-                Ok(Column::new("", if source.side == JoinSide::Left { left[source.index] } else { right[source.index] }))
+                Ok(Column::new(
+                    "",
+                    if source.side == JoinSide::Left { left[source.index] } else { right[source.index] },
+                ))
             };
             self.conditions.extend(split_conjunction(&with_columns(filter.expression(), &id_of)?).into_iter().cloned());
         }
@@ -114,7 +117,9 @@ impl JoinGraph {
         let first = self.inputs.len();
         let columns = self.add(join.left())?;
         let tested: Vec<ColumnId> = keys.iter().map(|[left, _]| columns[*left]).collect();
-        let Some(input) = self.only_input_of(&tested).filter(|_| self.inputs.len() > first + 1) else { return Ok(None) };
+        let Some(input) = self.only_input_of(&tested).filter(|_| self.inputs.len() > first + 1) else {
+            return Ok(None);
+        };
         let plan = Arc::clone(&self.inputs[input]);
         let rows = [&plan, join.left()].map(|plan| estimate(&**plan, &[]).map(|it| it.rows));
         if !matches!(rows, [Some(own), Some(joined)] if own <= joined) {

@@ -84,7 +84,9 @@ pub(super) fn cheapest_tree(graph: &JoinGraph) -> Option<JoinTree> {
         for (small, large) in levels.iter().zip(levels.iter().rev()).take(levels.len().div_ceil(2)) {
             for sides in small.clone().flat_map(|a| large.clone().map(move |b| [a, b])) {
                 let Some(new) = search.join(sides) else { continue };
-                best.entry(new.inputs).and_modify(|old| *old = if new.cost < old.cost { new } else { *old }).or_insert(new);
+                best.entry(new.inputs)
+                    .and_modify(|old| *old = if new.cost < old.cost { new } else { *old })
+                    .or_insert(new);
             }
         }
         let (mut kept, first) = (Vec::from_iter(best.into_values()), search.candidates.len());
@@ -116,7 +118,8 @@ impl<'g> Search<'g> {
             for id in class {
                 let input = graph.columns[*id].input;
                 let source = search.sources[*id].filter(|_| plain_scan(&*graph.inputs[input]).is_some());
-                search.lookups[input] |= if source.is_some_and(|it| can_look_up(it.scan, it.column)) { *inputs } else { 0 };
+                search.lookups[input] |=
+                    if source.is_some_and(|it| can_look_up(it.scan, it.column)) { *inputs } else { 0 };
             }
         }
         let mut shardings = Vec::new();
@@ -135,7 +138,8 @@ impl<'g> Search<'g> {
         if !self.graph.inputs[input].exists(&mut |node| Ok(node.downcast_ref().is_some_and(is_sharded))).ok()? {
             return Some(Location::Anywhere);
         }
-        let keys = self.graph.classes.iter().enumerate().flat_map(|(class, ids)| ids.iter().map(move |id| (class, *id)));
+        let keys =
+            self.graph.classes.iter().enumerate().flat_map(|(class, ids)| ids.iter().map(move |id| (class, *id)));
         let own = keys.filter(|(_, id)| self.graph.columns[*id].input == input);
         let own: Vec<(usize, Source<'g>)> = own.filter_map(|(class, id)| Some((class, self.sources[id]?))).collect();
         let sharding = own.iter().find_map(|(_, Source { scan, .. })| {
@@ -164,7 +168,8 @@ impl<'g> Search<'g> {
         let (inputs, neighbors) = (small.inputs | large.inputs, small.neighbors | large.neighbors);
         let rows = self.rows.get(&inputs).copied().unwrap_or_else(|| self.estimate_rows(&small, &large));
         self.rows.insert(inputs, rows);
-        let gathering = |side: &Candidate| if side.location == Location::Router { 0.0 } else { ROUND + side.rows * GATHER };
+        let gathering =
+            |side: &Candidate| if side.location == Location::Router { 0.0 } else { ROUND + side.rows * GATHER };
         let (location, network) = match (small.location, large.location) {
             (Location::Anywhere, location) | (location, Location::Anywhere) => (location, 0.0),
             (Location::Storages(Some(a)), Location::Storages(Some(b))) if a == b => (large.location, 0.0),

@@ -51,7 +51,8 @@ class Generator:
 
     def statement(self):
         """Returns the name of a kind of query, and a query of that kind."""
-        kind = self.random.choice([self.page, self.page, self.groups, self.groups, self.union, self.recursion])
+        kinds = [self.page, self.groups] * 2 + [self.union, self.recursion, self.many_joins, self.windows]
+        kind = self.random.choice(kinds)
         text = kind()
         return kind.__name__, Statement(text, is_ordered=" ORDER BY " in text.rpartition(")")[2])
 
@@ -92,6 +93,13 @@ class Generator:
     def semi_join(self, alias):
         pick = self.random.choice
         rows = f"FROM {pick(TABLES)} x WHERE {self.condition('x', 1)}"
+        if self.chance(0.3):
+            fixed = (
+                f"z.id = {self.value('id')} AND z.g = {self.value('g')} AND z.a = 0"
+                if self.chance(0.3)
+                else f"z.id = {self.value('id')}"
+            )
+            rows = rows.replace(" x WHERE", f" x JOIN {pick(TABLES)} z ON z.g = x.g AND {fixed} WHERE", 1)
         if self.chance(0.4):
             return f"{alias}.{pick(['id', 'r'])} IN (SELECT x.{pick(['id', 'r'])} {rows})"
         if self.chance(0.2):
@@ -159,6 +167,51 @@ class Generator:
         if self.chance(0.15):
             return f"SELECT count(*) FROM ({text} LIMIT {self.random.choice([1, 5, 30])}) AS page"
         return text + self.order(keys)
+
+    def many_joins(self):
+        """Each table is joined by a unique key, so the result is small. Further equalities close cycles."""
+        pick, aliases = self.random.choice, ["t0"]
+        text, conditions = f"FROM {pick(TABLES)} t0", []
+        for at in range(1, self.random.randint(3, 7)):
+            mine = f"{pick(aliases)}.{pick(['id', 'id', 'r', 'c', 'g'])}"
+            its = f"t{at}.{pick(['id', 'r']) if mine.endswith('id') else 'id'}"
+            if self.chance(0.2):
+                mine, its = f"CAST({mine} AS BIGINT)", f"CAST({its} AS BIGINT)"
+            table = pick([*TABLES, *TABLES, "(SELECT r AS id, min(id) AS r, 0 AS g, max(c) AS c FROM p2 GROUP BY r)"])
+            text += f" {pick([''] * 6 + ['LEFT '])}JOIN {table} t{at} ON {mine} = {its}"
+            aliases.append(f"t{at}")
+            conditions += [self.condition(f"t{at}", 1)] if table in TABLES and self.chance(0.15) else []
+        for _ in range(pick([0, 0, 1, 2])):
+            a, b = self.random.sample(aliases, 2)
+            either = f"({a}.g = 0 OR {b}.c > 3)"
+            conditions.append(
+                pick([f"{a}.g = {b}.g", f"{a}.id = {b}.id", f"{a}.c <= {b}.id", either, f"{a}.c + {b}.c > 4"])
+            )
+        conditions += [self.semi_join(pick(aliases))] if self.chance(0.3) else []
+        text += f" WHERE {' AND '.join(conditions)}" if conditions else ""
+        columns = [f"{pick(aliases)}.{pick(['id', 'r', 'c'])}" for _ in range(2)]
+        # Only DataFusion implements `bit_or` and `repeat`.
+        outputs = [f"count(*), bit_or({columns[0]})", f"{columns[0]}, repeat('x', {columns[1]} % 3)", "count(*)"]
+        return f"SELECT {pick(outputs)} {text}"
+
+    def windows(self):
+        pick = self.random.choice
+        source, aliases = self.source(pick([0, 0, 1]))
+        ids, partition = [f"{alias}.id" for alias in aliases], pick([[], ["t0.g"], ["t0.b"], ["t0.b", "t0.a"]])
+        keys = [key + pick(["", " DESC", " NULLS FIRST"]) for key in self.columns(pick(aliases))]
+        if partition and self.chance(0.25):
+            text = f"SELECT DISTINCT ON ({', '.join(partition)}) {', '.join(ids)} {source}"
+            return f"{text} ORDER BY {', '.join(partition + keys + ids)}{pick(['', ' LIMIT 2'])}"
+        over = f"PARTITION BY {', '.join(partition)} " if partition else ""
+        total, tied = (f"{over}ORDER BY {', '.join(order)}" for order in (keys + ids, keys))
+        aggregate = pick(["count(*)", "sum(t0.c)", "max(t0.s)", "min(t0.r) FILTER (WHERE t0.a > 0)", "count(t0.b)"])
+        ranks = [f"row_number() OVER ({total})", f"rank() OVER ({tied})", f"dense_rank() OVER ({tied})"]
+        frames = [over, tied, f"{total} ROWS UNBOUNDED PRECEDING"]
+        calls = [pick(ranks), pick([*ranks, *(f"{aggregate} OVER ({frame})" for frame in frames)])]
+        text = f"SELECT t0.id, t0.g, t0.b, {calls[0]} AS n, {calls[1]} AS m {source}"
+        if self.chance(0.4):
+            return f"{text} ORDER BY {', '.join(partition + keys + ids)} LIMIT {pick([1, 5, 20])} OFFSET {pick([0, 3])}"
+        return f"SELECT * FROM ({text}) w WHERE {pick(['n <= 2', 'g = 1', 'b = 0 AND n = 1', 'true'])}"
 
     def union(self):
         keys = self.columns("u")

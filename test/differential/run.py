@@ -42,10 +42,11 @@ def arguments():
     words.add_argument("--nested", type=float, default=NESTED_SHARE, metavar="SHARE", help="of nested queries, 0 to 1")
     words.add_argument("--replicasets", type=int, choices=(1, 3), help="only clusters of this size")
     words.add_argument("--wrong-statistics", action="store_true", help="also a cluster in memory that has them")
+    words.add_argument("--scaled-statistics", action="store_true", help="also one whose statistics know all rows")
     words.add_argument("--echo", action="store_true", help="print each statement before it runs")
     given = words.parse_args()
-    if given.wrong_statistics and not given.memory:
-        words.error("--wrong-statistics needs --memory")
+    if (given.wrong_statistics or given.scaled_statistics) and not given.memory:
+        words.error("--wrong-statistics and --scaled-statistics need --memory")
     return given
 
 
@@ -64,9 +65,10 @@ def start_sides(given, stack):
             side = engines.Cluster(os.path.join(given.cluster, f"{replicasets}-{executor}"), replicasets, executor)
         stack.callback(side.stop)
         sides.append(side)
-    if given.wrong_statistics:
-        sides.append(engines.Memory(given.memory, size, "auto", "wrong"))
-        stack.callback(sides[-1].stop)
+    for statistics, is_wanted in ("wrong", given.wrong_statistics), ("scaled", given.scaled_statistics):
+        if is_wanted:
+            sides.append(engines.Memory(given.memory, size, "auto", statistics))
+            stack.callback(sides[-1].stop)
     return sides
 
 

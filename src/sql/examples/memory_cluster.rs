@@ -1,6 +1,7 @@
 //! An in-memory cluster that executes statements over pipes, for the differential tester (`test/differential`).
 //!
-//! Arguments: the number of replicasets, and optionally the executor and the statistics (`true` or `wrong`).
+//! Arguments: the number of replicasets, and optionally the executor and the statistics (`true`, `scaled` or
+//! `wrong`).
 //! Each request is a big-endian four-byte length and the MessagePack `[text, parameters]`, which may name another
 //! executor as a third element. Each response is a length and the MessagePack `[true, {metadata, rows} | {row_count}]`
 //! or `[false, code, message]`. Statements run on each node in turn.
@@ -59,6 +60,7 @@ fn main() -> io::Result<()> {
         ExecutorChoice::from_name(arguments.next().as_deref().unwrap_or("auto")).map_err(io::Error::other)?;
     let statistics = match arguments.next().as_deref() {
         None | Some("true") => StatisticsQuality::True,
+        Some("scaled") => StatisticsQuality::Scaled,
         Some("wrong") => StatisticsQuality::Wrong,
         Some(other) => return Err(io::Error::other(format!("unknown statistics \"{other}\""))),
     };

@@ -8,7 +8,7 @@ import {isDown, membersOf} from './health.js';
 import {act, badge, button, code, confirmed, loaded, muted, panel, segments, table} from './widgets.js';
 
 const ROWS_MAX = 200;
-const ORDERS = {'Longest': 'max_ms', 'Mean': 'mean_ms', 'Total time': 'total_ms'};
+const ORDERS = {'Longest': 'max_ms', 'Mean': 'mean_ms', 'Total time': 'total_ms', 'Rows read': 'rows_read'};
 const STATE_TONES = {active: 'good', aborted: 'bad', committing: 'accent'};
 
 const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT ${ROWS_MAX}`;
@@ -91,11 +91,17 @@ function missingPart(status) {
 
 function statements(rows) {
   const time = field => it => duration(it[field] / 1000);
+  const rare = field => it => it[field] > 0 ? count(it[field]) : muted('0');
+  const suggestion = text => text != null && h('p', badge('An index would help', 'warn'), ' ', code(text));
   return table(rows, [
-    ['Statement', it => code(it.text), 'wide'],
+    ['Statement', it => [code(it.text), suggestion(it.suggested_indexes)], 'wide'],
     ['User', it => it.user_name],
     ['Calls', it => count(it.calls), 'number'],
-    ['Errors', it => it.errors > 0 ? count(it.errors) : muted('0'), 'number'],
+    ['Errors', rare('errors'), 'number'],
+    ['Rows', it => count(it.rows), 'number'],
+    ['Rows read', it => count(it.rows_read), 'number'],
+    ['Cache misses', rare('compilations'), 'number'],
+    ['Hand-overs', rare('hand_overs'), 'number'],
     ['Mean', time('mean_ms'), 'number'],
     ['Longest', time('max_ms'), 'number'],
     ['Total time', time('total_ms'), 'number'],

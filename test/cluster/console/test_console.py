@@ -158,6 +158,20 @@ def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):
     expect(console.panel("History").get_by_role("listitem")).to_have_text(["SELECT 1 FROM t WHERE t.amount > 10"])
 
 
+def test_a_statement_that_reads_many_rows_is_shown_with_the_index_that_it_lacks(cluster, console):
+    db = cluster[0]
+    db.sql("CREATE TABLE visit (id INT PRIMARY KEY, page INT)")
+    db.sql("INSERT INTO visit SELECT n, n FROM generate_series(1, 3000) AS s(n)")
+    db.sql("ANALYZE visit")
+    assert db.sql("SELECT id FROM visit WHERE page = 7") == [[7]]
+    console.log_in(db).go("Activity")
+    console.panel("Slowest statements").get_by_text("Rows read").first.click()
+    row = console.panel("Slowest statements").get_by_role("row").filter(has_text="SELECT id FROM visit")
+    expect(row).to_contain_text('CREATE INDEX ON "public"."visit" ("page")')
+    expect(row.locator('[data-title="Rows read"]')).to_have_text("3,000")
+    db.sql("DROP TABLE visit")
+
+
 def test_statements_and_transactions_are_cancelled(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     console.start(SLOW)

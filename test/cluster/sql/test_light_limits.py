@@ -93,7 +93,7 @@ def test_the_planner_chooses_indexes_and_locations(db, text, steps):
 @pytest.mark.parametrize(
     "text, result",
     [
-        ("SELECT rank() OVER (ORDER BY n) FROM small WHERE id = 1", [[1]]),
+        ("SELECT ntile(2) OVER (ORDER BY n) FROM small WHERE id = 1", [[1]]),
         ("SELECT id FROM small WHERE id = 1 INTERSECT SELECT n FROM small", [[1]]),
         ("INSERT INTO everywhere VALUES (1, 1)", 1),
     ],

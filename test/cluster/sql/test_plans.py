@@ -6,6 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import tarantool
 
+from harness import FORMAT
+from harness.backups import back_up, restore
+from harness.http import scrape, with_http
 from harness.light import expect_refusal
 from harness.waiting import wait_until
 
@@ -38,7 +41,7 @@ def load(db, table, rows):
 
 @pytest.fixture(scope="module")
 def cluster(shared_factory):
-    cluster = shared_factory.cluster(2).start().wait_balanced()
+    cluster = with_http(shared_factory.cluster(2)).start().wait_balanced()
     db = cluster[0]
     db.sql(SCHEMA)
     load(db, "post", [post(id) for id in range(ROWS)])
@@ -76,9 +79,17 @@ QUERIES = {
     "mixed directions": "SELECT id FROM post ORDER BY priority DESC, due LIMIT 20",
     "a list in order": f"SELECT id FROM post p WHERE author IN (1, 500, 3000) {PAGE}",
     "a list of frequent values in order": f"SELECT id FROM post p WHERE priority IN (0, 2) {PAGE}",
+    "the first rows of each group": "SELECT id FROM (SELECT id, rank() OVER (PARTITION BY author ORDER BY due) AS n,"
+    " author FROM post) p WHERE author IN (5, 900) AND n <= 2",
+    "a page of numbered rows": f"SELECT id, row_number() OVER (ORDER BY due) FROM post p {PAGE} OFFSET 5",
+    "a page with its total": f"SELECT id, count(*) OVER (), sum(due) OVER (ORDER BY id) FROM post p"
+    f" WHERE author < 9 {PAGE}",
+    "DISTINCT ON": "SELECT DISTINCT ON (author) author, id FROM post WHERE author IN (5, 900) ORDER BY author, due",
     "EXISTS from inside": f"{VOTED} AND voter = 8 LIMIT 1)",
     "IN from outside": "SELECT id FROM post WHERE author = 8 AND id IN (SELECT post FROM vote WHERE voter > 5)",
     "a page with EXISTS": f"{VOTED} AND voter > 5) {PAGE}",
+    "a page with EXISTS that joins one row": "SELECT id FROM post p WHERE EXISTS (SELECT 1 FROM vote v"
+    f" JOIN post one ON one.id = 1 AND v.voter > one.priority WHERE v.post = p.id) {PAGE}",
     "a page of groups": "SELECT id, count(*) FROM post GROUP BY id, due ORDER BY due LIMIT 10",
     "a page of groups on several replicasets": "SELECT author, sum(due) FROM post GROUP BY author ORDER BY 1 LIMIT 5",
     "a page of groups of a join": f"SELECT p.id, p.code, count(v.id) {VOTES} GROUP BY p.id {PAGE}",
@@ -180,6 +191,18 @@ def test_claiming_a_job_reads_the_head_of_the_queue(db):
     assert counts(db, "UPDATE post SET priority%")[0][1:] == [0, 0]
 
 
+def test_the_limit_of_a_claim_can_be_a_parameter_with_a_cast(db):
+    first = "SELECT id FROM post WHERE priority = 2 ORDER BY due LIMIT $1::SMALLINT FOR UPDATE SKIP LOCKED"
+    claim, options = (
+        f"UPDATE post SET sent = 0 WHERE id IN ({first})",
+        {"transaction": db.call("sql", "BEGIN")["transaction"]},
+    )
+    assert db.sql(claim, 3, executor="light", **options) == 3
+    with pytest.raises(tarantool.error.DatabaseError, match="out of range"):
+        db.sql(claim, 70_000, **options)
+    db.sql("ROLLBACK", **options)
+
+
 def test_concurrent_claims_take_each_job_once(cluster):
     jobs = 200
     cluster[0].sql("CREATE TABLE job (id INT PRIMARY KEY, taken INT NOT NULL); CREATE INDEX ON job (taken, id)")
@@ -223,8 +246,11 @@ def test_explain_suggests_the_index_that_a_query_lacks(db):
     (statement,) = re.findall("this index would help: (.*)", plan(db, text))
     assert statement == 'CREATE INDEX ON "public"."odd ""name" ("a b", "at")'
     assert "would help" not in plan(db, 'SELECT count(*) FROM "odd ""name" WHERE other = 0')
+    recorded = "SELECT suggested_indexes FROM _pico_statement WHERE text LIKE 'SELECT id FROM \"odd%'"
+    assert len(db.sql(text)) == 3 and db.sql(recorded) == [[statement]]
     db.sql(statement)
     db.sql('ANALYZE "odd ""name"')
+    assert len(db.sql(text)) == 3 and db.sql(recorded) == [[None]]
     assert rows_read(db, text) <= 6 and "would help" not in plan(db, text)
 
 
@@ -249,6 +275,16 @@ def test_rare_and_frequent_values_of_one_text_get_their_own_plans(db):
 def counts(db, pattern):
     """Returns the compilations, the hand-overs and the calls on worker threads of the statements that match."""
     return db.sql("SELECT compilations, hand_overs, worker_calls FROM _pico_statement WHERE text LIKE $1", pattern)
+
+
+@pytest.mark.parametrize("executor", ["light", "datafusion"])
+def test_the_rows_read_on_all_instances_are_counted(db, executor):
+    before = scrape(db)
+    text = f"SELECT id AS on_{executor} FROM post WHERE author IN (5, 6, 7) AND id % 10 = 0"
+    assert len(db.sql(text, executor=executor)) == 3
+    grown = [scrape(db)[name] - before[name] for name in ("picodata_sql_rows_total", "picodata_sql_rows_read_total")]
+    recorded = db.sql("SELECT rows, rows_read FROM _pico_statement WHERE text LIKE $1", f"SELECT id AS on_{executor}%")
+    assert recorded == [grown] == [[3, 30]]
 
 
 def test_large_executions_do_not_send_small_ones_to_datafusion(db):
@@ -324,3 +360,24 @@ def test_statistics_need_no_help_after_a_failover(factory):
     text = QUERIES["the selective one of two indexes"]
     for db in (outside, replica):
         wait_until(lambda db=db: len(db.sql(text)) == 10 and rows_read(db, text) == 10, "a sample")
+
+
+def test_statistics_need_no_help_after_a_restore(factory, tmp_path):
+    source, target = (factory.cluster(size).start().wait_balanced()[0] for size in (1, 2))
+    source.sql(SCHEMA)
+    load(source, "post", [post(id) for id in range(3_000)])
+    back_up(source, tmp_path / "backup")
+    restore(target, tmp_path / "backup")
+    wait_until(lambda: rows_read(target, QUERIES["the selective one of two indexes"]) == 10, "a sample")
+
+
+def test_statistics_need_no_help_during_a_rolling_upgrade(factory):
+    cluster = factory.cluster(2, env={"PICODATA_FORMAT": str(FORMAT - 1)}).start().wait_balanced()
+    cluster[0].sql(SCHEMA)
+    load(cluster[0], "post", [post(id) for id in range(3_000)])
+    for db in cluster:
+        db.stop()
+        db.env = {}
+        db.start()
+        cluster.wait_ready()
+        wait_until(lambda db=db: rows_read(db, QUERIES["the selective one of two indexes"]) == 10, "a sample")

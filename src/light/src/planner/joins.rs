@@ -16,13 +16,13 @@ const REORDERED_SMALL_MAX: usize = 6;
 const UNBATCHED_ROUND_COST: f64 = 1_000.0;
 
 /// A relation among those that inner joins combine.
-struct Member<'r> {
-    relation: &'r Relation,
-    slots: Slots,
+pub(super) struct Member<'r> {
+    pub relation: &'r Relation,
+    pub slots: Slots,
 }
 
 /// Collects the members and the conditions of a tree of inner joins.
-fn flatten<'r>(relation: &'r Relation, members: &mut Vec<Member<'r>>, conditions: &mut Vec<Expr>) {
+pub(super) fn flatten<'r>(relation: &'r Relation, members: &mut Vec<Member<'r>>, conditions: &mut Vec<Expr>) {
     match relation {
         Relation::Join { left, right, kind: JoinKind::Inner } => {
             flatten(left, members, conditions);

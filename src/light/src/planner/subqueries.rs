@@ -2,9 +2,10 @@
 //!
 //! `a.x IN (SELECT y FROM b)` and `EXISTS (SELECT FROM b WHERE y = a.x)` select the same rows. The first reads `b` and
 //! then looks `a` up; the second does the opposite. With a large table, each is also tried in the form of the other.
+//! A row that is the same for all outer rows, such as the tag with a given name, can be read before both.
 
 use super::cost::{self, Cost};
-use super::joins::rejects_nulls;
+use super::joins::{flatten, rejects_nulls};
 use super::{Location, Needs, Planner, Query, Stream, TemporarySlot};
 use crate::expr::Slots;
 use crate::plan::Node;
@@ -85,18 +86,24 @@ impl Planner<'_> {
         else {
             return self.outer_join(left, right, kind, needs);
         };
-        let as_written = self.outer_join(left, right, kind, needs.clone())?;
+        let mut as_written = self.outer_join(left, right, kind, needs.clone())?;
+        let may_change = self.estimator.has_large_table()
+            && as_written.cost_for(&needs) >= REVERSED_COST_MIN
+            && !self.is_repeated
+            && needs.outer.is_none()
+            && !self.is_short_of_steps();
+        if may_change
+            && let Ok(Some(other)) = self.with_fixed_row_first(left, right, kind, &needs)
+            && other.cost_for(&needs) < as_written.cost_for(&needs)
+        {
+            as_written = other;
+        }
         // `(SELECT ...) IS NOT NULL` and `(SELECT ...) = 1` also keep only the rows that have a match.
         let needs_match = |condition: &Expr| match own_kind {
             SubqueryKind::Exists => *condition == Expr::Slot(result),
             _ => rejects_nulls(condition, &Slots::from([result])),
         };
-        let may_reverse = self.estimator.has_large_table()
-            && needs.conditions.iter().any(needs_match)
-            && as_written.cost_for(&needs) >= REVERSED_COST_MIN
-            && !self.is_repeated
-            && needs.outer.is_none()
-            && !self.is_short_of_steps();
+        let may_reverse = may_change && needs.conditions.iter().any(needs_match);
         let Some(subquery) = may_reverse.then(|| decorrelate(right, &left.defined_slots(), &needs.known)).flatten()
         else {
             return Ok(as_written);
@@ -112,6 +119,35 @@ impl Planner<'_> {
             Ok(main.needed_rows_on_router(&needs).after(vec![(items, list_kind)]))
         });
         Ok(reversed.ok().filter(|it| it.cost_for(&needs) < as_written.cost_for(&needs)).unwrap_or(as_written))
+    }
+
+    /// If a subquery joins a row that a unique key fixes, reads that row first. The subquery then has one table less, and
+    /// its lookups may fit in one round.
+    fn with_fixed_row_first(
+        &mut self,
+        left: &Relation,
+        right: &Relation,
+        kind: JoinKind,
+        needs: &Needs,
+    ) -> Result<Option<Stream>> {
+        let (mut joins, mut members, mut conditions) = (right, Vec::new(), Vec::new());
+        while let Relation::Limit { input, .. } | Relation::Compute { input, .. } | Relation::Sort { input, .. } = joins
+        {
+            joins = input;
+        }
+        flatten(joins, &mut members, &mut conditions);
+        for member in members.iter().filter(|it| members.len() > 1 && matches!(it.relation, Relation::Table { .. })) {
+            let known = &needs.known | &member.slots;
+            let own = conditions.iter().filter(|it| it.reads_only(&|slot| known.contains(&slot))).cloned().collect();
+            let row = self.plan(member.relation, Needs { conditions: own, ..Needs::knowing(&needs.known) })?;
+            if row.has_at_most_one_row {
+                // Without such a row its columns are NULL, and the conditions on its key, which stay, reject that.
+                let rest = without_table(right, &member.slots);
+                let main = self.outer_join_or_subquery(left, &rest, kind, Needs { known, ..needs.clone() })?;
+                return Ok(Some(main.needed_rows_on_router(needs).after(vec![(row, JoinKind::Left)])));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -130,6 +166,22 @@ impl Stream {
             None => self,
         }
     }
+}
+
+/// Removes the table that fills these slots from its inner join.
+fn without_table(relation: &Relation, slots: &Slots) -> Relation {
+    let mut rest = relation.clone();
+    rest.change_relations(&mut |relation| match relation {
+        Relation::Table { .. } if relation.defined_slots() == *slots => *relation = Relation::Single,
+        Relation::Join { left, right, kind: JoinKind::Inner } => match (&mut **left, &mut **right) {
+            (Relation::Single, other) | (other, Relation::Single) => {
+                *relation = std::mem::replace(other, Relation::Single)
+            }
+            _ => {}
+        },
+        _ => {}
+    });
+    rest
 }
 
 /// Takes the conditions on the outer row out of a subquery. Returns None unless one of them is an

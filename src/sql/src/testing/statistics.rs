@@ -13,6 +13,8 @@ pub enum StatisticsQuality {
     /// Large tables have statistics of all their rows, and small ones have none.
     #[default]
     True,
+    /// Every table with rows has statistics of all of them, but seems to have 1,000 times as many.
+    Scaled,
     /// Every table with rows seems large, by a factor of its own, and its statistics know only half of the rows.
     Wrong,
 }
@@ -32,6 +34,7 @@ impl Shared {
             let rows = row_counts.get(&table.id).copied().unwrap_or(0);
             let seeming_rows = match quality {
                 StatisticsQuality::True if rows >= LARGE_TABLE_ROWS => rows,
+                StatisticsQuality::Scaled if rows > 0 => rows * LARGE_TABLE_ROWS,
                 StatisticsQuality::Wrong if rows > 0 => LARGE_TABLE_ROWS << (2 * (u64::from(table.id) + rows) % 12),
                 _ => continue,
             };

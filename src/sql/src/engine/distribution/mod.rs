@@ -29,11 +29,10 @@ mod join;
 mod join_order;
 mod keys;
 mod order;
-mod scan_statistics;
+mod samples;
 
 pub use build_side::ChooseBuildSides;
 pub use join_order::ReorderJoins;
-pub use scan_statistics::ScanStatistics;
 
 use crate::cluster::{BucketRange, Schema};
 use crate::engine::functions::catalog::Operation;

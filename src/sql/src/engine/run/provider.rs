@@ -1,13 +1,12 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
-use crate::engine::distribution::ScanStatistics;
 use crate::engine::errors::{missing_parameter_error, to_datafusion_error};
 use crate::engine::functions::arrays::array_of;
 use crate::engine::functions::catalog::QueryCatalog;
 use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::run::ranges::{can_narrow_scan, choose_access_path};
-use crate::engine::run::scan::ScanExec;
+use crate::engine::run::scan::{ScanExec, ScanStatistics};
 use crate::engine::run::series::{self, Series};
 use crate::engine::run::system::SystemTableStream;
 use crate::engine::types::{TYPE_MARK, arrow_type, scalar_of, table_schema};
@@ -86,7 +85,10 @@ impl TableProvider for ClusterTable {
         let fetch = limit.filter(|rows| filters.is_empty() && *rows <= ROW_LIMIT_MAX);
         let mut scan = ScanExec::try_new(self.table.clone(), id, projection, access, fetch)?;
         scan.table_rows = self.schema.row_count(self.table.id);
-        scan.statistics = self.schema.statistics(&self.table).map(|it| Arc::new(ScanStatistics::new(it, range_share)));
+        scan.statistics = self
+            .schema
+            .statistics(&self.table)
+            .map(|table| Arc::new(ScanStatistics { table, range_share, shares: Default::default() }));
         Ok(Arc::new(scan))
     }
 }

@@ -4,7 +4,6 @@
 //! of tuples is requested while the current one is decoded and processed.
 
 use crate::cluster::{Bound, BucketRange, ColumnarCopyState, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
-use crate::engine::distribution::ScanStatistics;
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::decode::Decoder;
 use crate::engine::run::lookups::{self, LOOKUP_COST_IN_COLUMNAR_ROWS, LOOKUP_COST_IN_ROWS, LookupKeys};
@@ -23,12 +22,13 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream};
+use light::statistics::TableStatistics;
 use model::{Error, Result, Table, Value};
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 /// The estimated rows per key of a non-unique index.
@@ -61,6 +61,22 @@ pub struct ScanExec {
     keys: Option<Arc<LookupKeys>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
+}
+
+/// The statistics of a scan's table, for the estimates of the planner.
+pub struct ScanStatistics {
+    pub table: Arc<TableStatistics>,
+    /// The share of the rows that are in the scan's ranges.
+    pub range_share: f64,
+    /// The selectivities of the conditions that were tried on the sample so far. Planning asks for each many times.
+    pub shares: Mutex<Vec<(Arc<dyn PhysicalExpr>, Option<f64>)>>,
+}
+
+/// Leaves out the values, which not every user may see.
+impl fmt::Debug for ScanStatistics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ScanStatistics")
+    }
 }
 
 impl ScanExec {

@@ -5,36 +5,15 @@
 use super::conditions::{columns_of, is_infallible, selectivity, with_columns};
 use crate::cluster::TupleBatch;
 use crate::engine::run::decode::Decoder;
-use crate::engine::run::scan::ScanExec;
+use crate::engine::run::scan::{ScanExec, ScanStatistics};
 use datafusion::arrow::array::AsArray;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal};
 use datafusion::physical_expr::{PhysicalExprRef, conjunction, split_conjunction};
 use datafusion::physical_plan::ExecutionPlan;
-use light::statistics::TableStatistics;
-use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
-
-/// The statistics of a scan's table.
-pub struct ScanStatistics {
-    pub(super) table: Arc<TableStatistics>,
-    /// The share of the rows that are in the scan's ranges.
-    pub(super) range_share: f64,
-    /// The conditions that were tried so far. Planning asks for each many times.
-    shares: Mutex<Vec<(PhysicalExprRef, Option<f64>)>>,
-}
-
-impl fmt::Debug for ScanStatistics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ScanStatistics")
-    }
-}
+use std::sync::{Arc, PoisonError};
 
 impl ScanStatistics {
-    pub fn new(table: Arc<TableStatistics>, range_share: f64) -> Self {
-        Self { table, range_share, shares: Mutex::default() }
-    }
-
     /// The share of all rows of the table that meet a condition on the scan's columns; None if it cannot be tried.
     pub(super) fn share_of(&self, condition: &PhysicalExprRef, scan: &ScanExec) -> Option<f64> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);

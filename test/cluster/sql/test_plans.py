@@ -198,7 +198,7 @@ def test_the_limit_of_a_claim_can_be_a_parameter_with_a_cast(db):
         {"transaction": db.call("sql", "BEGIN")["transaction"]},
     )
     assert db.sql(claim, 3, executor="light", **options) == 3
-    with pytest.raises(tarantool.error.DatabaseError, match="out of range"):
+    with pytest.raises(tarantool.error.DatabaseError, match="does not fit smallint"):
         db.sql(claim, 70_000, **options)
     db.sql("ROLLBACK", **options)
 

@@ -40,6 +40,8 @@ pub(super) struct Estimator<'e> {
     /// The estimated rows of the subquery whose result a slot holds.
     pub subquery_rows: HashMap<Slot, f64>,
     pub probes: Vec<Probe>,
+    /// The number of conditions so far whose selectivity was only guessed.
+    pub guess_count: usize,
 }
 
 impl<'e> Estimator<'e> {
@@ -53,6 +55,7 @@ impl<'e> Estimator<'e> {
             key_columns: Slots::new(),
             subquery_rows,
             probes: Vec::new(),
+            guess_count: 0,
         }
     }
 
@@ -174,6 +177,7 @@ impl<'e> Estimator<'e> {
             }
         }
         for column in restrictions.0.iter().map(|restriction| restriction.column).collect::<Slots>() {
+            self.guess_count += usize::from(self.column(column).is_none());
             share *= match restrictions.values(column) {
                 Some((values, _)) => self.values_share(column, values),
                 None => self.range_share(column, &restrictions.range(column, &mut Vec::new())),
@@ -193,11 +197,18 @@ impl<'e> Estimator<'e> {
             Expr::Compare(Comparison::NotEqual, a, b) => {
                 self.share_of(&Expr::Compare(Comparison::Equal, a.clone(), b.clone()).negated(), known)
             }
-            Expr::Compare(Comparison::Equal, ..) => EQUALITY_SHARE,
-            Expr::Like { .. } => PATTERN_SHARE,
-            Expr::IsNull(operand) => self.match_share(operand).map_or(UNKNOWN_SHARE, |share| 1.0 - share),
-            _ => self.match_share(condition).unwrap_or(UNKNOWN_SHARE),
+            Expr::Compare(Comparison::Equal, ..) => self.guess(EQUALITY_SHARE),
+            Expr::Like { .. } => self.guess(PATTERN_SHARE),
+            Expr::IsNull(operand) => {
+                self.match_share(operand).map_or_else(|| self.guess(UNKNOWN_SHARE), |share| 1.0 - share)
+            }
+            _ => self.match_share(condition).unwrap_or_else(|| self.guess(UNKNOWN_SHARE)),
         }
+    }
+
+    fn guess(&mut self, share: f64) -> f64 {
+        self.guess_count += 1;
+        share
     }
 
     /// If the expression is the result of a subquery, the share of the outer rows for which that has rows.

@@ -113,9 +113,14 @@ impl Planner<'_> {
             condition.reads_only(&|slot| known.contains(&slot) || member.slots.contains(&slot))
                 && !condition.reads_only(&|slot| known.contains(&slot))
         };
-        let conditions = needs.conditions.iter().filter(is_own).cloned().collect();
+        let conditions: Vec<Expr> = needs.conditions.iter().filter(is_own).cloned().collect();
+        let is_linked = |it: &Expr| !it.reads_only(&|slot| needs.known.contains(&slot) || member.slots.contains(&slot));
+        let is_cross_join = *known != needs.known && !conditions.iter().any(is_linked);
         let lookup = self.plan(member.relation, Needs { conditions, ..Needs::knowing(known) })?;
-        Ok(lookup.cost.total + lookup.rows)
+        // A cross join repeats all later lookups, and narrows none of the rows so far.
+        let penalty =
+            if is_cross_join && lookup.rows > 1.0 && self.estimator.has_large_table() { lookup.rows } else { 1.0 };
+        Ok((lookup.cost.total + lookup.rows) * penalty)
     }
 
     /// Orders the members: after `first`, always the one that is cheapest to look up.

@@ -40,12 +40,15 @@ impl Planner<'_> {
             of_input.page = page_count.map(|count| PageRequest { count, groups: None });
             (of_input.limit, of_input.stops_after) = (Some(rows.clone()), Some(self.estimator.rows_needed(rows)));
         }
+        let guesses_before = self.estimator.guess_count;
         let mut stream = self.plan(input, of_input.clone())?;
         if stream.is_on_several_storages() {
             stream = stream.sort_in_place(&[], of_input.limit.as_ref()).on_router();
         }
         if let Some(count) = page_count.filter(|_| stream.is_paged) {
-            let (rows, slots, outer_rows_per_row) = (rows.clone(), Vec::new(), stream.outer_rows_per_row(count));
+            let is_estimated = self.estimator.has_large_table() && self.estimator.guess_count == guesses_before;
+            let outer_rows_per_row = if is_estimated { stream.outer_rows_per_row(count) } else { 1 };
+            let (rows, slots) = (rows.clone(), Vec::new());
             stream = stream
                 .then(|input| Node::Page(Box::new(Page { input: *input, rows, count, outer_rows_per_row, slots })));
         }

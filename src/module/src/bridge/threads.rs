@@ -2,17 +2,25 @@
 
 use crate::host::cpu_yield;
 use model::{Code, Error, Result};
-use std::sync::Mutex;
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, mpsc};
+use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Planning recurses: the deepest plans that the limits allow need about 1 MB in release builds.
 const STACK_BYTES: usize = 8 << 20;
 const WORKERS_MAX: usize = 256;
 const WORKER_NAME: &str = "pico-worker";
+/// How long the tx thread waits for the workers to start.
+const START_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The number of worker threads; 0 means one for each processor.
 static WORKERS: AtomicUsize = AtomicUsize::new(0);
+
+tx_local! {
+    static HAS_PARKED: Cell<bool> = const { Cell::new(false) };
+}
 
 enum State {
     NotStarted,
@@ -62,24 +70,37 @@ fn start() -> Result<Runtime> {
     // The runtime starts its workers first. Later threads run `spawn_blocking`.
     let started = AtomicUsize::new(0);
     let name = move || if started.fetch_add(1, Ordering::Relaxed) < workers { WORKER_NAME } else { "pico-blocking" };
-    Builder::new_multi_thread()
+    let (parked, first_parks) = mpsc::channel();
+    let runtime = Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_stack_size(STACK_BYTES)
         .thread_name_fn(move || name().to_owned())
         .on_thread_start(|| {
             block_signals();
-            lower_priority();
             // Only workers report when they park. Any other thread would get the timer's signals while it is idle.
             if std::thread::current().name() == Some(WORKER_NAME) {
                 cpu_yield::mark_thread_busy();
                 allocator::enable_cache();
+                run_as_batch();
+            } else {
+                lower_priority();
             }
         })
         .on_thread_unpark(cpu_yield::mark_thread_busy)
-        .on_thread_park(cpu_yield::mark_thread_idle)
+        .on_thread_park(move || {
+            cpu_yield::mark_thread_idle();
+            if !HAS_PARKED.replace(true) {
+                // This fails only if `start` has stopped waiting.
+                let _ = parked.send(());
+            }
+        })
         .enable_time()
         .build()
-        .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))
+        .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))?;
+    // The workers' loops are queued like `spawn_blocking`, so a thread that is started for that could take one of them.
+    let began = Instant::now();
+    let _ = (0..workers).try_for_each(|_| first_parks.recv_timeout(START_TIMEOUT.saturating_sub(began.elapsed())));
+    Ok(runtime)
 }
 
 /// Leaves the process's signals to the tx thread, where Tarantool expects them.
@@ -92,8 +113,15 @@ pub fn block_signals() {
     }
 }
 
-/// Lowers this thread's priority, so that Tarantool's threads get ten times its share of a contended processor: queries
-/// must not delay short requests.
+/// Keeps this thread from preempting others when it wakes up. It keeps its full share of a contended processor, which
+/// `cpu_yield` gives up only for short requests.
+fn run_as_batch() {
+    // SAFETY: zero is valid for all fields, and on Linux 0 means the calling thread. A failure is harmless.
+    unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &std::mem::zeroed()) };
+}
+
+/// Lowers this thread's priority, so that Tarantool's threads get ten times its share of a contended processor. It has
+/// no timer that would make it yield.
 fn lower_priority() {
     const NICENESS: libc::c_int = 10;
     // SAFETY: on Linux 0 means the calling thread. A failure leaves the priority unchanged, which is harmless.

@@ -6,7 +6,7 @@
 
 use crate::bridge;
 use crate::host::logical_clock;
-use crate::host::{Deadline, inbox};
+use crate::host::{Deadline, cpu_yield, inbox};
 use crate::storage::read_views::SharedReadView;
 use crate::storage::scan::ScanCursor;
 use crate::storage::transactions::reads::Visibility;
@@ -155,6 +155,7 @@ impl Scan for OpenScan {
         }
         let Some(number) = self.cursor.as_ref().map(|kept| kept.0) else { return Ok(None) };
         let read = move || read(number);
+        cpu_yield::note_long_scan();
         let answer = if self.yields { bridge::on_tx_fiber(read).await } else { bridge::on_tx(read).await };
         match answer {
             Ok((slice, has_more)) => {

@@ -2,7 +2,7 @@
 
 use super::coordinator::{ReadLocks, StatementScope};
 use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, TableRoute, outage, peer};
-use crate::host::Deadline;
+use crate::host::{Deadline, cpu_yield};
 use crate::node;
 use crate::storage;
 use crud::retry::{self, AttemptFailure, RequestKind, RetryDecision};
@@ -129,6 +129,7 @@ impl Router {
         kind: RequestKind,
         mut attempt: impl FnMut() -> Result<T, AttemptFailure>,
     ) -> Result<T> {
+        cpu_yield::note_short_request();
         let mut pause_ms = PAUSE_FIRST_MS;
         loop {
             let failure = match attempt() {

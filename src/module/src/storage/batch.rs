@@ -2,7 +2,7 @@
 
 use super::{BoxStore, Storage};
 use crate::host::concurrently::{self, Task};
-use crate::host::{Call, logical_clock};
+use crate::host::{Call, cpu_yield, logical_clock};
 use crud::batch::{Batch, BatchResponses, RESPONSES_BYTES_MAX, StepRunner, response_full_error};
 use crud::wire;
 use model::msgpack::{self, Reader};
@@ -19,6 +19,7 @@ const CONCURRENCY_MAX: usize = 16;
 /// Takes an array of operations, and returns an array of their results in the same order. If the sender's clock follows
 /// the operations, this instance's follows the results.
 pub fn serve_batch(call: &mut Call<'_>) -> Result<()> {
+    cpu_yield::note_short_request();
     let storage = super::get()?;
     let (operations, has_clock) = read_operations(call.args())?;
     let mut reply = Vec::with_capacity(operations.len() * 16 + 32);

@@ -43,7 +43,7 @@ use crate::engine::plan::workarounds::window_keys;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
 use crate::engine::run::provider::CatalogContext;
-use crate::engine::run::site::ExecutionSite;
+use crate::engine::run::site::{ExecutionSite, context_without_functions};
 use crate::engine::run::yields::LimitYieldNesting;
 use crate::engine::types::{parameter_field, scalar_of};
 use crate::syntax::parameter::Parameters;
@@ -324,8 +324,17 @@ impl Session {
         let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
         let runtime = RuntimeEnv { memory_pool: pool.clone(), ..self.runtime.clone() };
-        let context = TaskContext::from(&self.state).with_runtime(Arc::new(runtime));
-        let config = context.session_config().clone().with_extension(site).with_extension(Arc::new(account));
-        Arc::new(context.with_session_config(config.with_extension(pool)))
+        let config = self.state.config().clone().with_extension(site).with_extension(Arc::new(account));
+        Arc::new(context_without_functions(config.with_extension(pool), Arc::new(runtime)))
+    }
+
+    /// Like `task_context`, for a plan that must first be decoded.
+    pub fn fragment_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
+        let context = self.task_context(site, pool);
+        Arc::new(
+            self.function_registry()
+                .with_session_config(context.session_config().clone())
+                .with_runtime(context.runtime_env()),
+        )
     }
 }

@@ -6,6 +6,14 @@
 //! woken up, which delays every request of the instance. So a thread yields after each request to the tx thread, and
 //! each thread has a timer whose signal makes it yield if it has not done so since the previous signal.
 //!
+//! The time that a yield takes tells who else wants the processor:
+//!
+//! | the yield took | then the thread |
+//! |---|---|
+//! | a whole time slice: another process is busy | runs for several times as long, so that it keeps its share |
+//! | less, while the instance serves short requests | pauses, and yields more often, if it is in a scan or a long step |
+//! | less, otherwise | goes on |
+//!
 //! The timer runs while its thread is busy, and fires once more: the handler stops it when it finds the thread parked.
 //! Threads that park and wake every few microseconds only pay for setting a flag, and threads that yield by themselves
 //! for an occasional signal.
@@ -22,11 +30,23 @@ const SIGNAL: libc::c_int = libc::SIGURG;
 /// The timer interval for a thread that does not yield by itself, and for a thread that does.
 const FORCED_YIELD_NS: i64 = 300_000;
 const CHECK_INTERVAL_NS: i64 = 2_000_000;
-/// The minimum CPU time that a thread uses between two yields.
+/// The limits on the CPU time that a thread uses between two yields, unless it gives way.
 const RUN_MIN_NS: u64 = 200_000;
-/// A thread also runs for at least its last wait divided by this. The scheduler penalizes threads that yield, so on a
-/// busy machine a thread that yields all the time would hardly run.
-const WAIT_TO_RUN_RATIO: u64 = 4;
+const RUN_MAX_NS: u64 = 20_000_000;
+/// The time of a yield from which another thread has run, and from which that one has used a whole time slice.
+const SWITCH_NS: u64 = 8_000;
+const SLICE_NS: u64 = 1_000_000;
+/// The scheduler penalizes threads that yield, so beside a busy process a thread that yields all the time would hardly
+/// run. After a long wait, a worker runs for this many times as long. The tx thread, and a worker that gives way, run
+/// for this fraction of it.
+const RUN_PER_WAIT: u64 = 4;
+/// How long after a short request workers give way, and how long they then run and pause in turn.
+const GIVE_WAY_NS: u64 = 2_000_000;
+const SHORT_RUN_NS: i64 = 100_000;
+const PAUSE_NS: i64 = 250_000;
+
+/// The number of short requests so far. Only the tx thread writes it.
+static REQUESTS: AtomicU64 = AtomicU64::new(0);
 
 /// The yield timer of one thread. It is never freed, because a signal may be pending.
 struct YieldTimer {
@@ -39,6 +59,13 @@ struct YieldTimer {
     has_yielded: AtomicBool,
     /// The thread's CPU time at which it may yield again.
     next_cpu_ns: AtomicU64,
+    /// False for the tx thread, which never pauses.
+    is_worker: bool,
+    /// Whether the thread's next request to the tx thread is for a further slice of a scan.
+    is_scanning: AtomicBool,
+    /// The value of `REQUESTS` that the thread saw last, and the time until which it gives way because of that.
+    requests_seen: AtomicU64,
+    gives_way_until_ns: AtomicU64,
 }
 
 // SAFETY: the timer is a process-wide id that any thread may use.
@@ -50,8 +77,10 @@ tx_local! {
 
 /// Marks the calling thread as busy and starts its timer.
 pub fn mark_thread_busy() {
-    let turns = YIELD_TIMER.with(|turns| *turns.get_or_init(YieldTimer::of_this_thread));
+    let turns = YIELD_TIMER.with(|turns| *turns.get_or_init(|| YieldTimer::of_this_thread(true)));
     turns.is_parked.store(false, Ordering::Relaxed);
+    // The requests during its wait may be long over.
+    turns.requests_seen.store(REQUESTS.load(Ordering::Relaxed), Ordering::Relaxed);
     // The handler runs on this same thread, so only the order of instructions matters.
     compiler_fence(Ordering::SeqCst);
     if turns.interval_ns.load(Ordering::Relaxed) == 0 {
@@ -74,15 +103,28 @@ pub fn with_periodic_yield<T>(compute: impl FnOnce() -> T) -> T {
             self.0.delete();
         }
     }
-    let guard = TimerGuard(YieldTimer::of_this_thread());
+    let guard = TimerGuard(YieldTimer::of_this_thread(false));
     guard.0.set_interval(CHECK_INTERVAL_NS);
     compute()
+}
+
+/// Notes a request whose client waits for a quick answer. Must be called on the tx thread.
+#[inline]
+pub fn note_short_request() {
+    REQUESTS.store(REQUESTS.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+}
+
+/// Notes that the calling thread reads a table of many slices, so that a pause delays no short statement.
+pub fn note_long_scan() {
+    if let Some(turns) = YIELD_TIMER.with(|turns| turns.get().copied()) {
+        turns.is_scanning.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Yields the processor if this thread has used enough CPU time since its last yield.
 pub fn yield_if_due() {
     if let Some(turns) = YIELD_TIMER.with(|turns| turns.get().copied())
-        && turns.try_yield()
+        && turns.try_yield(turns.is_scanning.swap(false, Ordering::Relaxed))
     {
         turns.has_yielded.store(true, Ordering::Relaxed);
     }
@@ -91,24 +133,28 @@ pub fn yield_if_due() {
 /// Like `yield_if_due`, for the tx thread between two slices of background work. A write needs the threads of the network
 /// and of the log too, which would otherwise wait for a processor.
 pub fn yield_between_slices() {
-    static TX_THREAD: YieldTimer = YieldTimer::stopped();
-    TX_THREAD.try_yield();
+    static TX_THREAD: YieldTimer = YieldTimer::stopped(false);
+    TX_THREAD.try_yield(false);
 }
 
 impl YieldTimer {
-    const fn stopped() -> Self {
+    const fn stopped(is_worker: bool) -> Self {
         Self {
             timer: None,
             is_parked: AtomicBool::new(false),
             interval_ns: AtomicI64::new(0),
             has_yielded: AtomicBool::new(false),
             next_cpu_ns: AtomicU64::new(0),
+            is_worker,
+            is_scanning: AtomicBool::new(false),
+            requests_seen: AtomicU64::new(0),
+            gives_way_until_ns: AtomicU64::new(0),
         }
     }
 
-    fn of_this_thread() -> &'static Self {
+    fn of_this_thread(is_worker: bool) -> &'static Self {
         install_handler();
-        let turns = Box::into_raw(Box::new(Self::stopped()));
+        let turns = Box::into_raw(Box::new(Self::stopped(is_worker)));
         // SAFETY: the structures live on this stack, and zero is valid for all their fields. The handler gets a pointer
         // to memory that is never freed and only shared from here on.
         unsafe {
@@ -128,17 +174,55 @@ impl YieldTimer {
         }
     }
 
-    /// Yields if the thread has used enough CPU time since its last yield; returns whether it did. Async-signal-safe.
-    fn try_yield(&self) -> bool {
+    /// Async-signal-safe.
+    fn on_timer(&self) {
+        if self.is_parked.load(Ordering::Relaxed) {
+            return self.set_interval(0);
+        }
+        let (has_yielded, gives_way) = (self.has_yielded.swap(false, Ordering::Relaxed), self.gives_way());
+        self.set_interval(match (has_yielded, gives_way) {
+            (_, true) if self.interval_ns.load(Ordering::Relaxed) == SHORT_RUN_NS => SHORT_RUN_NS,
+            (true, _) => CHECK_INTERVAL_NS,
+            (false, _) => FORCED_YIELD_NS,
+        });
+        if !has_yielded {
+            self.try_yield(true);
+        }
+    }
+
+    /// Whether this is a worker of an instance that has just had a short request. Async-signal-safe.
+    fn gives_way(&self) -> bool {
+        let (requests, now_ns) = (REQUESTS.load(Ordering::Relaxed), clock::precise_ns());
+        if self.requests_seen.swap(requests, Ordering::Relaxed) != requests {
+            self.gives_way_until_ns.store(now_ns + GIVE_WAY_NS, Ordering::Relaxed);
+        }
+        self.is_worker && now_ns < self.gives_way_until_ns.load(Ordering::Relaxed)
+    }
+
+    /// Yields if the thread has used enough CPU time since its last yield; returns whether it did. `is_long_work` allows
+    /// a pause. Async-signal-safe.
+    fn try_yield(&self, is_long_work: bool) -> bool {
         if cpu_ns() < self.next_cpu_ns.load(Ordering::Relaxed) {
             return false;
         }
+        // A signal must not make the thread yield again meanwhile.
+        self.next_cpu_ns.store(u64::MAX, Ordering::Relaxed);
         let began_ns = clock::precise_ns();
         // SAFETY: has no preconditions.
         unsafe { libc::sched_yield() };
         let away_ns = clock::precise_ns().saturating_sub(began_ns);
-        let own_ns = RUN_MIN_NS.max(away_ns / WAIT_TO_RUN_RATIO);
-        self.next_cpu_ns.store(cpu_ns() + own_ns, Ordering::Relaxed);
+        let run_ns = match (away_ns, self.gives_way()) {
+            _ if !self.is_worker => RUN_MIN_NS.max(away_ns / RUN_PER_WAIT),
+            (SLICE_NS.., false) => away_ns * RUN_PER_WAIT,
+            (SLICE_NS.., true) => away_ns / RUN_PER_WAIT,
+            (SWITCH_NS.., true) if is_long_work => {
+                pause();
+                self.set_interval(SHORT_RUN_NS);
+                SHORT_RUN_NS.unsigned_abs() / 2
+            }
+            _ => RUN_MIN_NS,
+        };
+        self.next_cpu_ns.store(cpu_ns() + run_ns.min(RUN_MAX_NS), Ordering::Relaxed);
         true
     }
 
@@ -163,6 +247,14 @@ impl YieldTimer {
         // SAFETY: the timer exists, and `times` is on this stack.
         unsafe { libc::timer_settime(timer, 0, &raw const times, ptr::null_mut()) };
     }
+}
+
+/// Sleeps for `PAUSE_NS`, although the timer's signals interrupt that. Async-signal-safe.
+fn pause() {
+    let mut left = libc::timespec { tv_sec: 0, tv_nsec: PAUSE_NS };
+    let until_ns = clock::precise_ns() + PAUSE_NS.unsigned_abs();
+    // SAFETY: reads and writes a structure on this stack.
+    while unsafe { libc::nanosleep(&raw const left, &raw mut left) } != 0 && clock::precise_ns() < until_ns {}
 }
 
 /// Processor time of the calling thread.
@@ -229,14 +321,7 @@ extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, context
             crate::host::lua::watchdog::on_signal();
         } else if (*info).si_code == libc::SI_TIMER {
             let turns = &*(*info).si_value().sival_ptr.cast::<YieldTimer>();
-            if turns.is_parked.load(Ordering::Relaxed) {
-                turns.set_interval(0);
-            } else if turns.has_yielded.swap(false, Ordering::Relaxed) {
-                turns.set_interval(CHECK_INTERVAL_NS);
-            } else {
-                turns.set_interval(FORCED_YIELD_NS);
-                turns.try_yield();
-            }
+            turns.on_timer();
         } else {
             call_previous_handler(signal, info, context);
         }

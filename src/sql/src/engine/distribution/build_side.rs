@@ -53,5 +53,5 @@ fn swapped_if_better(plan: &dyn ExecutionPlan) -> DfResult<Option<Arc<dyn Execut
 
 fn build_bytes(input: &dyn ExecutionPlan) -> Option<f64> {
     let size = estimate(input, &[])?;
-    Some(size.rows.max(size.unfiltered_rows / SHRINK_MAX) * row_bytes(input))
+    Some(size.planned_rows().max(size.unfiltered_rows / SHRINK_MAX) * row_bytes(input))
 }

@@ -22,6 +22,8 @@ use datafusion::physical_plan::union::UnionExec;
 
 /// The number of groups for each row of an aggregate's input, unless statistics tell.
 const GROUPS_PER_ROW: f64 = 0.25;
+/// The rows that are added to a join which is estimated to have one.
+const JOIN_MARGIN: f64 = 100.0;
 const VALUE_BYTES: f64 = 16.0;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,11 +33,35 @@ pub(super) struct Estimate {
     pub unfiltered_rows: f64,
     /// The estimated rows if no condition removed any. For a scan, this is the size of its table.
     pub table_rows: f64,
+    basis: Basis,
+}
+
+/// The source of an estimate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Basis {
+    Guess,
+    Sample,
+    JoinOfSamples,
+}
+
+/// The number of rows to plan for if a join is estimated to have these, which may be far less than one. Joins that seem
+/// tiny are the most underestimated: their conditions depend on each other, and queries ask for rows that exist.
+pub(super) fn with_margin(rows: f64) -> f64 {
+    rows + JOIN_MARGIN * rows.cbrt()
 }
 
 impl Estimate {
     fn exactly(rows: f64) -> Self {
-        Self { rows, unfiltered_rows: rows, table_rows: rows }
+        Self { rows, unfiltered_rows: rows, table_rows: rows, basis: Basis::Guess }
+    }
+
+    fn sampled(rows: f64, table_rows: f64) -> Self {
+        Self { table_rows, basis: Basis::Sample, ..Self::exactly(rows) }
+    }
+
+    /// The number of rows to plan for.
+    pub fn planned_rows(self) -> f64 {
+        if self.basis == Basis::JoinOfSamples { with_margin(self.rows) } else { self.rows }
     }
 
     fn filtered(self, selectivity: f64) -> Self {
@@ -48,6 +74,7 @@ impl Estimate {
             rows: combine(self.rows, other.rows),
             unfiltered_rows: combine(self.unfiltered_rows, other.unfiltered_rows),
             table_rows: combine(self.table_rows, other.table_rows),
+            basis: self.basis.max(other.basis),
         }
     }
 
@@ -116,7 +143,7 @@ fn estimate_scan(scan: &ScanExec) -> Option<Estimate> {
     // The table may have grown since it was sampled.
     let table_rows = guess.table_rows.max(statistics.table.rows as f64);
     let rows = scan.access.rows_max.map_or(table_rows * statistics.range_share, |rows| rows as f64);
-    Some(Estimate { table_rows, ..Estimate::exactly(rows) })
+    Some(Estimate::sampled(rows, table_rows))
 }
 
 fn estimate_filter(filter: &FilterExec, input: Estimate) -> Estimate {
@@ -125,7 +152,7 @@ fn estimate_filter(filter: &FilterExec, input: Estimate) -> Estimate {
         None => Some(input.table_rows * scan.statistics.as_ref()?.share_of(filter.predicate(), scan)?),
     });
     match sampled {
-        Some(rows) => Estimate { table_rows: input.table_rows, ..Estimate::exactly(rows.min(input.rows).max(1.0)) },
+        Some(rows) => Estimate::sampled(rows.min(input.rows).max(1.0), input.table_rows),
         None => input.filtered(selectivity(&**filter.predicate())),
     }
 }
@@ -183,7 +210,10 @@ fn join_result(
     pairs: Estimate,
     condition: Option<&JoinFilter>,
 ) -> Estimate {
-    let matches = pairs.filtered(condition.map_or(1.0, |condition| selectivity(&**condition.expression())));
+    let mut matches = pairs.filtered(condition.map_or(1.0, |condition| selectivity(&**condition.expression())));
+    if matches.basis == Basis::Sample {
+        matches.basis = Basis::JoinOfSamples;
+    }
     match kind {
         JoinType::Inner => matches,
         JoinType::Left => matches.at_least(left),

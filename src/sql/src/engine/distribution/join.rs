@@ -165,7 +165,8 @@ impl DistributionPlanner<'_> {
     }
 
     fn estimate_size(&self, plan: &dyn ExecutionPlan) -> SizeEstimate {
-        estimate(plan, &self.broadcasts).map(|size| (size.rows as usize, (size.rows * row_bytes(plan)) as usize))
+        let rows = estimate(plan, &self.broadcasts)?.planned_rows();
+        Some((rows as usize, (rows * row_bytes(plan)) as usize))
     }
 }
 

@@ -319,7 +319,7 @@ impl Engine {
     ) -> Result<FrameStream> {
         let request = RunFragmentRequest::decode(&request)?;
         let site = Arc::new(fragment::execution_site_for(cluster, &request, self.spill_folder.clone(), stop).await?);
-        let context = self.session.task_context(site.clone(), &self.pool);
+        let context = self.session.fragment_context(site.clone(), &self.pool);
         FrameStream::start(&request.plan, context, &site)
     }
 

@@ -8,7 +8,9 @@ use crate::stop::StopFlag;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::TaskContext;
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionConfig;
 use model::Error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,17 +85,14 @@ impl ExecutionSite {
     }
 }
 
-/// Returns a copy of DataFusion's task context with another `ExecutionSite`.
+/// Returns DataFusion's task context with another `ExecutionSite`, and without functions.
 pub fn context_with_site(context: &TaskContext, site: ExecutionSite) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_extension(Arc::new(site));
-    Arc::new(TaskContext::new(
-        context.task_id(),
-        context.session_id(),
-        config,
-        context.scalar_functions().clone(),
-        context.higher_order_functions().clone(),
-        context.aggregate_functions().clone(),
-        context.window_functions().clone(),
-        context.runtime_env(),
-    ))
+    Arc::new(context_without_functions(config, context.runtime_env()))
+}
+
+/// Only the decoding of a plan finds functions by their names, and copying their lists takes longer than a short scan.
+pub fn context_without_functions(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> TaskContext {
+    let (scalar, higher_order, aggregate, window) = Default::default();
+    TaskContext::new(None, String::new(), config, scalar, higher_order, aggregate, window, runtime)
 }

@@ -1,21 +1,24 @@
 //! Finds the cheapest tree of joins by dynamic programming over connected sets of inputs.
 //!
-//! Of the sets of each size, only the most promising are extended. So the search is exact for up to 7 inputs, and its
-//! time grows with the square of their number.
+//! Of the sets of each size, only the most promising are extended. So the search is exact for up to 8 inputs, and
+//! beyond that each further input adds about the same time.
 
 use super::graph::{ColumnId, Inputs, JoinGraph};
 use crate::engine::distribution::column_sources::{Source, plain_scan, source_of_column};
 use crate::engine::distribution::conditions::{columns_of, selectivity};
-use crate::engine::distribution::estimates::{Estimate, KeySources, estimate, key_share};
+use crate::engine::distribution::estimates::{Estimate, KeySources, estimate, key_share, with_margin};
 use crate::engine::distribution::join::BROADCAST_ROWS_MAX;
 use crate::engine::run::lookups::can_look_up;
 use crate::engine::run::scan::ScanExec;
+use foldhash::HashMap;
 use generics::Tree;
 use model::Table;
 use std::collections::BTreeMap;
 
 /// The number of sets of one size that are extended.
-const SETS_MAX: usize = 48;
+const SETS_MAX: usize = 72;
+/// The number of inputs of the side of a join that has fewer.
+const BRANCH_INPUTS_MAX: usize = 4;
 /// The costs for one row, relative to a probe of a hash table.
 const SCAN: f64 = 2.0;
 const BUILD: f64 = 4.0;
@@ -49,8 +52,9 @@ struct Candidate {
     inputs: Inputs,
     /// The inputs that have a column in the same class as one of these.
     neighbors: Inputs,
+    /// The estimate, which may be far below one row, and the number of rows to plan for.
+    estimated_rows: f64,
     rows: f64,
-    /// Without the full scans of the inputs, so a lookup that avoids one counts as a saving.
     cost: f64,
     location: Location,
     /// The positions of the two sides among the candidates.
@@ -69,7 +73,7 @@ struct Search<'g> {
     /// For each input, the other inputs by whose keys an index can look it up.
     lookups: Vec<Inputs>,
     /// The rows of each set. They are estimated once, or the search would favour the order that underestimates most.
-    rows: BTreeMap<Inputs, f64>,
+    rows: HashMap<Inputs, f64>,
     /// First those of the single inputs.
     candidates: Vec<Candidate>,
 }
@@ -81,7 +85,9 @@ pub(super) fn cheapest_tree(graph: &JoinGraph) -> Option<JoinTree> {
     let mut levels = Vec::from([0..graph.inputs.len()]);
     while levels.len() < graph.inputs.len() {
         let mut best: BTreeMap<Inputs, Candidate> = BTreeMap::new();
-        for (small, large) in levels.iter().zip(levels.iter().rev()).take(levels.len().div_ceil(2)) {
+        for (small, large) in
+            levels.iter().zip(levels.iter().rev()).take(levels.len().div_ceil(2).min(BRANCH_INPUTS_MAX))
+        {
             for sides in small.clone().flat_map(|a| large.clone().map(move |b| [a, b])) {
                 let Some(new) = search.join(sides) else { continue };
                 best.entry(new.inputs)
@@ -96,8 +102,7 @@ pub(super) fn cheapest_tree(graph: &JoinGraph) -> Option<JoinTree> {
         levels.push(first..search.candidates.len());
     }
     let (best, written) = (levels.pop()?.next()?, search.add_written_order()?);
-    let scans: f64 = search.estimates.iter().map(|it| it.table_rows * SCAN).sum();
-    let cost = |at: usize| search.candidates[at].cost + scans;
+    let cost = |at: usize| search.candidates[at].cost;
     Some(search.tree(if cost(best) < (1.0 - GAIN_MIN) * cost(written) { best } else { written }))
 }
 
@@ -111,7 +116,7 @@ impl<'g> Search<'g> {
             classes: graph.classes.iter().map(|class| graph.inputs_of(class)).collect(),
             conditions: conditions.collect(),
             lookups: vec![0; graph.inputs.len()],
-            rows: BTreeMap::new(),
+            rows: HashMap::default(),
             candidates: Vec::new(),
         };
         for (class, inputs) in graph.classes.iter().zip(&search.classes) {
@@ -123,11 +128,13 @@ impl<'g> Search<'g> {
             }
         }
         let mut shardings = Vec::new();
-        for (input, estimate) in search.estimates.iter().enumerate() {
+        for (input, size) in search.estimates.iter().enumerate() {
             let inputs = 1 << input;
             let neighbors = search.classes.iter().filter(|class| *class & inputs != 0).fold(0, |all, it| all | it);
-            let (rows, location) = (estimate.rows.max(1.0), search.location(input, &mut shardings)?);
-            search.candidates.push(Candidate { inputs, neighbors, rows, cost: 0.0, location, sides: None });
+            let (estimated_rows, rows) = (size.rows.max(1.0), size.planned_rows().max(1.0));
+            let read = plain_scan(&*graph.inputs[input]).and_then(|scan| estimate(scan, &[]));
+            let (cost, location) = (read.map_or(0.0, |read| read.rows * SCAN), search.location(input, &mut shardings)?);
+            search.candidates.push(Candidate { inputs, neighbors, estimated_rows, rows, cost, location, sides: None });
         }
         Some(search)
     }
@@ -166,8 +173,9 @@ impl<'g> Search<'g> {
         }
         let [small, large] = sides.map(|at| self.candidates[at]);
         let (inputs, neighbors) = (small.inputs | large.inputs, small.neighbors | large.neighbors);
-        let rows = self.rows.get(&inputs).copied().unwrap_or_else(|| self.estimate_rows(&small, &large));
-        self.rows.insert(inputs, rows);
+        let estimated_rows = self.rows.get(&inputs).copied().unwrap_or_else(|| self.estimate_rows(&small, &large));
+        self.rows.insert(inputs, estimated_rows);
+        let rows = with_margin(estimated_rows);
         let gathering =
             |side: &Candidate| if side.location == Location::Router { 0.0 } else { ROUND + side.rows * GATHER };
         let (location, network) = match (small.location, large.location) {
@@ -178,14 +186,14 @@ impl<'g> Search<'g> {
             }
             _ => (Location::Router, gathering(&small) + gathering(&large)),
         };
-        let mut probes = large.rows;
+        let mut probes = large.cost + large.rows;
         if location != Location::Router && self.lookups.get(sides[1]).is_some_and(|by| by & small.inputs != 0) {
             // The lookups also find the rows that the input's conditions then drop.
             let table_rows = self.estimates[sides[1]].table_rows;
-            probes = probes.min((small.rows + rows * table_rows / large.rows) * LOOKUP - table_rows * SCAN);
+            probes = probes.min((small.rows + with_margin(estimated_rows * table_rows / large.rows)) * LOOKUP);
         }
-        let cost = small.cost + large.cost + network + small.rows * BUILD + probes + rows * OUTPUT;
-        Some(Candidate { inputs, neighbors, rows, cost, location, sides: Some(sides) })
+        let cost = small.cost + network + small.rows * BUILD + probes + rows * OUTPUT;
+        Some(Candidate { inputs, neighbors, estimated_rows, rows, cost, location, sides: Some(sides) })
     }
 
     fn estimate_rows(&self, a: &Candidate, b: &Candidate) -> f64 {
@@ -205,7 +213,7 @@ impl<'g> Search<'g> {
         };
         let is_new = |read: Inputs| read & !(a.inputs | b.inputs) == 0 && read & a.inputs != 0 && read & b.inputs != 0;
         let share: f64 = self.conditions.iter().filter(|(read, _)| is_new(*read)).map(|(_, share)| share).product();
-        (a.rows * b.rows * share * key_share(&keys, largest_table(a).min(largest_table(b)))).max(1.0)
+        a.estimated_rows * b.estimated_rows * share * key_share(&keys, largest_table(a).min(largest_table(b)))
     }
 
     /// Adds the candidates for the joins as they were written, and returns the position of the last.

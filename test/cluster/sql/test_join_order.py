@@ -68,3 +68,26 @@ def test_a_condition_that_may_fail_meets_no_rows_that_the_written_joins_drop(db)
     )
     expected = sum(amount > 0 and buyer % 2 == 0 and 70 <= item < 80 for _, buyer, item, amount in ROWS["sale"])
     assert db.sql(text, executor="datafusion") == [[expected]]
+
+
+def test_nested_joins_with_inputs_of_unknown_size_are_planned_once_each(db):
+    text = "SELECT id FROM buyer WHERE id < 10"
+    for _ in range(16):
+        text = f"SELECT p.id FROM ({text} LIMIT 99) p JOIN item USING (id) JOIN generate_series(0, 5) g ON g = p.id"
+    assert sorted(db.sql(text, executor="datafusion")) == [[id] for id in range(6)]
+
+
+def test_an_outdated_sample_does_not_make_a_join_exceed_its_memory(db):
+    db.sql("CREATE TABLE job (id INT PRIMARY KEY, state TEXT, item INT, body TEXT)")
+    chunks = [(first, first + 4_999) for first in range(0, 100_000, 5_000)]
+    for chunk in chunks:
+        db.sql(
+            "INSERT INTO job SELECT i, 'done', i % 1500, repeat('x', 100) FROM generate_series($1::int, $2::int) i",
+            *chunk,
+        )
+    db.sql("ANALYZE job")
+    text = "SELECT max(length(body || price)) FROM item JOIN job ON job.item = item.price WHERE state = 'new'"
+    assert db.sql(text) == [[None]]
+    for chunk in chunks:
+        db.sql("UPDATE job SET state = 'new' WHERE id BETWEEN $1 AND $2", *chunk)
+    assert db.sql(text, memory_max_mb=5) == [[102]]

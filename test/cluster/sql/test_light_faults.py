@@ -272,3 +272,18 @@ def test_a_cluster_with_an_instance_of_an_older_protocol_gives_right_results(fac
         wait_until(lambda db=db: db.sql("SELECT count(*) FROM t", executor="light"), "the light executor to run again")
     work("light")
     assert cluster[0].sql("SELECT n FROM t ORDER BY id") == [[6 if key % TAGS else 12] for key in range(ROWS)]
+
+
+def test_two_reads_of_a_row_agree_beside_writes_that_have_no_timestamp(factory):
+    cluster = factory.cluster(2).start().wait_balanced()
+    db = cluster[0]
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, next INT, n INT)")
+    replicasets = {instance["name"]: instance["replicaset"] for instance in db.status()["instances"]}
+    local, remote = (keys_on(db, replicasets[instance.name], 1)[0] for instance in cluster)
+    db.sql("INSERT INTO t VALUES ($1, $2, 0), ($2, $2, 0)", local, remote)
+    text = "SELECT c.n - b.n FROM t a JOIN t b ON b.id = a.next JOIN t c ON c.id = b.next WHERE a.id = $1"
+    writer = Client(cluster[1]).connection
+    increment = "local row = box.space.t:select()[1] box.space.t:update({row[1], row[2]}, {{'+', 4, 1}})"
+    with Loop(lambda _: writer.eval(increment)):
+        for _ in range(300):
+            assert db.sql(text, local) == [[0]]

@@ -249,6 +249,7 @@ def test_explain_suggests_the_index_that_a_query_lacks(db):
     recorded = "SELECT suggested_indexes FROM _pico_statement WHERE text LIKE 'SELECT id FROM \"odd%'"
     assert len(db.sql(text)) == 3 and db.sql(recorded) == [[statement]]
     db.sql(statement)
+    assert db.sql(recorded) == [[None]]
     db.sql('ANALYZE "odd ""name"')
     assert len(db.sql(text)) == 3 and db.sql(recorded) == [[None]]
     assert rows_read(db, text) <= 6 and "would help" not in plan(db, text)

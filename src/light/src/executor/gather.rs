@@ -7,8 +7,6 @@
 //! 2. The router looks up item 7, which is on A too. It adds the first fragment to the request, with its digest.
 //! 3. A runs both. If the order line has changed, the execution is aborted with `RowsChanged`. Otherwise the line and
 //!    the item are both as they are at this moment.
-//!
-//! Nothing is repeated once the transport vouches for the snapshot itself.
 
 use super::{Changes, Consumer, Execution, Flow, Step};
 use crate::plan::{Fragment, Gather, KeyValues, Routing};
@@ -43,11 +41,6 @@ pub trait Transport {
     /// Runs the requests concurrently, and returns what `serve` returned for each.
     fn send(&self, requests: &[(FragmentTarget, Request)]) -> Outcome<Vec<Vec<u8>>>;
 
-    /// Whether `send` fails from now on unless all reads of the execution, even at one site, belong to one snapshot.
-    fn checks_snapshot(&self) -> bool {
-        false
-    }
-
     /// Notes rows that storages have read, for the statistics of the statement.
     fn count_rows_read(&self, _rows: usize) {}
 }
@@ -56,7 +49,7 @@ pub trait Transport {
 pub(super) struct Exchange<'a> {
     transport: &'a dyn Transport,
     rounds_left: usize,
-    /// The parts that have run, with their digests; None if no later round must repeat them.
+    /// The parts that have run, with their digests; None if the plan has only one round.
     history: Option<Vec<(FragmentTarget, Part, u64)>>,
     /// The rows that enclosing joins have fetched for their current outer rows, by fragment.
     prefetched: Vec<(u128, Rc<BatchResponses>, usize)>,
@@ -264,9 +257,7 @@ impl<'a> Execution<'a> {
             response.truncate(digested);
         }
         transport.count_rows_read(rows_read);
-        let history = &mut self.exchange()?.history;
-        history.take_if(|_| transport.checks_snapshot());
-        if let Some(history) = history {
+        if let Some(history) = &mut self.exchange()?.history {
             let parts = batch.requests.drain(..).zip(&responses);
             history.extend(parts.map(|((site, request), rows)| (site, request.part, digest(rows))));
         }

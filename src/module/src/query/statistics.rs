@@ -55,8 +55,9 @@ impl Tally {
     }
 }
 
-/// Applies the settings after a catalog change.
+/// Follows the schema and the settings after a catalog change.
 pub fn on_catalog_change(state: &State) {
+    STATISTICS.with_borrow_mut(|statistics| statistics.set_schema_version(state.schema.version));
     IS_COUNTING.set(state.settings.boolean(Setting::SqlStatistics));
     let slow_ms = state.settings.integer(Setting::SqlSlowMs).unsigned_abs();
     SLOW_NS.set(if slow_ms == 0 { u64::MAX } else { slow_ms * 1_000_000 });

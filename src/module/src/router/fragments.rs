@@ -148,12 +148,6 @@ impl Transport for StatementHost<'_> {
         responses
     }
 
-    fn checks_snapshot(&self) -> bool {
-        // Responses have no range of timestamps until the whole cluster has transactions.
-        let reads = self.reads.get();
-        reads.has_several_sites && reads.validity != Validity::ALWAYS
-    }
-
     fn count_rows_read(&self, rows: usize) {
         self.rows_read.update(|sum| sum + rows as u64);
     }

@@ -6,6 +6,13 @@ use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use model::{Code, Error, sqlstate};
 
+const MEMORY_LIMIT: &str = "the query exceeds its memory limit";
+
+/// Whether a query has run out of memory, on any instance.
+pub fn is_memory_limit(error: &Error) -> bool {
+    error.code == Code::LimitExceeded && error.message.contains(MEMORY_LIMIT)
+}
+
 /// Wraps a picodata error so that it can pass through DataFusion.
 pub fn to_datafusion_error(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
@@ -28,7 +35,7 @@ pub fn from_datafusion_error(error: DataFusionError) -> Error {
         DataFusionError::ArrowError(error, _) => from_arrow_error(error),
         DataFusionError::SchemaError(error, _) => from_schema_error(error),
         DataFusionError::ResourcesExhausted(message) => {
-            Error::new(Code::LimitExceeded, format!("the query exceeds its memory limit: {}", first_line(message)))
+            Error::new(Code::LimitExceeded, format!("{MEMORY_LIMIT}: {}", first_line(message)))
                 .with_hint("select fewer rows or columns, or raise the limit on a query's memory")
         }
         DataFusionError::NotImplemented(message) if message.contains("support Literal types") => {

@@ -86,7 +86,9 @@ pub fn stamp_change(table: TableId) -> Timestamp {
 
 /// Notes that any table may have changed up to now, in a way that was not stamped.
 pub fn stamp_all_tables() {
-    LAST_CHANGES.with(|slots| slots.iter().for_each(|slot| slot.set(now())));
+    // A read at the present timestamp may have come before the change.
+    let stamp = tick();
+    LAST_CHANGES.with(|slots| slots.iter().for_each(|slot| slot.set(stamp)));
 }
 
 /// A timestamp at or above that of the table's last change.

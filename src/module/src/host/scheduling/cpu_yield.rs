@@ -39,11 +39,11 @@ const SLICE_NS: u64 = 1_000_000;
 /// The scheduler penalizes threads that yield, so beside a busy process a thread that yields all the time would hardly
 /// run. After a long wait, a worker runs for this many times as long. The tx thread, and a worker that gives way, run
 /// for this fraction of it.
-const RUN_PER_WAIT: u64 = 4;
+const RUN_PER_WAIT: u64 = 6;
 /// How long after a short request workers give way, and how long they then run and pause in turn.
-const GIVE_WAY_NS: u64 = 2_000_000;
-const SHORT_RUN_NS: i64 = 100_000;
-const PAUSE_NS: i64 = 250_000;
+const GIVE_WAY_NS: u64 = 5_000_000;
+const SHORT_RUN_NS: i64 = 60_000;
+const PAUSE_NS: i64 = 400_000;
 
 /// The number of short requests so far. Only the tx thread writes it.
 static REQUESTS: AtomicU64 = AtomicU64::new(0);

@@ -12,7 +12,7 @@ mod short_subplans;
 mod streaming;
 
 use super::distribution::DistributionOptions;
-use super::errors::from_datafusion_error;
+use super::errors::{from_datafusion_error, is_memory_limit};
 use super::limits::value_size::size_of_scalar;
 use super::limits::{depth, function_memory};
 use super::plan::semantics::materialize;
@@ -136,6 +136,24 @@ impl RunningQuery {
 
     fn table_ids(&self) -> Vec<TableId> {
         self.tables.iter().map(|table| table.id).collect()
+    }
+
+    /// Decides whether a failed plan may have relied on a wrong estimate. If so, returns the options for a more
+    /// cautious one; otherwise the error.
+    fn fall_back(
+        &self,
+        error: Error,
+        logical: &LogicalPlan,
+        options: DistributionOptions,
+    ) -> Result<DistributionOptions> {
+        if self.site.broadcast_failed.swap(false, Ordering::Relaxed) && options.allow_broadcast {
+            return Ok(DistributionOptions { allow_broadcast: false });
+        }
+        // After an outdated sample, a join may hold its larger side in memory.
+        if is_memory_limit(&error) && provider::ignore_statistics(logical).map_err(from_datafusion_error)? {
+            return Ok(options);
+        }
+        Err(error)
     }
 
     /// Makes all later parts of the query use one read view on each replicaset.
@@ -518,20 +536,21 @@ impl Engine {
         self.execute_decorrelated(running, &logical, rows_max).await
     }
 
-    /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
+    /// Runs a plan. If it fails by a wrong estimate, plans and runs it again.
     async fn execute_decorrelated(
         &self,
         running: &RunningQuery,
         logical: &LogicalPlan,
         rows_max: usize,
     ) -> Result<(CollectedRows, Arc<dyn ExecutionPlan>)> {
-        let plan = self.executable_plan(running, logical, DistributionOptions { allow_broadcast: true }).await?;
-        match self.collect(running, plan.clone(), rows_max).await {
-            Err(_) if running.site.broadcast_failed.swap(false, Ordering::Relaxed) => {}
-            result => return result.map(|rows| (rows, plan)),
+        let mut options = DistributionOptions { allow_broadcast: true };
+        loop {
+            let plan = self.executable_plan(running, logical, options).await?;
+            match self.collect(running, plan.clone(), rows_max).await {
+                Ok(rows) => return Ok((rows, plan)),
+                Err(error) => options = running.fall_back(error, logical, options)?,
+            }
         }
-        let plan = self.executable_plan(running, logical, DistributionOptions { allow_broadcast: false }).await?;
-        self.collect(running, plan.clone(), rows_max).await.map(|rows| (rows, plan))
     }
 
     async fn collect(

@@ -13,7 +13,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::StreamExt;
 use model::Result;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The size from which encoded rows are sent to the sink.
 const SENT_BYTES_MIN: usize = 256 << 10;
@@ -34,17 +33,15 @@ impl Engine {
             let declared = Arc::clone(logical.schema().inner());
             let logical = self.run_first_parts(&mut running, logical, input.caller).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
-            let mut allow_broadcast = true;
+            let mut options = DistributionOptions { allow_broadcast: true };
             loop {
-                let plan = self.executable_plan(&running, &logical, DistributionOptions { allow_broadcast }).await?;
+                let plan = self.executable_plan(&running, &logical, options).await?;
                 let schema = types::with_type_marks_of(&declared, &plan.schema());
                 let columns = result_columns(outputs.clone(), &schema).into_iter().collect();
-                let result = self.send_rows(&running, plan, &schema, columns, rows_max, sink).await;
-                let has_broadcast_failed = running.site.broadcast_failed.swap(false, Ordering::Relaxed);
-                if result.is_ok() || !allow_broadcast || !has_broadcast_failed || sink.has_rows() {
-                    return result;
+                match self.send_rows(&running, plan, &schema, columns, rows_max, sink).await {
+                    Err(error) if !sink.has_rows() => options = running.fall_back(error, &logical, options)?,
+                    result => return result,
                 }
-                allow_broadcast = false;
             }
         };
         with_deadline(input.limits.deadline, query).await

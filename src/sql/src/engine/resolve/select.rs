@@ -71,7 +71,7 @@ impl Resolver<'_> {
         if self.uses_key_columns {
             key_columns::use_key_columns(select, sorts, &level);
         }
-        remove_repeated_distinct_keys(select, order_by);
+        align_distinct_keys(select, order_by);
         level.scopes.iter().for_each(|scope| add_outer_join_match_columns(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
         select.projection = items.map(|(column, output)| level.select_item(column.expr.clone(), output)).collect();
@@ -214,14 +214,18 @@ pub fn strip_parentheses(key: &mut Expr) {
     }
 }
 
-/// DataFusion fails on a DISTINCT ON that has a key twice, also in its ORDER BY. The second one changes nothing.
-fn remove_repeated_distinct_keys(select: &mut Select, order_by: &mut Option<OrderBy>) {
+/// DataFusion requires that ORDER BY begins with all keys of DISTINCT ON in their order, and that neither has one twice.
+/// PostgreSQL takes them in any order, and adds those that a shorter ORDER BY lacks.
+fn align_distinct_keys(select: &mut Select, order_by: &mut Option<OrderBy>) {
     let Some(Distinct::On(keys)) = &mut select.distinct else { return };
-    let mut seen = HashSet::new();
-    keys.retain(|key| seen.insert(key.clone()));
-    if let Some(OrderByKind::Expressions(sorts)) = order_by.as_mut().map(|order_by| &mut order_by.kind) {
-        seen.clear();
-        sorts.retain(|sort| seen.insert(sort.expr.clone()));
+    let (mut distinct, mut sorted) = (HashSet::new(), HashSet::new());
+    keys.retain(|key| distinct.insert(key.clone()));
+    let Some(OrderByKind::Expressions(sorts)) = order_by.as_mut().map(|order_by| &mut order_by.kind) else { return };
+    sorts.retain(|sort| sorted.insert(sort.expr.clone()));
+    if !sorts.is_empty() && sorts.iter().take(keys.len()).all(|sort| distinct.contains(&sort.expr)) {
+        let missing = keys.iter().filter(|key| !sorted.contains(key)).cloned();
+        sorts.extend(missing.map(|expr| OrderByExpr { expr, options: Default::default(), with_fill: None }));
+        *keys = sorts.iter().take(keys.len()).map(|sort| sort.expr.clone()).collect();
     }
 }
 

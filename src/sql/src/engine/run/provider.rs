@@ -35,7 +35,7 @@ use model::error::closest_name;
 use model::{Code, Error, Table, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// DataFusion's `TableProvider` for a table of the cluster.
 #[derive(Debug)]
@@ -48,6 +48,8 @@ pub struct ClusterTable {
     schema: Arc<dyn Schema>,
     /// The counter that numbers the scans of a statement.
     scans: Arc<AtomicU32>,
+    /// Whether joins are planned without the table's statistics.
+    ignores_statistics: AtomicBool,
 }
 
 #[async_trait]
@@ -85,10 +87,10 @@ impl TableProvider for ClusterTable {
         let fetch = limit.filter(|rows| filters.is_empty() && *rows <= ROW_LIMIT_MAX);
         let mut scan = ScanExec::try_new(self.table.clone(), id, projection, access, fetch)?;
         scan.table_rows = self.schema.row_count(self.table.id);
-        scan.statistics = self
-            .schema
-            .statistics(&self.table)
-            .map(|table| Arc::new(ScanStatistics { table, range_share, shares: Default::default() }));
+        let statistics =
+            self.schema.statistics(&self.table).filter(|_| !self.ignores_statistics.load(Ordering::Relaxed));
+        scan.statistics =
+            statistics.map(|table| Arc::new(ScanStatistics { table, range_share, shares: Default::default() }));
         Ok(Arc::new(scan))
     }
 }
@@ -181,7 +183,8 @@ impl ContextProvider for CatalogContext<'_> {
             if is_whole { (0..table.columns.len()).collect() } else { table.visible_positions().collect() };
         let arrow = Arc::new(table_schema(&table).project(&columns)?);
         let (schema, scans) = (self.schema.clone(), self.scans.clone());
-        Ok(provider_as_source(Arc::new(ClusterTable { table, columns, arrow, schema, scans })))
+        let ignores_statistics = AtomicBool::new(false);
+        Ok(provider_as_source(Arc::new(ClusterTable { table, columns, arrow, schema, scans, ignores_statistics })))
     }
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> DfResult<Arc<dyn TableSource>> {
@@ -250,14 +253,30 @@ impl ContextProvider for CatalogContext<'_> {
 /// Returns all tables that a plan and its subqueries scan.
 pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<Arc<Table>>> {
     let mut tables = BTreeMap::new();
+    visit_tables(plan, &mut |known| drop(tables.insert(known.table.id, Arc::clone(&known.table))))?;
+    Ok(tables.into_values().collect())
+}
+
+/// Makes later physical plans of this plan join its tables without statistics. Returns whether that may change them.
+pub fn ignore_statistics(plan: &LogicalPlan) -> DfResult<bool> {
+    let (mut scans, mut were_used) = (0, false);
+    visit_tables(plan, &mut |known| {
+        let is_large = known.schema.statistics(&known.table).is_some_and(|it| it.is_large());
+        were_used |= !known.ignores_statistics.swap(true, Ordering::Relaxed) && is_large;
+        scans += 1;
+    })?;
+    Ok(were_used && scans > 1)
+}
+
+fn visit_tables(plan: &LogicalPlan, visit: &mut dyn FnMut(&ClusterTable)) -> DfResult<()> {
     plan.apply_deep(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
             && let Some(known) = provider.downcast_ref::<ClusterTable>()
         {
-            tables.insert(known.table.id, Arc::clone(&known.table));
+            visit(known);
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(tables.into_values().collect())
+    Ok(())
 }

@@ -15,7 +15,7 @@ use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalExprRef};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::metrics::{BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -69,7 +69,7 @@ pub struct ScanStatistics {
     /// The share of the rows that are in the scan's ranges.
     pub range_share: f64,
     /// The selectivities of the conditions that were tried on the sample so far. Planning asks for each many times.
-    pub shares: Mutex<Vec<(Arc<dyn PhysicalExpr>, Option<f64>)>>,
+    pub shares: Mutex<Vec<(PhysicalExprRef, Option<f64>)>>,
 }
 
 /// Leaves out the values, which not every user may see.

@@ -106,6 +106,8 @@ pub struct Statistics {
     /// The fingerprint of the redacted text for each hash of a user and a key.
     fingerprints: HashMap<u64, u64>,
     text_bytes: usize,
+    /// The version of the schema for which indexes were suggested.
+    schema_version: u64,
 }
 
 impl Execution<'_> {
@@ -214,6 +216,13 @@ impl Statistics {
             self.text_bytes -= self.entries.remove(&id).map_or(0, |entry| entry.text.len());
         }
         self.entries.values_mut().for_each(|entry| entry.weight_ns -= entry.weight_ns / 16);
+    }
+
+    /// Drops the suggested indexes if the schema has changed, because they may exist now.
+    pub fn set_schema_version(&mut self, version: u64) {
+        if std::mem::replace(&mut self.schema_version, version) != version {
+            self.entries.values_mut().for_each(|entry| entry.suggested_indexes = None);
+        }
     }
 
     /// The entries of one user, or of all.

@@ -48,11 +48,11 @@ fn reorder(plan: &Plan) -> DfResult<Plan> {
     // A projection tells which columns the joins below it must keep.
     let projection = plan.downcast_ref::<ProjectionExec>();
     let root = projection.map_or(plan, ProjectionExec::input);
-    if let Some(mut graph) = JoinGraph::of(root)? {
+    if let Some(mut graph) = JoinGraph::of(root)?
+        && let Some(tree) = search::cheapest_tree(&graph)
+    {
         graph.inputs.iter_mut().try_for_each(|input| reorder(input).map(|new| *input = new))?;
-        if let Some(tree) = search::cheapest_tree(&graph) {
-            return build::joins(&graph, &tree, projection, &plan.schema());
-        }
+        return build::joins(&graph, &tree, projection, &plan.schema());
     }
     let children: Vec<Plan> = plan.children().into_iter().map(reorder).collect::<DfResult<_>>()?;
     let is_same = plan.children().iter().zip(&children).all(|(old, new)| Arc::ptr_eq(old, new));

@@ -82,7 +82,8 @@ struct Search<'g> {
 pub(super) fn cheapest_tree(graph: &JoinGraph) -> Option<JoinTree> {
     let mut search = Search::new(graph)?;
     // The candidates with one input, those with two, and so on.
-    let mut levels = Vec::from([0..graph.inputs.len()]);
+    let singles = 0..graph.inputs.len();
+    let mut levels = vec![singles];
     while levels.len() < graph.inputs.len() {
         let mut best: BTreeMap<Inputs, Candidate> = BTreeMap::new();
         for (small, large) in

@@ -24,7 +24,7 @@ static LUA: Script =
 const PIECE_BYTES: usize = 256 << 10;
 const FILES_MAX: usize = 2_000;
 const MANIFEST_BYTES_MAX: usize = 256 << 10;
-/// The time for parsing one file. It is long, because a file can have 16 MiB and worker threads have a low priority.
+/// The time for parsing one file. It is long, because a file can have 16 MiB and worker threads may be busy.
 const PARSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A MessagePack map of paths to contents, in the order of the paths.

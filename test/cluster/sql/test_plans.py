@@ -382,3 +382,9 @@ def test_statistics_need_no_help_during_a_rolling_upgrade(factory):
         db.start()
         cluster.wait_ready()
         wait_until(lambda db=db: rows_read(db, QUERIES["the selective one of two indexes"]) == 10, "a sample")
+
+
+@pytest.mark.parametrize("condition", ["p.id IS NULL", "p.id = -1", "p.id = -1 AND p.sent IS NULL"])
+def test_a_missing_row_of_a_subquery_is_not_taken_for_a_row_of_nulls(db, condition):
+    subquery = f"SELECT 1 FROM vote v, post p WHERE v.post = o.id AND {condition}"
+    assert db.sql(f"SELECT id FROM post o WHERE EXISTS ({subquery}) ORDER BY due LIMIT 5") == []

@@ -138,10 +138,17 @@ impl Planner<'_> {
         flatten(joins, &mut members, &mut conditions);
         for member in members.iter().filter(|it| members.len() > 1 && matches!(it.relation, Relation::Table { .. })) {
             let known = &needs.known | &member.slots;
-            let own = conditions.iter().filter(|it| it.reads_only(&|slot| known.contains(&slot))).cloned().collect();
+            let is_own = |condition: &&Expr| condition.reads_only(&|slot| known.contains(&slot));
+            let own: Vec<Expr> = conditions.iter().filter(is_own).cloned().collect();
+            // Without such a row its columns are NULL, and its conditions, which stay, must reject that. They also run
+            // if no outer row asks for them.
+            if !own.iter().any(|it| rejects_nulls(it, &member.slots))
+                || own.iter().any(|it| it.may_fail() || it.is_volatile())
+            {
+                continue;
+            }
             let row = self.plan(member.relation, Needs { conditions: own, ..Needs::knowing(&needs.known) })?;
             if row.has_at_most_one_row {
-                // Without such a row its columns are NULL, and the conditions on its key, which stay, reject that.
                 let rest = without_table(right, &member.slots);
                 let main = self.outer_join_or_subquery(left, &rest, kind, Needs { known, ..needs.clone() })?;
                 return Ok(Some(main.needed_rows_on_router(needs).after(vec![(row, JoinKind::Left)])));

@@ -97,8 +97,8 @@ pub(super) fn cheapest_tree(graph: &JoinGraph) -> Option<JoinTree> {
             }
         }
         let (mut kept, first) = (Vec::from_iter(best.into_values()), search.candidates.len());
-        let outlook = |candidate: &Candidate| candidate.cost + candidate.rows * BROADCAST;
-        kept.sort_by(|a, b| outlook(a).total_cmp(&outlook(b)));
+        let priority = |candidate: &Candidate| candidate.cost + candidate.rows * BROADCAST;
+        kept.sort_by(|a, b| priority(a).total_cmp(&priority(b)));
         search.candidates.extend(kept.into_iter().take(SETS_MAX));
         levels.push(first..search.candidates.len());
     }

@@ -33,9 +33,7 @@ fn check_text(text: &str) {
         // The printed form may exceed the limit on parentheses.
         let fits = |shown: &String| parse(shown).err().is_none_or(|error| error.code != model::Code::LimitExceeded);
         if let Some(shown) = query(&parsed).filter(fits) {
-            // Both sides are printed twice, because the first printing may add a word such as the ONLY of FETCH.
-            let rewritten = normalized(&completed).map(|printed| normalized(&printed).unwrap_or(printed));
-            assert_eq!(rewritten, normalized(&shown), "{text}");
+            assert_eq!(normalized(&completed), normalized(&shown), "{text}");
         }
     }
     // Views are stored as printed text. A view whose text cannot be parsed is rejected.

@@ -37,8 +37,9 @@ pub(in crate::front) fn counts_to_limits(tokens: &mut Vec<TokenWithSpan>) {
             && (word_is(tokens.get(at), "row") || word_is(tokens.get(at), "rows"))
         {
             out[fetch].token = Token::make_keyword("LIMIT");
-            if word_is(tokens.get(at + 1), "only") {
-                at += 2;
+            if !word_is(tokens.get(at + 1), "with") {
+                // The parser lets ONLY be left out after a literal too.
+                at += 1 + usize::from(word_is(tokens.get(at + 1), "only"));
             } else {
                 let clause =
                     [Token::make_keyword("FETCH"), Token::make_keyword("FIRST"), Token::Placeholder(MARK.into())];

@@ -62,6 +62,16 @@ impl<'a> Exchange<'a> {
         let history = (rounds_max > 1).then(Vec::new);
         Self { transport, rounds_left: rounds_max, history, prefetched: Vec::new(), work_tables: Vec::new() }
     }
+
+    /// The number of parts that later requests repeat.
+    pub fn history_len(&self) -> usize {
+        self.history.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Stops repeating the parts after the first `len`. Their rows must have been discarded.
+    pub fn truncate_history(&mut self, len: usize) {
+        self.history.iter_mut().for_each(|history| history.truncate(len));
+    }
 }
 
 /// The requests that run one fragment for several outer rows.

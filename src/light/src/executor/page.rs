@@ -16,6 +16,7 @@ impl<'a> Execution<'a> {
     pub(super) fn page(&mut self, page: &Page, consumer: Consumer<'_, 'a>) -> Step {
         let wanted = self.bounds_of(&page.rows)?.1;
         let mut outer_rows = i64::try_from(wanted.saturating_mul(page.outer_rows_per_row)).unwrap_or(i64::MAX);
+        let history_len = self.exchange()?.history_len();
         let (mut values, count) = loop {
             let (mut values, mut count) = (Vec::new(), 0);
             self.frame[page.count] = Value::Integer(outer_rows);
@@ -26,6 +27,8 @@ impl<'a> Execution<'a> {
             if count == wanted || self.frame[page.count] != Value::Boolean(true) || outer_rows == i64::MAX {
                 break (values, count);
             }
+            // No row of this attempt is returned, so it does not matter whether they change.
+            self.exchange()?.truncate_history(history_len);
             // Read half as many again as the share of matches so far calls for.
             let growth = wanted.saturating_mul(3).div_ceil(2 * count.max(1)).clamp(2, GROWTH_MAX);
             outer_rows = outer_rows.saturating_mul(if count == 0 { GROWTH_MAX } else { growth } as i64);

@@ -197,18 +197,21 @@ impl Relation {
         }
     }
 
-    /// Calls `change` for every operator of the tree, after its inputs.
-    pub(crate) fn change_relations(&mut self, change: &mut dyn FnMut(&mut Relation)) {
+    pub(crate) fn inputs_mut(&mut self) -> Vec<&mut Relation> {
         use Relation::*;
-        let inputs: Vec<&mut Relation> = match self {
+        match self {
             Single | Table { .. } | WorkTable { .. } => Vec::new(),
             Recursive(union) => vec![&mut union.first, &mut union.step],
             Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
             Aggregate { input, .. } | Window { input, .. } => vec![input],
             Join { left, right, .. } => vec![left, right],
             Append(inputs) => inputs.iter_mut().collect(),
-        };
-        inputs.into_iter().for_each(|input| input.change_relations(change));
+        }
+    }
+
+    /// Calls `change` for every operator of the tree, after its inputs.
+    pub(crate) fn change_relations(&mut self, change: &mut dyn FnMut(&mut Relation)) {
+        self.inputs_mut().into_iter().for_each(|input| input.change_relations(change));
         change(self);
     }
 
@@ -263,6 +266,28 @@ impl Relation {
         let mut read = Slots::new();
         self.visit(&mut |relation| relation.own_exprs().into_iter().for_each(|expr| expr.add_slots_to(&mut read)));
         &read - &self.defined_slots()
+    }
+
+    /// The slots that the operators of this tree read, in expressions or as keys and results.
+    pub(crate) fn used_slots(&self) -> Slots {
+        use Relation::*;
+        let mut used = Slots::new();
+        self.visit(&mut |relation| {
+            relation.own_exprs().into_iter().for_each(|expr| expr.add_slots_to(&mut used));
+            match relation {
+                Sort { keys, .. } => used.extend(keys.iter().map(|key| key.slot)),
+                Aggregate { groups, .. } => used.extend(groups),
+                Window { window, .. } => used.extend(window.partition.iter().chain(&window.order)),
+                Join { kind: JoinKind::Subquery { kind, .. }, .. } => match kind {
+                    SubqueryKind::Scalar(slot) | SubqueryKind::List(slot) => used.extend([slot]),
+                    SubqueryKind::Exists => {}
+                },
+                Recursive(union) => used.extend(&union.slots),
+                Single | Table { .. } | WorkTable { .. } | Append(_) => {}
+                Filter { .. } | Compute { .. } | Limit { .. } | Join { .. } => {}
+            }
+        });
+        used
     }
 
     /// Whether some rows could make this tree raise an error.

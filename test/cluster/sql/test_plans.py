@@ -24,6 +24,9 @@ SCHEMA = """
     CREATE INDEX ON post (upper(code)); CREATE INDEX ON post (id) WHERE lower(code) = 'order_9';
     CREATE TABLE vote (id INT PRIMARY KEY, post INT NOT NULL, voter INT NOT NULL);
     CREATE INDEX ON vote (post); CREATE INDEX ON vote (voter);
+    CREATE TABLE label (id INT PRIMARY KEY, name TEXT NOT NULL UNIQUE);
+    CREATE TABLE post_label (id INT PRIMARY KEY, post INT NOT NULL, label INT NOT NULL);
+    CREATE INDEX ON post_label (post, label); CREATE INDEX ON post_label (label);
     CREATE VIEW numbers AS SELECT id, due AS number FROM post UNION ALL SELECT id, voter FROM vote
 """
 
@@ -46,6 +49,8 @@ def cluster(shared_factory):
     db.sql(SCHEMA)
     load(db, "post", [post(id) for id in range(ROWS)])
     load(db, "vote", [[id, id * 7 % ROWS, id // 4] for id in range(ROWS)])
+    load(db, "label", [[id, f"label {id}"] for id in range(7)])
+    load(db, "post_label", [[id, id, id % 7] for id in range(ROWS)])
     db.sql("ANALYZE")
     return cluster
 
@@ -67,6 +72,7 @@ def rows_read(db, text, *params):
 PAGE = "ORDER BY p.due LIMIT 10"
 VOTES = "FROM post p LEFT JOIN vote v ON v.post = p.id"
 VOTED = "SELECT id FROM post p WHERE EXISTS (SELECT 1 FROM vote WHERE post = p.id"
+LABELLED = "FROM post_label pl JOIN label l ON l.id = pl.label AND l.name = 'label 3' WHERE pl.post = p.id"
 QUERIES = {
     "the selective one of two indexes": "SELECT id FROM post WHERE author = 77 AND state = 'closed'",
     "a rare value": "SELECT id FROM post WHERE state = 'open' AND priority = 1",
@@ -90,6 +96,9 @@ QUERIES = {
     "a page with EXISTS": f"{VOTED} AND voter > 5) {PAGE}",
     "a page with EXISTS that joins one row": "SELECT id FROM post p WHERE EXISTS (SELECT 1 FROM vote v"
     f" JOIN post one ON one.id = 1 AND v.voter > one.priority WHERE v.post = p.id) {PAGE}",
+    "a page with EXISTS that joins a name": f"SELECT id FROM post p WHERE EXISTS (SELECT 1 {LABELLED}) {PAGE}",
+    "a page with a scalar subquery that joins a name": "SELECT id FROM post p"
+    f" WHERE (SELECT pl.id {LABELLED} LIMIT 1) IS NOT NULL {PAGE}",
     "a page of groups": "SELECT id, count(*) FROM post GROUP BY id, due ORDER BY due LIMIT 10",
     "a page of groups on several replicasets": "SELECT author, sum(due) FROM post GROUP BY author ORDER BY 1 LIMIT 5",
     "a page of groups of a join": f"SELECT p.id, p.code, count(v.id) {VOTES} GROUP BY p.id {PAGE}",

@@ -13,6 +13,7 @@ mod cost;
 mod estimates;
 mod finish;
 mod joins;
+mod key_lists;
 mod pages;
 mod restrictions;
 mod stream;
@@ -126,6 +127,7 @@ enum TemporarySlot {
     ListItem,
     DistinctValue,
     SubqueryList,
+    KeyList,
 }
 
 /// The requirements of the operators above a relation.

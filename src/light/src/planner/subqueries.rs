@@ -6,6 +6,7 @@
 
 use super::cost::{self, Cost};
 use super::joins::{flatten, rejects_nulls};
+use super::key_lists::primary_keys;
 use super::{Location, Needs, Planner, Query, Stream, TemporarySlot};
 use crate::expr::Slots;
 use crate::plan::Node;
@@ -32,7 +33,7 @@ impl Planner<'_> {
     pub(super) fn query(&mut self, query: &Query, known: &Slots) -> Result<Stream> {
         let (mut best, mut rewritten) = (self.after_subqueries(query, known)?, None);
         for (_, kind) in &query.uncorrelated {
-            if !self.estimator.has_large_table() || best.cost.total < REVERSED_COST_MIN || self.is_short_of_steps() {
+            if !self.is_worth_rewriting(&best) {
                 break;
             }
             let Some(other) = as_exists(rewritten.as_ref().unwrap_or(query), *kind) else { continue };
@@ -42,7 +43,22 @@ impl Planner<'_> {
                 (best, rewritten) = (stream, Some(other));
             }
         }
+        for key in primary_keys(&query.relation) {
+            if !self.is_worth_rewriting(&best) {
+                break;
+            }
+            let Some(other) = self.with_key_list(rewritten.as_ref().unwrap_or(query), key, known) else { continue };
+            if let Ok(stream) = self.after_subqueries(&other, known)
+                && stream.cost.total < best.cost.total
+            {
+                (best, rewritten) = (stream, Some(other));
+            }
+        }
         Ok(best)
+    }
+
+    fn is_worth_rewriting(&self, best: &Stream) -> bool {
+        self.estimator.has_large_table() && best.cost.total >= REVERSED_COST_MIN && !self.is_short_of_steps()
     }
 
     /// Plans the uncorrelated subqueries, and then the query that reads their results.

@@ -1,10 +1,9 @@
 //! The channel binding `tls-server-end-point` (RFC 5929): the hash of the server's certificate, by the function that
 //! its signature uses. SHA-256 takes the place of MD5 and SHA-1.
 
+use crate::x509::{OBJECT_IDENTIFIER, SEQUENCE, element};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-const SEQUENCE: u8 = 0x30;
-const OBJECT_IDENTIFIER: u8 = 0x06;
 /// The tag of the hash function among the parameters of RSASSA-PSS.
 const PSS_HASH: u8 = 0xa0;
 
@@ -38,18 +37,4 @@ fn hash(algorithm: &[u8], data: &[u8]) -> Option<Vec<u8>> {
         },
         _ => return None,
     })
-}
-
-/// Splits DER into the contents of its first element, which must have this tag, and the rest.
-fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (&first, rest) = der.strip_prefix(&[tag])?.split_first()?;
-    let (length, rest) = match first {
-        ..=0x7f => (usize::from(first), rest),
-        0x81..=0x83 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-            (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
-        }
-        _ => return None,
-    };
-    rest.split_at_checked(length)
 }

@@ -29,6 +29,9 @@ pub struct Connection {
 impl Connection {
     pub fn open(address: &str) -> Result<Self> {
         let mut socket = Socket::open(address)?;
+        if let Some(ca) = std::env::var_os("PICODATA_TLS_CA") {
+            socket.start_tls(ca.as_ref())?;
+        }
         loop {
             if let Some(&greeting) = socket.take(GREETING_BYTES).and_then(<[u8]>::first_chunk) {
                 return Ok(Self { socket, greeting, last_body_bytes: 0 });

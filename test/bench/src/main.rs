@@ -8,6 +8,8 @@
 //!     picodata-bench sql picodata|postgresql ADDRESS[,ADDRESS...] text=SQL values=1000,+99 connections=8 [literals=1]
 //!     picodata-bench transaction picodata|postgresql ADDRESS[,ADDRESS...] text=SQL;SQL values=1000 connections=8
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond
+//!
+//! IPROTO uses TLS if PICODATA_TLS_CA names the file of a CA.
 
 mod iproto;
 mod load;

@@ -2,6 +2,7 @@
 
 local fio = require('fio')
 local json = require('json')
+local tls = require('picodata.cli.tls')
 local units = require('picodata.cli.units')
 
 local arguments = {}
@@ -61,7 +62,9 @@ function arguments.flags_of(command)
     for _, format in ipairs(formats) do
         if format == 'csv' or format == 'json' then table.insert(flags, {'--' .. format}) end
     end
-    if command.connects then table.insert(flags, PASSWORD_FILE) end
+    for _, flag in ipairs(command.connects and {PASSWORD_FILE, unpack(tls.flags(tls.CLUSTER))} or {}) do
+        table.insert(flags, flag)
+    end
     return flags
 end
 
@@ -197,10 +200,10 @@ function arguments.find_command(commands, words)
 end
 
 --- Parses the words after the command name into a table of arguments and flags by field, with `address`, and with
---- NAME=VALUE words in `assignments`. Returns nil for `--help`. Raises a usage error for a word that the command does
---- not accept.
+--- NAME=VALUE words in `assignments` by name, and in `assignment_words` in order. Returns nil for `--help`. Raises a
+--- usage error for a word that the command does not accept.
 function arguments.parse(command, words)
-    local parsed, positional, at, takes_flags = {assignments = {}}, {}, 1, true
+    local parsed, positional, at, takes_flags = {assignments = {}, assignment_words = {}}, {}, 1, true
     while words[at] do
         local word = words[at]
         local name, value = word:match('^([%w_.-]+)=(.*)$')
@@ -213,6 +216,7 @@ function arguments.parse(command, words)
                 takes_flags = false
             elseif name and command.takes_assignments then
                 parsed.assignments[name] = value
+                table.insert(parsed.assignment_words, word)
             else
                 table.insert(positional, word)
             end

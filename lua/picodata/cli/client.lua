@@ -1,9 +1,9 @@
 -- Connections from the CLI to a running instance.
 
 local clock = require('clock')
-local net_box = require('net.box')
 local codes = require('picodata.codes')
 local login = require('picodata.cli.login')
+local tls = require('picodata.cli.tls')
 
 local client = {}
 
@@ -11,13 +11,18 @@ local CONNECT_TIMEOUT_S = 5
 --- A firewall may drop an idle connection without telling either end, so after this time it is checked before use.
 local IDLE_S_MAX = 60
 
+-- The result of `tls.files`.
+local tls_files
+
 local function is_login_refused(reason)
     return reason:find('credentials') or reason:find('Incorrect password') or reason:find("^User '.*' is not found")
 end
 
 -- Returns the hint for a failed connection. The password can be at fault only if the instance sent its greeting.
 local function hint(connection, address, reason)
-    if not connection.peer_uuid and not reason:find('credentials') and not reason:find('[Uu]ser') then
+    if reason:find('(hint: ', 1, true) then
+        return ''
+    elseif not connection.peer_uuid and not reason:find('credentials') and not reason:find('[Uu]ser') then
         return '; check the address, and that the instance runs'
     elseif not address.password then
         return '; no password was given: set PICODATA_PASSWORD, or use --password-file'
@@ -25,11 +30,19 @@ local function hint(connection, address, reason)
     return reason:find('credentials') and '; check the user and the password' or ''
 end
 
+--- Makes all further connections use TLS with these files, or plain text for nil.
+function client.use_tls(files)
+    tls_files = files
+end
+
 --- Connects to the result of `login.find`. Returns the connection; or nil, a message that names the address, and
 --- whether the instance refused the user or the password.
 function client.try_connect(address)
     local options = {user = address.user, password = address.password, connect_timeout = CONNECT_TIMEOUT_S}
-    local connection = net_box.connect(address.host, address.port, options)
+    local connection, failure = tls.connect(address.host, address.port, options, tls_files)
+    if not connection then
+        return nil, ('no connection to %s:%s: %s'):format(address.host, address.port, failure), false
+    end
     if connection:is_connected() then return connection end
     local reason = tostring(connection.error or 'no answer')
     local advice = hint(connection, address, reason)

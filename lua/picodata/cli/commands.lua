@@ -17,6 +17,7 @@
 --   run                receives the parsed command line, and returns the exit status or raises
 
 local backup = require('picodata.cli.backup.command')
+local certs = require('picodata.cli.certs')
 local cluster = require('picodata.cli.cluster')
 local export = require('picodata.cli.export')
 local import = require('picodata.cli.import.command')
@@ -25,6 +26,7 @@ local output = require('picodata.cli.output')
 local role = require('picodata.cli.role')
 local shell_completion = require('picodata.cli.shell_completion')
 local task = require('picodata.cli.task')
+local tls = require('picodata.cli.tls')
 
 local DRY_RUN = {'--dry-run', help = 'print the plan and change nothing'}
 local TRUST_MIGRATIONS = {'--trust-migrations', help = 'run migrations even if they look like down migrations'}
@@ -88,6 +90,14 @@ return {
         name = 'check', summary = 'check the configuration of an instance; starts and changes nothing',
         examples = {'picodata check /etc/picodata/i1.yaml'},
         arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, run = instance.check,
+    },
+    {
+        name = 'certs create', summary = 'make a TLS certificate for each NAME=HOST,...; a new folder gets a CA',
+        examples = {
+            'picodata certs create certs i1=db1.example.com,10.0.0.1 i2=db2.example.com',
+            'picodata certs create certs --client app',
+        },
+        arguments = {FOLDER}, takes_assignments = true, flags = certs.FLAGS, run = certs.create,
     },
     {
         name = 'rotate-secret', summary = 'switch all instances to the first cluster secret of their configuration',
@@ -242,6 +252,7 @@ return {
             DRY_RUN,
             {'--spaces', value = 'NAME,...', help = 'copy only these spaces'},
             {'--shard-index', value = 'NAME', help = "vshard's shard_index, if it is not bucket_id"},
+            unpack(tls.flags(tls.SOURCE)),
         },
         examples = {
             'picodata adopt storage@10.0.0.1:3301,10.0.0.2:3301 --dry-run',

@@ -8,7 +8,8 @@ local INDENT, WIDTH = 38, 120
 
 local ADDRESS = [[
 ADDRESS is [USER@]HOST:PORT; by default PICODATA_ADDRESS, or admin at 127.0.0.1:3301. The password is taken from
---password-file FILE, PICODATA_PASSWORD, PICODATA_PASSWORD_FILE or ~/.picodata_logins, or asked for on a terminal.]]
+--password-file FILE, PICODATA_PASSWORD, PICODATA_PASSWORD_FILE or ~/.picodata_logins, or asked for on a terminal.
+A cluster with TLS needs its CA, from --tls-ca FILE or PICODATA_TLS_CA.]]
 
 local FOOTER = [[
 --format table|csv|json chooses how a command prints its result; --csv and --json are short forms.

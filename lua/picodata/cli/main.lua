@@ -4,12 +4,14 @@
 -- and 4 for an import that has rejected rows.
 
 local arguments = require('picodata.cli.arguments')
+local client = require('picodata.cli.client')
 local COMMANDS = require('picodata.cli.commands')
 local help = require('picodata.cli.help')
 local login = require('picodata.cli.login')
 local output = require('picodata.cli.output')
 local progress = require('picodata.cli.progress')
 local terminal = require('picodata.cli.terminal')
+local tls = require('picodata.cli.tls')
 
 local cli = {}
 
@@ -57,6 +59,7 @@ local function run(words, program)
     if command.connects then
         terminal.restore_default_signals()
         login.use_password_file(parsed.password_file)
+        client.use_tls(tls.files(tls.CLUSTER, parsed))
     end
     return command.run(parsed)
 end

@@ -7,6 +7,7 @@ use crate::http::HttpConfig;
 use crate::listener::check_distinct;
 use crate::pg::PgConfig;
 use crate::secrets::{self, ReadFile};
+use crate::tls::TlsConfig;
 use crate::{size, yaml};
 use model::error::closest_name;
 use model::msgpack::Reader;
@@ -22,6 +23,7 @@ pub struct Config {
     pub listen: Address,
     pub advertise: Address,
     pub peers: Vec<Address>,
+    pub tls: Option<TlsConfig>,
     pub http: Option<HttpConfig>,
     pub pg: Option<PgConfig>,
     pub tier: String,
@@ -88,6 +90,11 @@ pub const KEYS: &[OptionInfo] = &[
         name: "peers",
         takes: "one address, or a list of them, to find the cluster by",
         default: "{advertise}",
+    },
+    OptionInfo {
+        name: "tls",
+        takes: "a table such as {certificate='i1.crt', key='i1.key', ca='ca.crt'}, also with client_ca",
+        default: "none: IPROTO is not encrypted",
     },
     OptionInfo {
         name: "http",
@@ -213,13 +220,16 @@ impl Config {
         let log = table.path("log")?.map(check_log).transpose()?;
         let tier = table.string("tier")?.unwrap_or_else(|| "default".into());
         check_name("tier", &tier)?;
+        let tls = table.optional_map("tls").map(TlsConfig::read).transpose()?;
+        let files = tls.as_ref().map(|tls| &tls.files);
         let config = Self {
             data_dir: table.path("data_dir")?.unwrap_or_else(|| name.clone()),
             listen,
             advertise,
             peers,
-            http: table.optional_map("http").map(HttpConfig::read).transpose()?,
-            pg: table.optional_map("pg").map(|values| PgConfig::read(values, processors)).transpose()?,
+            http: table.optional_map("http").map(|values| HttpConfig::read(values, files)).transpose()?,
+            pg: table.optional_map("pg").map(|values| PgConfig::read(values, files, processors)).transpose()?,
+            tls,
             tier,
             failure_domain: table.map("failure_domain")?,
             labels: table.map("labels")?,
@@ -318,8 +328,8 @@ impl RawOptions {
             };
             let item = match known.name {
                 "peers" | "compat" => read_strings(&mut reader),
-                "http" | "pg" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
-                "failure_domain" | "labels" | "http" | "pg" => read_map(key, &mut reader),
+                "tls" | "http" | "pg" if reader.take_nil() => Ok(RawOption::Scalar(Value::Null)),
+                "failure_domain" | "labels" | "tls" | "http" | "pg" => read_map(key, &mut reader),
                 "cluster_secret" if Reader::new(reader.rest()).array_len().is_ok() => read_strings(&mut reader),
                 _ => reader.value().map(RawOption::Scalar),
             };
@@ -560,6 +570,7 @@ mod tests {
             ("listen", text("0.0.0.0:3301")),
             ("advertise", text("db1:3301")),
             ("peers", Value::Array(vec![text("db1:3301"), text("db2:3301"), text("db1:3301")])),
+            ("tls", Value::Null),
             ("http", Value::Null),
             ("pg", Value::Null),
             ("tier", text("hot")),

@@ -17,7 +17,7 @@ pub struct HttpConfig {
 
 impl HttpConfig {
     /// Parses the keys of the option `http`. Errors: `Config`, naming the key.
-    pub fn read(mut values: BTreeMap<String, String>) -> Result<Self> {
+    pub fn read(mut values: BTreeMap<String, String>, default: Option<&TlsFiles>) -> Result<Self> {
         check_keys("http", &KEYS, &values)?;
         let listen = take_address("http", "127.0.0.1:8081", &mut values)?;
         let are_metrics_open = match values.remove("metrics").as_deref() {
@@ -25,7 +25,7 @@ impl HttpConfig {
             Some("open") => true,
             Some(_) => return Err(invalid("http.metrics", "is neither 'pg_monitor' nor 'open'")),
         };
-        Ok(Self { tls: TlsFiles::read("http", &listen, &mut values)?, listen, are_metrics_open })
+        Ok(Self { tls: TlsFiles::read("http", &listen, &mut values, default)?, listen, are_metrics_open })
     }
 }
 
@@ -35,7 +35,7 @@ mod tests {
 
     fn read(pairs: &str) -> Result<HttpConfig> {
         let pairs = pairs.split(',').filter_map(|pair| pair.split_once('='));
-        HttpConfig::read(pairs.map(|(key, value)| (key.into(), value.into())).collect())
+        HttpConfig::read(pairs.map(|(key, value)| (key.into(), value.into())).collect(), None)
     }
 
     #[test]

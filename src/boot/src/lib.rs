@@ -20,6 +20,7 @@ pub mod pg;
 pub mod secrets;
 pub mod size;
 pub mod storage_files;
+pub mod tls;
 pub mod version;
 pub mod yaml;
 mod yaml_spacing;

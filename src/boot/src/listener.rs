@@ -13,16 +13,22 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// Takes the keys `certificate`, `key` and `tls` from the option of a listener. Returns None for plain text, which
-    /// must be asked for unless the address is loopback.
+    /// Takes the keys `certificate`, `key` and `tls` from the option of a listener. Without the first two, `default` applies.
+    /// Returns None for plain text, which must be asked for unless the address is loopback.
     ///
     /// Errors: `Config`.
-    pub fn read(option: &str, listen: &Address, values: &mut BTreeMap<String, String>) -> Result<Option<Self>> {
+    pub fn read(
+        option: &str,
+        listen: &Address,
+        values: &mut BTreeMap<String, String>,
+        default: Option<&Self>,
+    ) -> Result<Option<Self>> {
         let refusal = |key: &str, why: &str| invalid(&format!("{option}.{key}"), why);
         let wants_tls = values.remove("tls").map(|text| text.to_ascii_lowercase().parse::<bool>()).transpose();
         let wants_tls = wants_tls.map_err(|_| refusal("tls", "is neither true nor false"))?;
         match (take_path(option, "certificate", values)?, take_path(option, "key", values)?, wants_tls) {
             (None, None, Some(false)) => Ok(None),
+            (None, None, _) if default.is_some() => Ok(default.cloned()),
             (None, None, None) if listen.is_loopback() => Ok(None),
             (None, None, None) => Err(refusal("certificate", "is needed to listen on an address other than loopback")
                 .with_hint("set certificate and key, or write tls = false to accept logins and data in plain text")),

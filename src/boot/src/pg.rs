@@ -26,10 +26,10 @@ pub struct PgConfig {
 
 impl PgConfig {
     /// Parses the keys of the option `pg`. Errors: `Config`, naming the key.
-    pub fn read(mut values: BTreeMap<String, String>, processors: usize) -> Result<Self> {
+    pub fn read(mut values: BTreeMap<String, String>, default: Option<&TlsFiles>, processors: usize) -> Result<Self> {
         check_keys("pg", &KEYS, &values)?;
         let listen = take_address("pg", "127.0.0.1:4327", &mut values)?;
-        let tls = TlsFiles::read("pg", &listen, &mut values)?;
+        let tls = TlsFiles::read("pg", &listen, &mut values, default)?;
         let client_ca = take_path("pg", "client_ca", &mut values)?;
         if client_ca.is_some() && tls.is_none() {
             return Err(invalid("pg.client_ca", "needs TLS").with_hint("set certificate and key"));
@@ -59,7 +59,7 @@ mod tests {
 
     fn read(pairs: &str) -> Result<PgConfig> {
         let pairs = pairs.split(',').filter_map(|pair| pair.split_once('='));
-        PgConfig::read(pairs.map(|(key, value)| (key.into(), value.into())).collect(), 8)
+        PgConfig::read(pairs.map(|(key, value)| (key.into(), value.into())).collect(), None, 8)
     }
 
     #[test]

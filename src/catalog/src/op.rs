@@ -44,6 +44,8 @@ pub const FORMAT_12: Format = Format(12);
 pub const FORMAT_WITH_TRIGGERS: Format = Format(13);
 /// Cluster format version 14. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_14: Format = Format(14);
+/// The first format with the setting `require_tls`.
+pub const FORMAT_WITH_TLS: Format = Format(15);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

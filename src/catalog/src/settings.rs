@@ -2,7 +2,9 @@
 //!
 //! Only explicitly set values are stored, so that a new default also reaches existing clusters.
 
-use crate::op::{FORMAT_12, FORMAT_WITH_OPERATIONS, FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
+use crate::op::{
+    FORMAT_12, FORMAT_WITH_OPERATIONS, FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_TLS, FORMAT_WITH_USERS,
+};
 use model::error::closest_name;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
@@ -47,6 +49,7 @@ macro_rules! settings {
                     Setting::MoveMibPerS | Setting::ReplaceAfterS => FORMAT_WITH_TIERS,
                     Setting::SqlSlowMs | Setting::SqlStatistics => FORMAT_WITH_OPERATIONS,
                     Setting::DrainTimeoutMs => FORMAT_12,
+                    Setting::RequireTls => FORMAT_WITH_TLS,
                     _ => Format::FIRST,
                 }
             }
@@ -76,6 +79,8 @@ settings! {
     SqlStatistics = "sql_statistics", Boolean { default: true };
     /// Minimum length of a new password, in characters.
     PasswordLengthMin = "password_length_min", Integer { default: 8, min: 1, max: 1_000 };
+    /// Whether instances refuse IPROTO in plain text. A cluster that is founded with the option `tls` sets it.
+    RequireTls = "require_tls", Boolean { default: false };
     /// Milliseconds that Lua code of a procedure or a role may run without yielding.
     LuaBusyMaxMs = "lua_busy_max_ms", Integer { default: 200, min: 10, max: 60_000 };
     /// Memory of all Lua on one instance, in MiB, above which roles get no work and are restarted.
@@ -137,6 +142,11 @@ impl Setting {
             SettingKind::Integer { default, .. } => Value::Integer(default),
             SettingKind::Boolean { default } => Value::Boolean(default),
         }
+    }
+
+    /// Whether a restore takes the value from the backup. `require_tls` would cut off instances without certificates.
+    pub fn is_restored(name: &str) -> bool {
+        name != Self::RequireTls.name()
     }
 
     /// Whether the value is a number of MiB, which users may write as a size such as `1G`.

@@ -174,6 +174,18 @@ metrics! {
         /// Updates of the role's own metrics that exceeded a limit, and were dropped.
         ROLE_DROPPED_UPDATES: Counter "picodata_role_dropped_updates_total" ["role"];
     }
+    "TLS" {
+        /// With TLS: the Unix time at which the certificate of the option `tls`, `http` or `pg` expires.
+        CERTIFICATE_EXPIRY: Gauge "picodata_certificate_expiry_timestamp_seconds" ["option"];
+        /// With the option `tls`: 1 if its files are unusable, so that an earlier version of them is in use.
+        TLS_CERTIFICATE_STALE: Gauge "picodata_tls_certificate_stale" [];
+        /// With the option `tls`: IPROTO clients that are connected with TLS.
+        TLS_CLIENTS: Gauge "picodata_tls_clients" [];
+        /// With the option `tls`: connections of clients and instances in plain text, which `require_tls` would close.
+        TLS_PLAINTEXT_CONNECTIONS: Gauge "picodata_tls_plaintext_connections" [];
+        /// With the option `tls`: connections that were refused, or whose handshake failed. The log has the causes.
+        TLS_FAILED_CONNECTIONS: Counter "picodata_tls_failed_connections_total" [];
+    }
     "PostgreSQL protocol" {
         /// Connections that have logged in.
         PG_SESSIONS: Gauge "picodata_pg_sessions" [];

@@ -140,6 +140,10 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"vshard_route", vshard::route),
                 (c"check_login", access::logins::check_login),
                 (c"note_login", access::logins::note_login),
+                (c"check_instance_connection", net::tls::check_instance_connection),
+                (c"relayed_address", net::tls::relayed_address),
+                (c"issue_certificates", start::certificates::issue_certificates),
+                (c"open_tunnel", start::certificates::open_tunnel),
                 (c"read_yaml", start::functions::read_yaml),
                 (c"check_options", start::check::check_options),
                 (c"verifier", access::password::make_verifier),
@@ -155,10 +159,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
 /// Called by Lua only, on the tx thread.
 unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
     _ = host::guard::catch_panic(|| {
-        let connection = host::session::id();
-        interactive::on_disconnect(connection);
-        query::activity::prompt::on_disconnect(connection);
-        query::fragments::on_disconnect(connection);
+        start::on_disconnect(host::session::id());
         Ok(())
     });
     0

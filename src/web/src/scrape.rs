@@ -127,6 +127,7 @@ impl ScrapeState {
         snapshot.add(&registry::HTTP_CONNECTIONS_SHED, &[], self.connections.shed_count());
         if let Some(certificate) = &self.certificate {
             snapshot.add(&registry::CERTIFICATE_STALE, &[], certificate.is_stale());
+            snapshot.add(&registry::CERTIFICATE_EXPIRY, &["http"], certificate.credentials().expires_at_s as f64);
         }
         backend.collect(snapshot).await
     }

@@ -10,12 +10,19 @@ const LINE_BYTES: usize = GREETING_BYTES / 2;
 /// The length of the salt that is sent; only the first 20 bytes are used.
 const SALT_BYTES: usize = 32;
 /// Connectors look for this word and for a version they know.
-const BANNER: &str = "Tarantool 2.6.0 (Binary) 00000000-0000-0000-0000-000000000000";
+const BANNER: &str = "Tarantool 2.6.0 (Binary) ";
+/// The UUID in the greeting of a server that has no data.
+pub const NO_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
 /// Builds the greeting of a server whose salt is `random`.
 pub fn write(random: &[u8; SALT_BYTES]) -> [u8; GREETING_BYTES] {
+    write_with_uuid(random, NO_UUID)
+}
+
+/// Like `write`, for a server that has data with this UUID.
+pub fn write_with_uuid(random: &[u8; SALT_BYTES], uuid: &str) -> [u8; GREETING_BYTES] {
     let mut greeting = [b' '; GREETING_BYTES];
-    greeting[..BANNER.len()].copy_from_slice(BANNER.as_bytes());
+    greeting[..LINE_BYTES].iter_mut().zip(BANNER.bytes().chain(uuid.bytes())).for_each(|(place, byte)| *place = byte);
     let salt = STANDARD.encode(random);
     greeting[LINE_BYTES..LINE_BYTES + salt.len()].copy_from_slice(salt.as_bytes());
     greeting[LINE_BYTES - 1] = b'\n';

@@ -11,14 +11,14 @@ import subprocess
 
 import tarantool
 
-from harness import ports
+from harness import certificates, ports
 from harness.crashes import CrashMonitor
 from harness.waiting import WAIT_S, ClusterNotReady, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PASSWORD = "secret"
 # The stored format that this build writes.
-FORMAT = 14
+FORMAT = 15
 # The version of the tarantool that comes first on PATH, such as (2, 6).
 TARANTOOL = tuple(
     int(number)
@@ -54,8 +54,10 @@ def die_with_parent():
 
 def environment():
     """Returns the environment in which tarantool finds the build of this checkout."""
+    tls = certificates.default_option()
     return {
         **os.environ,
+        **({"PICODATA_TLS_CA": tls["ca"]} if tls else {}),
         "LUA_PATH": f"{ROOT}/lua/?.lua;;",
         "LUA_CPATH": f"{ROOT}/build/?.so;;",
         "RUST_BACKTRACE": "1",
@@ -85,7 +87,9 @@ def plain_storage(options):
     return f"local options = {{{options}}} {quiet} {plain} box.cfg(options)"
 
 
-def connect(host, port, user="admin", password=PASSWORD, timeout_s=WAIT_S):
+def connect(host, port, user="admin", password=PASSWORD, timeout_s=WAIT_S, **options):
+    """`options` are the connector's, and `tls`, the instance's option of that name."""
+    options = certificates.connector_options(options.pop("tls", certificates.default_option())) | options
     return tarantool.Connection(
         host,
         port,
@@ -95,6 +99,7 @@ def connect(host, port, user="admin", password=PASSWORD, timeout_s=WAIT_S):
         connection_timeout=2,
         reconnect_max_attempts=0,
         fetch_schema=False,
+        **options,
     )
 
 
@@ -115,8 +120,10 @@ class Instance:
             "cluster_secret": PASSWORD,
             # Large rows take more memory in Tarantool 2.11 and later.
             "memtx_memory": (128 if TARANTOOL < (2, 11) else 256) << 20,
+            **({"tls": tls} if (tls := certificates.default_option()) else {}),
             **config,
         }
+        self.connector_options = {}
         self.name = self.config["name"]
         self.address = self.config["listen"]
         self.log_path = self.folder / f"{self.name}.log"
@@ -213,7 +220,8 @@ class Instance:
     def connect(self, user="admin", password=None, timeout_s=WAIT_S):
         """Opens a new connection. The password defaults to `admin_password` from the configuration."""
         password = self.config["admin_password"] if password is None else password
-        return connect(self.host, self.port, user, password, timeout_s)
+        options = {"tls": self.config.get("tls"), **self.connector_options}
+        return connect(self.host, self.port, user, password, timeout_s, **options)
 
     @property
     def connection(self):

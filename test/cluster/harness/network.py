@@ -68,7 +68,8 @@ class Network:
             _ip("link", "set", inner, "up", namespace=namespace)
             _ip("link", "set", "lo", "up", namespace=namespace)
 
-    def address(self, host):
+    @staticmethod
+    def address(host):
         return f"{_NET}.{host + 1}"
 
     def prefix(self, host):

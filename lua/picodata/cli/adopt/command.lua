@@ -16,6 +16,7 @@ local source = require('picodata.cli.adopt.source')
 local space_ddl = require('picodata.compat.space_ddl')
 local target = require('picodata.cli.adopt.target')
 local text = require('picodata.cli.text')
+local tls = require('picodata.cli.tls')
 
 local adopt = {}
 
@@ -236,7 +237,8 @@ function adopt.run(args)
     -- The JIT of Tarantool 2.6 can crash on code that encodes values of mixed types.
     jit.off()
     local run = setmetatable({jobs = {}, notes = {}, is_noted = {}, failures = 0}, Run)
-    run.source, run.target = source.open(args.sources, args.shard_index or 'bucket_id'), target.open(args.address)
+    run.source = source.open(args.sources, args.shard_index or 'bucket_id', tls.files(tls.SOURCE, args))
+    run.target = target.open(args.address)
     run.names = chosen_names(run.source:space_names(), args.spaces)
     local function note(...) run:note(...) end
     if run.source.is_vshard or args.shard_index then

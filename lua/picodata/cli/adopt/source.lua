@@ -32,10 +32,10 @@ local function owned_only(buckets)
 end
 
 --- Connects to the addresses, and reads their buckets and schemas.
-function source.open(addresses, shard_index)
+function source.open(addresses, shard_index, tls_files)
     local storages, by_replicaset = {}, {}
     for at, address in ipairs(addresses) do
-        local one = storage.connect(address, storages[at - 1])
+        local one = storage.connect(address, storages[at - 1], tls_files)
         local uuid = one:replicaset_uuid()
         if by_replicaset[uuid] then
             fail('%s and %s are in the same replicaset; name only its master', by_replicaset[uuid].address, one.address)

@@ -5,7 +5,7 @@
 local key_def = require('key_def')
 local login = require('picodata.cli.login')
 local msgpack = require('msgpack')
-local net_box = require('net.box')
+local tls = require('picodata.cli.tls')
 
 local storage = {}
 
@@ -19,15 +19,17 @@ local Storage = {}
 Storage.__index = Storage
 
 --- Connects to `[USER[:PASSWORD]@]HOST:PORT`. An address without a user has the login of `previous`, if that is given.
---- The passwords that `login.find` knows are for picodata, and are not tried here.
-function storage.connect(text, previous)
+--- The passwords that `login.find` knows are for picodata, and are not tried here. `tls_files` is the result of
+--- `tls.files`.
+function storage.connect(text, previous, tls_files)
     local given = login.parse(text)
     if previous and not given.user then given.user, given.password = previous.login.user, previous.login.password end
     if not given.port then error('the address of a source needs a port: write [USER@]HOST:PORT', 0) end
     local host, password = given.host or '127.0.0.1', given.password or os.getenv('PICODATA_SOURCE_PASSWORD')
     local address, options = host .. ':' .. given.port, given.user and {user = given.user, password = password} or {}
     options.connect_timeout = CONNECT_TIMEOUT_S
-    local connection = net_box.connect(host, given.port, options)
+    local connection, failure = tls.connect(host, given.port, options, tls_files)
+    if not connection then error(('no connection to the source %s: %s'):format(address, failure), 0) end
     if not connection:wait_connected(CONNECT_TIMEOUT_S) then
         local hint = connection.peer_uuid and '; check the user, and the password in PICODATA_SOURCE_PASSWORD' or ''
         error(('no connection to the source %s: %s%s'):format(address, connection.error or 'no answer', hint), 0)

@@ -29,6 +29,7 @@ use crate::apply::{Change, Changes, conflict};
 use crate::op::Op;
 use crate::programs::ProgramChange;
 use crate::schema::TABLE_ID_FIRST;
+use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::ADMIN;
@@ -382,7 +383,7 @@ impl State {
             self.restore_access(&backup, version);
             self.restore_programs(&backup, &mapping, version);
             // A setting of this cluster was chosen for its own shape and machines, and stays.
-            for (name, setting) in &backup.settings.stored {
+            for (name, setting) in backup.settings.stored.iter().filter(|(name, _)| Setting::is_restored(name)) {
                 self.settings.make_mut().stored.entry(name.clone()).or_insert_with(|| setting.clone());
             }
         }

@@ -11,7 +11,7 @@ impl State {
     /// finished.
     pub fn restore_remarks(&self, backup: &State, request: &RestoreRequest) -> Vec<String> {
         let mut remarks = Vec::new();
-        for (name, saved) in &backup.settings.stored {
+        for (name, saved) in backup.settings.stored.iter().filter(|(name, _)| Setting::is_restored(name)) {
             let Ok(setting) = Setting::from_name(name) else { continue };
             if !self.settings.stored.contains_key(name) && saved.value != setting.default() {
                 let effect =

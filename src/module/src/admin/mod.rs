@@ -9,5 +9,6 @@ pub mod settings;
 pub mod shutdown;
 pub mod status;
 pub mod tables;
+mod tls;
 pub mod topology;
 pub mod usage;

@@ -55,8 +55,8 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let (count, reasons) = unserved_buckets(node, state);
     number(out, "unserved_buckets", count);
     texts(out, "unserved", &reasons);
-    let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
-    texts(out, "warnings", &warnings.collect::<Vec<_>>());
+    let warnings = single_voter(state, &raft).into_iter().chain(super::tls::warnings(node, state));
+    texts(out, "warnings", &warnings.chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned)).collect::<Vec<_>>());
     write_in_doubt(node, state, out);
     write_restore(state, out);
     write_str(out, "moves");
@@ -173,11 +173,11 @@ fn write_move(m: &Move, out: &mut Vec<u8>) {
 fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consensus::Status, out: &mut Vec<u8>) {
     let replicaset = state.topology.replicasets.get(&instance.replicaset);
     let is_master = replicaset.is_some_and(|replicaset| replicaset.master.as_ref() == Some(&instance.name));
-    let Lag { entries, error, build, schema, lacks_memory, .. } = match instance.state {
+    let Lag { entries, error, build, schema, lacks_memory, uses_tls, .. } = match instance.state {
         InstanceState::Expelled => Lag::default(),
         _ => progress::lag(node, &instance.name),
     };
-    write_map_len(out, 21);
+    write_map_len(out, 22);
     text(out, "name", Some(instance.name.as_str()));
     text(out, "state", Some(instance.state.name()));
     write_str(out, "master");
@@ -188,6 +188,8 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     instance.failure_domain.iter().for_each(|(key, value)| text(out, key, Some(value)));
     write_str(out, "memory_full");
     write_bool(out, lacks_memory);
+    write_str(out, "tls");
+    write_bool(out, uses_tls);
     text(out, "connection_error", connection_error(node, instance).as_deref());
     text(out, "replicaset", Some(instance.replicaset.as_str()));
     text(out, "tier", Some(instance.tier.as_str()));

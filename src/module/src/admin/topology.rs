@@ -105,9 +105,15 @@ pub fn serve_set_setting(call: &mut Call<'_>) -> Result<()> {
         return Err(Error::new(Code::Argument, "picodata.set_setting takes the name of a setting and a value"));
     }
     let (name, value) = (reader.str()?.to_owned(), reader.value()?);
-    let is_size = Setting::from_name(&name).is_ok_and(Setting::is_in_mib);
-    let op = Op::PutSetting { name, value: if is_size { size_in_mib(value) } else { value } };
+    let node = node::get()?;
+    let version = match Setting::from_name(&name) {
+        Ok(Setting::RequireTls) => super::tls::set_required(node, value)?,
+        setting => {
+            let value = if setting.is_ok_and(Setting::is_in_mib) { size_in_mib(value) } else { value };
+            node.propose(Op::PutSetting { name, value }, Deadline::after(TIMEOUT_DEFAULT))?.version
+        }
+    };
     let mut reply = Vec::new();
-    write_uint(&mut reply, node::get()?.propose(op, Deadline::after(TIMEOUT_DEFAULT))?.version);
+    write_uint(&mut reply, version);
     call.reply(&reply)
 }

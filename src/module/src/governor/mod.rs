@@ -193,7 +193,8 @@ impl Term {
     fn publish_lags(&self, state: &State, commit: u64, now_s: f64) {
         let builds: BTreeSet<Option<BuildInfo>> =
             self.observers.values().map(|observer| observer.reported_build()).collect();
-        let usual = Lag::none(self.node.status.inspection.borrow().clone());
+        let usual =
+            Lag { uses_tls: self.node.config.tls.is_some(), ..Lag::none(self.node.status.inspection.borrow().clone()) };
         let lag = |(name, observer): (&InstanceName, &Rc<Observer>)| {
             let mut lag = observer.lag(commit, now_s);
             lag.build = observer.reported_build().filter(|_| builds.len() > 1);

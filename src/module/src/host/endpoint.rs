@@ -315,31 +315,47 @@ unsafe extern "C" fn enter_from_iproto(
         };
         // SAFETY: the context of the call that has just begun.
         unsafe { super::reply::omit_outer_array(ctx) };
-        let session = &Session::of_running_fiber();
-        if let Some(access_check) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
-            access_check(session, endpoint.name)?;
+        endpoint.serve(args, Sink::Iproto(ctx)).map(drop)
+    })
+}
+
+impl Endpoint {
+    /// Runs an RPC that has arrived on a connection which the module serves itself. Returns the encoded reply.
+    pub fn run_for_peer(&self, args: &[u8]) -> Result<Vec<u8>> {
+        match guard::catch_panic(|| self.serve(args, Sink::Bytes(Vec::new())))? {
+            Sink::Bytes(reply) => check_reply(self.name, reply.len()).map(|()| reply),
+            Sink::Iproto(_) => Err(Error::internal("the reply to an RPC went to Tarantool")),
         }
-        let arrived = if endpoint.is_for_peers { reassembly::receive_request_part(args)? } else { Reassembly::Unsplit };
+    }
+
+    /// Runs a call that has arrived over a connection. Returns the sink, which then has the reply.
+    #[inline]
+    fn serve(&self, args: &[u8], sink: Sink) -> Result<Sink> {
+        let session = &Session::of_running_fiber();
+        if let Some(access_check) = PEER_CHECK.get().filter(|_| self.is_for_peers) {
+            access_check(session, self.name)?;
+        }
+        let arrived = if self.is_for_peers { reassembly::receive_request_part(args)? } else { Reassembly::Unsplit };
         let args = match &arrived {
             Reassembly::Unsplit => args,
             Reassembly::Incomplete => &[],
             Reassembly::Complete(whole) => whole,
         };
         // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
-        let needs_authorization = endpoint.access_check.is_some() && session::is_cluster_user(session.user());
+        let needs_authorization = self.access_check.is_some() && session::is_cluster_user(session.user());
         let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
         let args = if needs_authorization { &kept } else { args };
-        let mut call = Call { args, name: endpoint.name, session, replied: false, sink: Sink::Iproto(ctx) };
-        if matches!(arrived, Reassembly::Incomplete) {
-            return call.reply(&[NIL]);
+        let mut call = Call { args, name: self.name, session, replied: false, sink };
+        let result =
+            if matches!(arrived, Reassembly::Incomplete) { Ok(()) } else { self.enter(self.handler.get(), &mut call) };
+        match result {
+            Ok(()) if call.replied => {}
+            Ok(()) => call.reply(&[NIL])?,
+            Err(error) if self.is_for_peers => fail_rpc(&mut call, error)?,
+            Err(error) => return Err(error),
         }
-        match endpoint.enter(endpoint.handler.get(), &mut call) {
-            Ok(()) if call.replied => Ok(()),
-            Ok(()) => call.reply(&[NIL]),
-            Err(error) if endpoint.is_for_peers => fail_rpc(&mut call, error),
-            Err(error) => Err(error),
-        }
-    })
+        Ok(call.sink)
+    }
 }
 
 /// Replies with an error if it has details, which Tarantool would drop. Returns any other error, to be raised.

@@ -112,6 +112,7 @@ impl Backend for InstanceBackend {
         async move {
             process.collect(&mut snapshot);
             crate::pg::collect(&mut snapshot);
+            crate::local::tls::collect(&mut snapshot);
             metrics::requests::collect(&mut snapshot);
             metrics::events::collect(&mut snapshot);
             let mut extended = snapshot.clone();

@@ -95,7 +95,7 @@ pub fn open(config: &Config, folder: &Path, instance_uuid: &str, replicaset_uuid
     cpu_yield::with_periodic_yield(|| call(&internal::BOX_CFG, "open", &options.finish()))
 }
 
-/// Starts accepting clients. Users and functions must already exist.
+/// Makes Tarantool accept clients: on the public port, or behind the gateway. Users and functions must already exist.
 ///
 /// Errors: `Storage` when Tarantool cannot load the libraries of the functions, or listen.
 pub fn listen(config: &Config) -> Result<()> {
@@ -105,8 +105,14 @@ pub fn listen(config: &Config) -> Result<()> {
     })?;
     crate::host::lua::decoder::guard_requests();
     crate::host::stored_functions::install();
+    internal::AUTHENTICATION.call_msgpack("install", &[0x90])?;
     let mut listen = Options::default();
-    listen.text("listen", &config.listen.to_string());
+    if config.tls.is_some() {
+        internal::AUTHENTICATION.call_msgpack("resolve_relayed_peers", &[0x90])?;
+        listen.text("listen", &net::tls::tarantool_uri());
+    } else {
+        listen.text("listen", &config.listen.to_string());
+    }
     call(&internal::BOX_CFG, "configure", &listen.finish())
 }
 
@@ -119,13 +125,14 @@ pub fn is_configured() -> Result<bool> {
 pub fn set_replication(members: &[Address]) -> Result<()> {
     // Tarantool takes one password, and all members of a replicaset accept the same.
     let secret = members.first().map(|member| net::secret_for(&member.to_string())).unwrap_or_default();
-    let mut args = Vec::new();
-    write_array_len(&mut args, 2);
-    write_str(&mut args, &secret);
-    write_array_len(&mut args, members.len());
-    members.iter().for_each(|member| write_str(&mut args, &member.to_string()));
-    follower::set_upstream_ports(members.iter().map(|member| member.port).collect());
-    internal::REPLICATION.call_msgpack("follow", &args).map(drop)
+    let addresses = match net::tls::gateway() {
+        Some(gateway) => net::tls::open_tunnels(&gateway, members)?,
+        None => {
+            follower::set_upstream_ports(members.iter().map(|member| member.port).collect());
+            members.iter().map(Address::to_string).collect()
+        }
+    };
+    internal::REPLICATION.call_msgpack("follow", &wire::message::encode(&(secret, addresses))?).map(drop)
 }
 
 /// Sets whether upstreams that are added from now on also send this instance's own rows. Tarantool requests those only

@@ -277,7 +277,12 @@ pub fn save_small_file(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
 
 /// Deletes the file that records which master this instance follows, if it exists.
 pub fn delete_followed_master(path: &Path) -> Result<()> {
-    let name = path.join(followed::FILE_NAME);
+    delete_small_file(path, followed::FILE_NAME)
+}
+
+/// Deletes a file in a data folder, if it exists.
+pub fn delete_small_file(path: &Path, name: &str) -> Result<()> {
+    let name = path.join(name);
     match fs::remove_file(&name) {
         Err(e) if e.kind() != ErrorKind::NotFound => {
             Err(Error::new(Code::Storage, format!("{} cannot be deleted: {e}", name.display())))

@@ -11,5 +11,6 @@ pub mod notes;
 pub mod restart;
 pub mod secrets;
 pub mod spill;
+pub mod tls;
 pub mod tzdata;
 pub mod uuid;

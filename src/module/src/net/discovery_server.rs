@@ -6,10 +6,13 @@
 //! `stop` closes everything, so that `box.cfg` can listen on the same address.
 
 use super::SERVICE_USER;
+use super::handshake::greet;
 use super::socket::{Listener, Socket};
+use super::tls::{self, Port, Relaying};
 use crate::host::clock::Deadline;
 use crate::host::fiber::{self, Event, FiberHandle};
 use crate::host::guard;
+use gateway::Origin;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -24,7 +27,6 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 const HANDSHAKE_TIMEOUT_MS: u64 = 3_000;
 const IDLE_TIMEOUT_MS: u64 = 30_000;
 const WRITE_TIMEOUT_MS: u64 = 5_000;
-const BIND_TIMEOUT_MS: u64 = 5_000;
 /// The pause after `accept` failed for lack of descriptors or memory.
 const ACCEPT_PAUSE_S: f64 = 0.05;
 
@@ -63,7 +65,21 @@ impl Passwords {
 /// A running server. Dropping it stops it without waiting.
 pub struct DiscoveryServer {
     state: Rc<State>,
-    accepting: FiberHandle,
+    _acceptor: Acceptor,
+}
+
+/// The source of connections, which ends when it is dropped.
+enum Acceptor {
+    Fiber(FiberHandle),
+    Gateway { _port: Port },
+}
+
+impl Drop for Acceptor {
+    fn drop(&mut self) {
+        if let Acceptor::Fiber(accepting) = self {
+            accepting.wake();
+        }
+    }
 }
 
 struct State {
@@ -72,7 +88,6 @@ struct State {
     /// Describes what the instance is waiting for.
     describe_wait: Box<dyn Fn() -> String>,
     stopping: Cell<bool>,
-    listener: RefCell<Option<Rc<Listener>>>,
     sockets: RefCell<Vec<Weak<Socket>>>,
     /// Fibers that have not ended, the accepting one included.
     fibers: Cell<usize>,
@@ -113,54 +128,54 @@ impl DiscoveryServer {
         answer: impl Fn(&str, &[u8]) -> Result<Vec<u8>> + 'static,
         waits: impl Fn() -> String + 'static,
     ) -> Result<DiscoveryServer> {
-        let listener = Rc::new(Listener::bind(listen, Deadline::after_ms(BIND_TIMEOUT_MS))?);
+        let listener = Listener::bind(listen)?;
         let state = Rc::new(State {
             passwords,
             answer: Box::new(answer),
             describe_wait: Box::new(waits),
             stopping: Cell::new(false),
-            listener: RefCell::new(Some(Rc::clone(&listener))),
             sockets: RefCell::default(),
             fibers: Cell::new(0),
             ended: Event::new()?,
         });
-        let running = Running::new(&state);
-        let accepting = fiber::spawn("pico_discovery", move || accept_all(running, listener))?;
-        Ok(DiscoveryServer { state, accepting })
+        let acceptor = match tls::gateway() {
+            Some(gateway) => {
+                let state = Rc::clone(&state);
+                let receiver = Rc::new(move |socket, origin| spawn_connection(&state, socket, Some(origin)));
+                Acceptor::Gateway { _port: Port::open(&gateway, listener, Relaying::Nothing, receiver)? }
+            }
+            None => {
+                let running = Running::new(&state);
+                Acceptor::Fiber(fiber::spawn("pico_discovery", move || accept_all(running, listener))?)
+            }
+        };
+        Ok(DiscoveryServer { state, _acceptor: acceptor })
     }
 
     /// Stops listening, closes all connections and waits until the last fiber has ended: then the address is free.
     ///
     /// Errors: `Timeout` when a callback does not return in time.
     pub fn stop(self, deadline: Deadline) -> Result<()> {
-        self.begin_stop();
-        let is_idle = || (self.state.fibers.get() == 0).then_some(());
-        self.state.ended.wait_until(deadline, "the discovery server to stop", is_idle)
+        let state = Rc::clone(&self.state);
+        drop(self);
+        state.ended.wait_until(deadline, "the discovery server to stop", || (state.fibers.get() == 0).then_some(()))
     }
+}
 
-    fn begin_stop(&self) {
-        if self.state.stopping.replace(true) {
-            return;
-        }
-        self.state.listener.borrow_mut().take();
-        self.accepting.wake();
+impl Drop for DiscoveryServer {
+    fn drop(&mut self) {
+        self.state.stopping.set(true);
         for socket in self.state.sockets.borrow().iter().filter_map(Weak::upgrade) {
             socket.shut_down();
         }
     }
 }
 
-impl Drop for DiscoveryServer {
-    fn drop(&mut self) {
-        self.begin_stop();
-    }
-}
-
-fn accept_all(running: Running, listener: Rc<Listener>) {
+fn accept_all(running: Running, listener: Listener) {
     let state = &running.0;
     while !state.must_stop() {
         match listener.accept() {
-            Ok(Some(socket)) => spawn_connection(state, socket),
+            Ok(Some(socket)) => spawn_connection(state, socket, None),
             Ok(None) => {
                 listener.wait();
             }
@@ -173,7 +188,7 @@ fn accept_all(running: Running, listener: Rc<Listener>) {
 }
 
 /// Starts a fiber for a connection, unless there are too many.
-fn spawn_connection(state: &Rc<State>, socket: Socket) {
+fn spawn_connection(state: &Rc<State>, socket: Socket, origin: Option<Origin>) {
     let mut sockets = state.sockets.borrow_mut();
     sockets.retain(|socket| socket.strong_count() > 0);
     if sockets.len() >= CONNECTIONS_MAX {
@@ -184,17 +199,14 @@ fn spawn_connection(state: &Rc<State>, socket: Socket) {
     let running = Running::new(state);
     // Without memory for a fiber the connection is closed by dropping it.
     let _ = fiber::spawn("pico_discovery", move || {
-        if let Err(error) = serve(&running.0, &socket) {
+        if let Err(error) = serve(&running.0, &socket, origin) {
             log::debug!("a connection of the discovery server ended: {error}");
         }
     });
 }
 
-fn serve(state: &State, socket: &Socket) -> Result<()> {
-    let mut random = [0u8; 32];
-    fill_random(&mut random)?;
-    let salt = greeting::effective_salt(&random);
-    socket.write_all(&greeting::write(&random), Deadline::after_ms(HANDSHAKE_TIMEOUT_MS))?;
+fn serve(state: &State, socket: &Socket, origin: Option<Origin>) -> Result<()> {
+    let salt = greet(socket, greeting::NO_UUID, Deadline::after_ms(HANDSHAKE_TIMEOUT_MS))?;
     let mut inbound = Inbound::new(REQUEST_BYTES_MAX);
     let mut user = None;
     let mut out = Vec::new();
@@ -203,7 +215,7 @@ fn serve(state: &State, socket: &Socket) -> Result<()> {
         out.clear();
         socket.read_until(&mut inbound, Deadline::after_ms(timeout_ms), |inbound| {
             let Some(frame) = inbound.frame()? else { return Ok(None) };
-            let answer = respond(state, &frame, &salt, &mut user);
+            let answer = respond(state, &frame, &salt, origin, &mut user);
             match &answer {
                 Ok(object) => frame::write_response(&mut out, frame.sync, object.as_deref()),
                 Err(error) => frame::write_error(&mut out, frame.sync, error),
@@ -219,10 +231,19 @@ fn serve(state: &State, socket: &Socket) -> Result<()> {
 }
 
 /// Returns the response to one request: an object for a call, None for other requests.
-fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<User>) -> Result<Option<Vec<u8>>> {
+fn respond(
+    state: &State,
+    frame: &Frame<'_>,
+    salt: &Scramble,
+    origin: Option<Origin>,
+    user: &mut Option<User>,
+) -> Result<Option<Vec<u8>>> {
     match (frame.code, *user) {
         (request::AUTH, _) => {
             let (name, proof) = frame.auth()?;
+            if name == SERVICE_USER {
+                tls::check_may_be_instance(origin)?;
+            }
             *user = state.passwords.identify(name, salt, proof);
             let refused = || Error::new(Code::AccessDenied, "wrong user, password or cluster secret");
             user.map(|_| None).ok_or_else(refused)
@@ -238,10 +259,4 @@ fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<
             format!("this instance is not part of a cluster yet: {}", (state.describe_wait)()),
         )),
     }
-}
-
-fn fill_random(bytes: &mut [u8]) -> Result<()> {
-    // SAFETY: the pointer and length describe `bytes`; such a small request neither blocks nor is cut short.
-    let count = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
-    if count == bytes.len() as isize { Ok(()) } else { Err(Error::internal("the kernel gave no random bytes")) }
 }

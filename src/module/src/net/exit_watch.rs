@@ -54,11 +54,13 @@ impl ExitWatch {
     fn watch(&self) {
         let Ok(socket) = Socket::connect(&self.address, Deadline::after_ms(CONNECT_MS)) else { return };
         self.state.set(State::Connected);
-        let mut buffer = [0; GREETING_BYTES];
+        let (mut buffer, mut was_greeted) = ([0; GREETING_BYTES], false);
         let end = loop {
             match socket.read(&mut buffer) {
-                Ok(Some(0)) => break State::Closed,
-                Ok(Some(_)) => {}
+                Ok(Some(0)) if was_greeted => break State::Closed,
+                // The gateway of a live process closes a connection that it does not accept.
+                Ok(Some(0)) => break State::Unknown,
+                Ok(Some(_)) => was_greeted = true,
                 Ok(None) if fiber::is_cancelled() => break State::Unknown,
                 Ok(None) => _ = socket.wait_readable(Deadline::NEVER),
                 Err(_) => break State::Unknown,

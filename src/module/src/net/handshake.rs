@@ -1,20 +1,19 @@
-//! The client side of a connection's handshake: the greeting, authentication and, between members, the exchange of
-//! identities.
+//! A connection's IPROTO handshake: the greeting, and the client's side of authentication and, between members, of the
+//! exchange of identities.
 
 use super::socket::Socket;
 use super::{SERVICE_USER, secrets};
 use crate::host::clock::Deadline;
 use crate::host::error::from_wire;
+use crate::host::random;
 use model::{Code, Error, Result};
 use wire::frame::{self, ResponseBody};
-use wire::greeting;
+use wire::greeting::{self, NO_UUID};
 use wire::inbound::Inbound;
 use wire::scramble::{Scramble, scramble};
 
 const SECRETS_DIFFER: &str =
     "all instances of a cluster need the same cluster_secret; also check that the address belongs to this cluster";
-/// The UUID in the greeting of a discovery server.
-const NO_UUID: &str = "00000000-0000-0000-0000-000000000000";
 /// The handshake has one request in flight at a time.
 const SYNC: u64 = 1;
 /// The timeout of a login that only finds out which secret an instance accepts.
@@ -47,6 +46,16 @@ struct Login {
     greeted_as: String,
     secret: String,
     deadline: Deadline,
+}
+
+/// Sends the greeting of a server. Returns the salt with which the client proves its password.
+pub fn greet(socket: &Socket, instance_uuid: &str, deadline: Deadline) -> Result<Scramble> {
+    let mut salt = [0; 32];
+    for half in salt.chunks_mut(16) {
+        half.copy_from_slice(&random::bytes()?);
+    }
+    socket.write_all(&greeting::write_with_uuid(&salt, instance_uuid), deadline)?;
+    Ok(greeting::effective_salt(&salt))
 }
 
 /// Connects to `address` and authenticates with a cluster secret. The timeout applies to each secret that is tried.

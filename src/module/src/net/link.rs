@@ -15,12 +15,11 @@ use crate::host::fiber::{self, Event, FiberHandle, Waiter};
 use crate::host::logical_clock;
 use model::{Code, Durability, Error, Result};
 use std::cell::{Cell, RefCell};
-use std::io::IoSlice;
 use std::rc::Rc;
 use wire::batch::{self, BatchArgs};
 use wire::frame::{self, ResponseBody};
 use wire::inbound::{Inbound, InboundItem};
-use wire::outbound::{ChunkId, Outbound, SLICES_MAX};
+use wire::outbound::{ChunkId, Outbound};
 use wire::parts::PART_BYTES;
 use wire::slots::{Key, Slots};
 
@@ -35,7 +34,7 @@ const FULL_READS_MAX: usize = 8;
 /// The size limit of one frame's arguments, and so of any request to an older version that does not accept parts.
 pub const ARGS_BYTES_MAX: usize = wire::FRAME_BYTES_MAX / 2;
 /// The IPROTO sync (request id) of one-way messages: no fiber waits for their responses.
-const NO_SYNC: Key = 0;
+pub(super) const NO_SYNC: Key = 0;
 
 type Outcome = Result<Vec<u8>, CallError>;
 
@@ -143,6 +142,10 @@ impl Link {
 
     pub fn is_broken(&self) -> bool {
         self.broken.borrow().is_some()
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.socket.is_encrypted()
     }
 
     /// Calls `procedure` and waits for what it returns.
@@ -372,22 +375,9 @@ impl Link {
     }
 
     fn write_pending(&self) -> std::io::Result<()> {
-        while !self.is_broken() && !fiber::is_cancelled() && !self.outbound.borrow().is_empty() {
-            let written = {
-                let outbound = self.outbound.borrow();
-                let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-                let count = outbound.slices(&mut slices);
-                self.socket.write(&slices[..count])?
-            };
-            match written {
-                Some(count) => {
-                    self.outbound.borrow_mut().on_written(count);
-                    self.notify_capacity();
-                }
-                None => {
-                    self.socket.wait_writable(Deadline::NEVER);
-                }
-            }
+        while !self.is_broken() && !fiber::is_cancelled() && self.socket.has_to_write(&self.outbound.borrow()) {
+            self.socket.write_some(&self.outbound)?;
+            self.notify_capacity();
         }
         Ok(())
     }

@@ -5,7 +5,8 @@
 //! another parses the responses and wakes the callers. The single-key operations of a loop turn are sent together as
 //! one call.
 //!
-//! `discovery_server` is the server side before `box.cfg`, when Tarantool's own server is not listening yet.
+//! `discovery_server` is the server side before `box.cfg`, when Tarantool's own server is not listening yet. With the
+//! option `tls`, the module owns the port (`tls`), and `server` serves other instances instead of Tarantool.
 
 pub mod discovery_server;
 pub mod error;
@@ -19,7 +20,9 @@ pub mod peer;
 pub mod pool;
 pub mod protocol;
 pub mod secrets;
+pub mod server;
 mod socket;
+pub mod tls;
 
 pub use discovery_server::{DiscoveryServer, Passwords};
 pub use error::{CallError, RequestStatus};

@@ -134,6 +134,16 @@ impl Peer {
         self.link(deadline).map(|_| self.instance.borrow().clone())
     }
 
+    /// Whether the connection uses TLS. Connects first when needed, without the pause after an earlier failure.
+    ///
+    /// Errors: why there is no connection.
+    pub fn is_encrypted(self: &Rc<Self>, deadline: Deadline) -> Result<bool, CallError> {
+        let failed_fast = self.fails_fast.replace(false);
+        self.retry_now();
+        let link = self.link(deadline).inspect_err(|_| self.fails_fast.update(|fails| fails || failed_fast));
+        link.map(|link| link.is_encrypted())
+    }
+
     /// Whether the other side closed or reset the last connection, and there has been none since. A network failure
     /// does not do that; an exiting process does, and a firewall may.
     pub fn was_closed(&self) -> bool {

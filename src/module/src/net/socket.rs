@@ -1,20 +1,25 @@
-//! Non-blocking TCP: every wait parks only the running fiber, so the event loop keeps running. Works before `box.cfg`.
+//! Non-blocking TCP, with TLS if this process has the option `tls`. Every wait parks only the running fiber, so the event
+//! loop keeps running. Works before `box.cfg`.
 
 use crate::host::clock::Deadline;
 use crate::host::fiber::is_cancelled;
 use crate::host::{error as host_error, fiber};
 use model::{Code, Error, Result};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::{CString, c_int};
 use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use tarantool::ffi::tarantool::{CoIOFlags, coio_getaddrinfo, coio_wait};
+use tls::Session;
+use wire::outbound::{Outbound, SLICES_MAX};
 
 /// The kernel drops a connection whose sent bytes stay unacknowledged for this long: the other machine is down.
 const UNACKNOWLEDGED_MS: c_int = 5_000;
 /// The longest single wait, after which closing and cancellation are checked again.
 const WAIT_S: f64 = 60.0;
+/// The timeout for resolving the address to listen on.
+const BIND_TIMEOUT_MS: u64 = 5_000;
 
 /// How a wait for the socket ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +32,7 @@ pub enum Readiness {
 /// A connected socket.
 pub struct Socket {
     stream: TcpStream,
+    session: Option<RefCell<Session>>,
     is_shut: Cell<bool>,
 }
 
@@ -39,6 +45,18 @@ impl Socket {
     ///
     /// Errors: `Unreachable`.
     pub fn connect(address: &str, deadline: Deadline) -> Result<Socket> {
+        let socket = Self::connect_plaintext(address, deadline)?;
+        let Some(gateway) = super::tls::gateway() else { return Ok(socket) };
+        match super::tls::secure(&gateway, socket.stream, address, deadline) {
+            Ok((stream, session)) => Ok(Socket { stream, session: Some(session.into()), is_shut: Cell::new(false) }),
+            Err(error) if tls::is_plaintext_peer(&error) && gateway.allows_plaintext() => {
+                Self::connect_plaintext(address, deadline)
+            }
+            Err(error) => Err(unreachable(address, tls::explain(&error))),
+        }
+    }
+
+    fn connect_plaintext(address: &str, deadline: Deadline) -> Result<Socket> {
         let mut cause = unreachable(address, "the host name does not resolve");
         for candidate in resolve(address, deadline)? {
             match connect_one(candidate, deadline) {
@@ -57,22 +75,60 @@ impl Socket {
         resolve(address, deadline).is_ok_and(|candidates| !candidates.is_empty() && candidates.into_iter().all(refused))
     }
 
-    fn new(stream: TcpStream) -> std::io::Result<Socket> {
+    pub(super) fn new(stream: TcpStream, session: Option<Session>) -> std::io::Result<Socket> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
         set_option(stream.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)?;
         set_option(stream.as_raw_fd(), libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1)?;
-        Ok(Socket { stream, is_shut: Cell::new(false) })
+        Ok(Socket { stream, session: session.map(RefCell::new), is_shut: Cell::new(false) })
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.session.is_some()
+    }
+
+    pub(super) fn descriptor(&self) -> u64 {
+        self.stream.as_raw_fd().unsigned_abs().into()
     }
 
     /// Reads the available bytes; None when there are none, 0 at the end of the stream.
     pub fn read(&self, buffer: &mut [u8]) -> std::io::Result<Option<usize>> {
-        none_if_would_block((&self.stream).read(buffer))
+        none_if_would_block(match &self.session {
+            Some(session) => session.borrow_mut().read(&self.stream, buffer),
+            None => (&self.stream).read(buffer),
+        })
     }
 
-    /// Writes as much as the kernel accepts; None when it would block.
-    pub fn write(&self, slices: &[IoSlice<'_>]) -> std::io::Result<Option<usize>> {
-        none_if_would_block((&self.stream).write_vectored(slices))
+    /// Writes as much as the kernel accepts; None when it would block. Call it again while `has_unsent`.
+    fn write(&self, slices: &[IoSlice<'_>]) -> std::io::Result<Option<usize>> {
+        none_if_would_block(match &self.session {
+            Some(session) => session.borrow_mut().write(&self.stream, slices),
+            None => (&self.stream).write_vectored(slices),
+        })
+    }
+
+    fn has_unsent(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.borrow().has_unsent())
+    }
+
+    /// Whether `write_some` has work to do.
+    pub fn has_to_write(&self, outbound: &Outbound) -> bool {
+        !outbound.is_empty() || self.has_unsent()
+    }
+
+    /// Writes the first bytes of a buffer, or waits until the socket can take some.
+    pub fn write_some(&self, outbound: &RefCell<Outbound>) -> std::io::Result<()> {
+        let written = {
+            let outbound = outbound.borrow();
+            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+            let count = outbound.slices(&mut slices);
+            self.write(&slices[..count])?
+        };
+        match written {
+            Some(count) => outbound.borrow_mut().on_written(count),
+            None => _ = self.wait_writable(Deadline::NEVER),
+        }
+        Ok(())
     }
 
     pub fn wait_readable(&self, deadline: Deadline) -> Readiness {
@@ -112,14 +168,14 @@ impl Socket {
                     return Err(Error::new(Code::Timeout, "timed out waiting for a response"));
                 }
                 Ok(None) => {}
-                Err(error) => return Err(broken(&error)),
+                Err(error) => return Err(broken(&tls::explain(&error))),
             }
         }
     }
 
     /// Writes all of `bytes`. For handshakes and the discovery server.
     pub fn write_all(&self, mut bytes: &[u8], deadline: Deadline) -> Result<()> {
-        while !bytes.is_empty() {
+        while !bytes.is_empty() || self.has_unsent() {
             match self.write(&[IoSlice::new(bytes)]) {
                 Ok(Some(count)) => bytes = &bytes[count..],
                 Ok(None) if is_cancelled() => {
@@ -145,13 +201,16 @@ impl Listener {
     /// Binds `host:port` so that the same address can be bound again at once after closing.
     ///
     /// Errors: `Config` when the address cannot be bound.
-    pub fn bind(address: &str, deadline: Deadline) -> Result<Listener> {
+    pub fn bind(address: &str) -> Result<Listener> {
         const NOT_OURS: &str =
             "listen takes an address of this machine; put the address that other instances use in advertise";
         const IN_USE: &str = "stop the process that listens there, or set listen to another address";
         let refused =
             |cause: &dyn std::fmt::Display| Error::new(Code::Config, format!("cannot listen on {address}: {cause}"));
-        let candidates = resolve(address, deadline).map_err(|error| refused(&error.message).with_hint(NOT_OURS))?;
+        // The resolver would take `*` for loopback, whereas Tarantool takes it for all interfaces.
+        let numeric = address.replace("*:", "0.0.0.0:");
+        let candidates = resolve(&numeric, Deadline::after_ms(BIND_TIMEOUT_MS))
+            .map_err(|error| refused(&error.message).with_hint(NOT_OURS))?;
         // The standard library binds with SO_REUSEADDR; the addresses are resolved, so it does not block.
         let listener = TcpListener::bind(&candidates[..]).and_then(|listener| {
             listener.set_nonblocking(true)?;
@@ -167,9 +226,13 @@ impl Listener {
     /// The next connection; None when there is none now.
     pub fn accept(&self) -> std::io::Result<Option<Socket>> {
         match none_if_would_block(self.listener.accept())? {
-            Some((stream, _)) => Socket::new(stream).map(Some),
+            Some((stream, _)) => Socket::new(stream, None).map(Some),
             None => Ok(None),
         }
+    }
+
+    pub(super) fn into_std(self) -> TcpListener {
+        self.listener
     }
 
     pub fn wait(&self) -> Readiness {
@@ -263,7 +326,7 @@ fn connect_one(address: SocketAddr, deadline: Deadline) -> std::io::Result<Socke
         TcpStream::from_raw_fd(fd)
     };
     start_connect(stream.as_raw_fd(), address)?;
-    let socket = Socket::new(stream)?;
+    let socket = Socket::new(stream, None)?;
     loop {
         if socket.wait_writable(deadline) == Readiness::TimedOut {
             return Err(std::io::Error::new(ErrorKind::TimedOut, "connection timed out"));

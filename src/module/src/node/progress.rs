@@ -4,7 +4,7 @@
 //! log and sends the list of lagging instances with its next report request. So any instance can show the lag of all.
 
 use crate::host::clock;
-use crate::local::{disk_full, format, memory};
+use crate::local::{disk_full, format, memory, tls};
 use crate::node::{Node, SchemaInspection};
 use model::{Format, InstanceName, Result};
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,12 @@ pub struct ProgressReport {
     pub missing_buckets: u32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_doubt: Vec<InDoubt>,
+    /// Whether it has the option `tls`.
+    #[serde(default)]
+    pub uses_tls: bool,
+    /// The Unix time at which its certificate expires, if that is soon.
+    #[serde(default)]
+    pub certificate_expires_at_s: Option<i64>,
 }
 
 /// A prepared transaction whose outcome a master cannot learn or cannot apply.
@@ -85,6 +91,26 @@ pub struct Lag {
     pub missing_buckets: u32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_doubt: Vec<InDoubt>,
+    #[serde(default)]
+    pub uses_tls: bool,
+    #[serde(default)]
+    pub certificate_expires_at_s: Option<i64>,
+}
+
+impl From<ProgressReport> for Lag {
+    fn from(report: ProgressReport) -> Self {
+        Self {
+            entries: None,
+            error: report.error,
+            build: report.build,
+            schema: report.schema,
+            lacks_memory: report.lacks_memory,
+            missing_buckets: report.missing_buckets,
+            in_doubt: report.in_doubt,
+            uses_tls: report.uses_tls,
+            certificate_expires_at_s: report.certificate_expires_at_s,
+        }
+    }
 }
 
 impl Lag {
@@ -125,10 +151,10 @@ pub fn lag(node: &Node, name: &InstanceName) -> Lag {
         let build = reported.build.clone().or_else(|| reported.entries.map(|_| BuildInfo::current()));
         return Lag { build, ..reported };
     }
-    let ProgressReport { applied, error, build, schema, lacks_memory, missing_buckets, in_doubt, .. } = progress(node);
-    let known = || node.raft.status().commit.saturating_sub(applied);
+    let own = progress(node);
+    let known = || node.raft.status().commit.saturating_sub(own.applied);
     let entries = reported.map_or_else(|| Some(known()), |reported| reported.entries);
-    Lag { entries, error, build, schema, lacks_memory, missing_buckets, in_doubt }
+    Lag { entries, ..own.into() }
 }
 
 /// Returns this instance's own progress.
@@ -141,6 +167,8 @@ pub fn progress(node: &Node) -> ProgressReport {
         lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
         missing_buckets: node.status.missing_buckets.get(),
         in_doubt: node.status.in_doubt.borrow().clone(),
+        uses_tls: node.config.tls.is_some(),
+        certificate_expires_at_s: tls::imminent_expiry_s(),
         build: Some(BuildInfo::current()),
         schema: node.status.inspection.borrow().clone(),
     }
@@ -202,8 +230,7 @@ impl LastProgressReport {
         let stuck_message = || format!("it has applied no entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
         let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stuck_message));
-        let ProgressReport { schema, lacks_memory, missing_buckets, in_doubt, .. } = self.progress.clone();
-        Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets, in_doubt }
+        Lag { entries: Some(self.entries), error, build: None, ..self.progress.clone().into() }
     }
 
     pub fn build_info(&self) -> Option<&BuildInfo> {

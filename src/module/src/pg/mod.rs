@@ -127,5 +127,6 @@ pub fn collect(snapshot: &mut Snapshot) {
     snapshot.add(&registry::PG_CONNECTIONS_SHED, &[], counts.shed);
     if let Some(certificate) = server.certificate() {
         snapshot.add(&registry::PG_CERTIFICATE_STALE, &[], certificate.is_stale());
+        snapshot.add(&registry::CERTIFICATE_EXPIRY, &["pg"], certificate.credentials().expires_at_s as f64);
     }
 }

@@ -126,6 +126,7 @@ fn on_catalog_change(state: &Arc<State>) {
         });
     };
     tell(&|| format::on_catalog_change(state.format));
+    tell(&|| crate::local::tls::follow_setting(state.settings.boolean(catalog::Setting::RequireTls)));
     tell(&|| latest::on_catalog_change(node, state));
     tell(&|| audited::on_catalog_change(state));
     tell(&|| query::temporary::orphans::on_catalog_change(state));
@@ -144,6 +145,13 @@ fn on_catalog_change(state: &Arc<State>) {
     tell(&|| moving::on_catalog_change(node, state));
     tell(&|| roles::on_catalog_change(node, state));
     tell(&|| governor::on_catalog_change());
+}
+
+/// Ends the work that belonged to a connection, by the id of its session.
+pub fn on_disconnect(connection: u64) {
+    crate::interactive::on_disconnect(connection);
+    query::activity::prompt::on_disconnect(connection);
+    query::fragments::on_disconnect(connection);
 }
 
 /// Sends Raft messages over the pool's connections.

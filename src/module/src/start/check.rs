@@ -3,7 +3,7 @@
 use super::{bootstrap_entry, processors};
 use crate::host::lua::{bytes_arg, return_bytes};
 use crate::local::folder::{self, DataFolder};
-use crate::local::{box_cfg, secrets};
+use crate::local::{box_cfg, secrets, tls};
 use boot::{Config, Identity};
 use catalog::State;
 use model::{Code, Error, Result};
@@ -49,7 +49,9 @@ fn check(options: &[u8]) -> Result<String> {
     let config = read_config(options)?;
     if let Some(folder) = DataFolder::inspect(&config.data_dir)? {
         stored_identity(&folder, &config)?;
+        tls::check_required(&config, &folder)?;
     }
+    tls::load_certificate(&config)?;
     config.http.as_ref().map(crate::http::load_certificate).transpose()?;
     config.pg.as_ref().map(crate::pg::load_certificate).transpose()?;
     let data_dir = Path::new(&config.data_dir);

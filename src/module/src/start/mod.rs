@@ -5,6 +5,7 @@
 
 pub mod admission;
 mod assembly;
+pub mod certificates;
 pub mod check;
 mod discover;
 mod divergence;
@@ -17,27 +18,26 @@ mod wait_log;
 use crate::access::password;
 use crate::host::{Deadline, audit, clock, failpoint, fiber};
 use crate::local::folder::DataFolder;
-use crate::local::{box_cfg, format, notes, restart, uuid};
-use crate::net::{Listener, Passwords};
+use crate::local::{box_cfg, format, notes, restart, tls, uuid};
+use crate::net::{self, Listener, Passwords};
 use crate::node::raft::disk;
 use crate::node::{LocalIdentity, Node, announcement};
 use crate::replication::copying;
 use crate::replication::history;
+pub use assembly::on_disconnect;
 use boot::config::WalMode;
 use boot::identity::JoinStage;
 use boot::{Config, Identity};
-use catalog::{Entry, InstanceState, JoiningInstance, Op, State, TierSpec};
+use catalog::{Entry, InstanceState, JoiningInstance, Op, Setting, State, TierSpec};
 use discover::DiscoveryOutcome;
 pub use discover::JOIN_RPC;
 use membership::expelled_error;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, Value};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The timeout for resolving the listen address.
-const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an accepted instance may take to come online.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -65,7 +65,7 @@ pub fn start(options: &[u8]) -> Result<()> {
     }
     let config = check::read_config(options)?;
     functions::load_compat(&config.compat)?;
-    crate::net::secrets::set(&config.cluster_secrets);
+    net::secrets::set(&config.cluster_secrets);
     let folder = Rc::new(DataFolder::open(&config.data_dir)?);
     box_cfg::open_log(&config, folder.path())?;
     folder.warn_if_world_readable();
@@ -78,6 +78,7 @@ pub fn start(options: &[u8]) -> Result<()> {
     crate::local::spill::clear(folder.path())?;
     // Deadlines count from the event loop's last turn, which was before the script started: update the clock.
     fiber::sleep_zero();
+    tls::start(&config, &folder, identity.stage != JoinStage::Joining)?;
     discover::check_advertise(&config)?;
     crate::host::error::set_location(&config.name, &folder.path().display().to_string());
     crate::http::start(&config, folder.path())?;
@@ -127,7 +128,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     let identity = match identity.stage {
         JoinStage::Member { .. } if folder.has_storage()? && !identity.is_making_storage => {
             // Check the address now: Tarantool would report a conflict only after loading all data.
-            drop(Listener::bind(&config.listen.to_string(), Deadline::after(BIND_TIMEOUT))?);
+            drop(Listener::bind(&config.listen.to_string())?);
             if let Some(new_identity) = divergence::new_identity_if_diverged(&config, folder, &identity) {
                 return run(config, folder, new_identity);
             }
@@ -164,6 +165,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         replicaset_uuid,
     };
     crate::node::identity::set_local_member(identity.member());
+    tls::save_requirement()?;
     failpoint::trigger("start.placed");
     // A member that has discarded its data retries until it has a readable copy.
     crate::host::process::set_restart_on_failure(is_rejoining);
@@ -203,6 +205,14 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
             _ => error,
         }
     })?;
+    finish_start(node);
+    log::info!("instance {} is online, {:.3} s after its start", node.me.name, clock::now_s() - began_s);
+    Ok(())
+}
+
+/// Runs the steps that need a recent catalog, which an instance has once it is online.
+fn finish_start(node: &'static Node) {
+    tls::on_online(node.state().settings.boolean(Setting::RequireTls));
     failpoint::trigger("start.announced");
     if let Err(error) = password::apply_configured(node) {
         log::error!("users: the password of admin in the configuration was not set: {error}");
@@ -211,8 +221,6 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     if let Some(warning) = crate::local::build::UNOPTIMIZED_BUILD_WARNING {
         log::warn!("{warning}");
     }
-    log::info!("instance {} is online, {:.3} s after its start", node.me.name, clock::now_s() - began_s);
-    Ok(())
 }
 
 /// The source of the storage that an instance starts with.
@@ -248,6 +256,9 @@ fn open(
         keep_identity()?;
     }
     box_cfg::listen(config)?;
+    if let Some(gateway) = net::tls::gateway() {
+        net::server::start(&gateway, &config.listen.to_string(), &me.uuid, on_disconnect)?;
+    }
     match origin {
         StorageOrigin::Empty | StorageOrigin::Own => Ok(()),
         StorageOrigin::WithoutLog => {
@@ -383,7 +394,9 @@ fn bootstrap_entry(config: &Config, instance_uuid: &str, cluster_id: &str) -> En
             bucket_count: config.bucket_count,
             can_vote: true,
         },
-        settings: BTreeMap::new(),
+        settings: BTreeMap::from_iter(
+            config.tls.as_ref().map(|_| (Setting::RequireTls.name().into(), Value::Boolean(true))),
+        ),
     })
 }
 

@@ -1,6 +1,7 @@
 //! The Tarantool session of the running fiber, which is either a client's connection or an internal fiber, and the user
-//! that the fiber acts as.
+//! that the fiber acts as. A `PeerSession` takes the place of Tarantool's.
 
+use super::PeerSession;
 use crate::host::lua::internal;
 use crate::host::{Space, fiber};
 use model::Result;
@@ -66,7 +67,7 @@ pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
 
 /// Returns `box.session.id()`, or 0 if it is unavailable. Call on the tx thread, after `box.cfg`.
 pub fn id() -> u64 {
-    call_getter(&ID, c"id").unwrap_or(0)
+    PeerSession::current(PeerSession::id).or_else(|| call_getter(&ID, c"id")).unwrap_or(0)
 }
 
 /// Whether the running fiber works for a client whose connection is open.
@@ -76,7 +77,8 @@ pub fn is_connected() -> bool {
 
 /// The descriptor of the connection that the running fiber works for, while it is open.
 pub fn socket() -> Option<u64> {
-    call_getter(&SOCKET, c"fd").filter(|socket| *socket > 0)
+    PeerSession::current(PeerSession::socket)
+        .unwrap_or_else(|| call_getter(&SOCKET, c"fd").filter(|socket| *socket > 0))
 }
 
 /// The address of the client of a Tarantool session, if that has an open TCP connection.
@@ -90,7 +92,7 @@ pub fn peer_of(id: u64) -> Option<SocketAddr> {
 #[inline]
 pub(super) fn logged_in_user() -> u32 {
     const GUEST: u64 = 0;
-    call_getter(&USER, c"uid").unwrap_or(GUEST) as u32
+    PeerSession::current(PeerSession::user).unwrap_or_else(|| call_getter(&USER, c"uid").unwrap_or(GUEST) as u32)
 }
 
 /// Whether a Tarantool user id belongs to a cluster user, that is, a user created with SQL.

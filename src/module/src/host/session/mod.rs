@@ -5,8 +5,10 @@
 //! Tarantool does not know.
 
 mod fiber_session;
+mod peer_session;
 
 pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, peer_of, socket, user_exists};
+pub use peer_session::PeerSession;
 
 use crate::host::audit::{self, Client};
 use crate::host::context;

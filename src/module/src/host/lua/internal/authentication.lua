@@ -82,10 +82,14 @@ local function throttle(name, exists, is_known, peer, delay_s_max)
     return delay
 end
 
+local function is_instance_user(name)
+    return name == users.SERVICE or name == users.REPLICATION
+end
+
 --- Called after a password from the address `peer` was checked. Raises if the catalog rejects the login.
 local function on_login(name, is_known, peer)
     local core = require('picodata.core')
-    local is_instance = name == users.SERVICE or name == users.REPLICATION
+    local is_instance = is_instance_user(name)
     -- Instances are never delayed by others' failures from the same address: the cluster would lose its connections.
     if is_known and is_instance then
         core.note_login(name, peer, 'yes')
@@ -124,11 +128,37 @@ end
 function authentication.install()
     local core = require('picodata.core')
     box.session.on_auth(function(user, is_known)
-        on_login(user, is_known, box.session.peer() or '')
+        local peer = box.session.peer() or ''
+        if is_instance_user(user) then
+            local is_allowed, reason = pcall(core.check_instance_connection, box.session.fd())
+            if not is_allowed then
+                core.note_login(user, peer, 'no')
+                error(reason, 0)
+            end
+        end
+        on_login(user, is_known, peer)
         if is_known and user == users.REPLICATION then
             core.follower_connected(box.session.fd())
         end
     end)
+end
+
+--- Makes `box.session.peer` return the real address of a connection that the gateway relays.
+function authentication.resolve_relayed_peers()
+    local core, peer = require('picodata.core'), box.session.peer
+    rawset(box.session, 'peer', function(...)
+        local socket = peer(...)
+        local address = socket and core.relayed_address(box.session.fd(...))
+        return address ~= '' and address or socket
+    end)
+end
+
+--- Logs in an instance whose connection the module serves itself, by the secret that it has proved, which is empty if
+--- it has proved none. Returns {the id of its user}, or {} to refuse it.
+function authentication.log_in_instance(secret, peer)
+    local is_known = secret ~= '' and users.accepts(secret)
+    local is_accepted = pcall(on_login, users.SERVICE, is_known, peer)
+    return is_accepted and is_known and {box.space._user.index.name:get(users.SERVICE).id} or {}
 end
 
 --- Logs in a client of another protocol than IPROTO, by the hash of its password. Returns {id=} or {refusal=}.

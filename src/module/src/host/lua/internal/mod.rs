@@ -30,7 +30,7 @@ pub static MEMORY: Script =
 pub static REPLICATION: Script =
     Script { name: c"=picodata.internal.replication", source: include_str!("replication.lua"), uses: &[&USERS] };
 pub static TRIGGERS: Script =
-    Script { name: c"=picodata.internal.triggers", source: include_str!("triggers.lua"), uses: &[&AUTHENTICATION] };
+    Script { name: c"=picodata.internal.triggers", source: include_str!("triggers.lua"), uses: &[] };
 pub static USERS: Script = Script { name: c"=picodata.internal.users", source: include_str!("users.lua"), uses: &[] };
 
 static CHECKPOINTS: Script =

@@ -1,14 +1,13 @@
--- Forwards Tarantool's events to the core: changes of the schema and of rows, truncations, logins and shutdown. A
+-- Forwards Tarantool's events to the core: changes of the schema and of rows, truncations, disconnects and shutdown. A
 -- trigger runs on the fiber that caused the event, which may be that of a user's program.
 
-local authentication = ...
 local ffi = require('ffi')
 
 jit.off(true, true)
 
 local triggers = {}
 
---- Installs the triggers for schema changes (local or replicated), truncations, logins and shutdown.
+--- Installs the triggers for schema changes (local or replicated), truncations, disconnects and shutdown.
 function triggers.install()
     local core = require('picodata.core')
     for _, name in ipairs({'_space', '_index', '_user', '_priv', '_func'}) do
@@ -22,7 +21,6 @@ function triggers.install()
     box.space._truncate:on_replace(core.space_truncated)
     box.session.on_disconnect(core.connection_closed)
     box.ctl.on_shutdown(core.shut_down)
-    authentication.install()
 end
 
 --- The triggers that report changes to a table's rows, by space id.

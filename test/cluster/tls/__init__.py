@@ -1,0 +1,1 @@
+"""One process: loading the module, starting, its environment, and stopping."""

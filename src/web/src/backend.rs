@@ -14,8 +14,10 @@ const LOGGED_OUT: &str = "the user was dropped, may not log in any more, or has 
 pub struct User {
     pub id: u32,
     pub name: String,
-    /// The login is valid while the catalog has this hash.
+    /// The login is valid while the catalog has this hash, or else `scram_verifier`.
     pub password_hash: String,
+    /// The verifier that the password was checked against, for a user who has no hash.
+    pub scram_verifier: Option<wire::verifier::ScramVerifier>,
     /// The number of the login's session, as in `picodata.queries`. The next 65,535 numbers belong to it too.
     pub session: u64,
 }

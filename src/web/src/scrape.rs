@@ -164,7 +164,13 @@ mod tests {
     fn an_idle_scraper_has_to_log_in_again() {
         let scrapes = ScrapeState::new(false, Connections::new(1), None);
         let key = (IpAddr::from([127, 0, 0, 1]), "prometheus".to_owned());
-        let user = User { id: 40, name: key.1.clone(), password_hash: wire::verifier::chap_sha1(b"pw"), session: 1 };
+        let user = User {
+            id: 40,
+            name: key.1.clone(),
+            password_hash: wire::verifier::chap_sha1(b"pw"),
+            scram_verifier: None,
+            session: 1,
+        };
         for (idle, is_known) in [(SCRAPER_IDLE / 2, true), (SCRAPER_IDLE, false)] {
             lock(&scrapes.scrapers).insert(key.clone(), (user.clone(), Instant::now() - idle));
             assert_eq!(scrapes.known_scraper(&key, b"pw").is_some(), is_known);

@@ -232,6 +232,20 @@ pub fn scram_verifier(name: &str) -> Result<ScramVerifier> {
     Ok(login_role(&latest::access_view()?.state, name).and_then(scram_of).unwrap_or(mock))
 }
 
+/// Returns the verifier against which a password must be checked, unless `hash` is the user's own. A user who has
+/// another hash gets a mock one, so that all wrong passwords take the same time. Yields.
+///
+/// Errors: `NotReady` before this instance is a member.
+pub fn verifier_instead_of_hash(name: &str, hash: &str) -> Result<Option<ScramVerifier>> {
+    let state = latest::access_view()?.state;
+    let role = login_role(&state, name);
+    if role.is_some_and(|role| !is_managed(role) || hash_of(role).is_some_and(|own| own == hash)) {
+        return Ok(None);
+    }
+    let own = role.filter(|role| hash_of(role).is_none()).and_then(scram_of);
+    own.map_or_else(|| mock_verifier(node::get()?, name), Ok).map(Some)
+}
+
 /// Like `log_in`, after a SCRAM exchange. `proven` is the verifier for which the client's proof was right. Returns None
 /// if the user or the password is wrong. Yields.
 ///
@@ -289,6 +303,12 @@ fn record_login(name: &str, peer: &str, is_accepted: bool) {
 /// Whether a user whom `log_in` has accepted with this hash could still log in with it.
 pub fn is_still_valid(state: &State, user: RoleId, hash: &str) -> bool {
     state.access.roles.get(&user).is_some_and(|role| !is_managed(role) || check_role(state, role, hash).is_ok())
+}
+
+/// Like `is_still_valid`, after `log_in_with_scram`.
+pub fn is_verifier_still_valid(state: &State, user: RoleId, verifier: &ScramVerifier) -> bool {
+    let role = state.access.roles.get(&user).filter(|role| role.can_log_in);
+    role.is_some_and(|role| scram_of(role).as_ref() == Some(verifier) && check_connect(state, role).is_ok())
 }
 
 /// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use web::backend::{Console, logged_out_error};
 use web::health::{Problem, TX_TIMEOUT};
 use web::{Backend, User};
+use wire::verifier::{self, ScramVerifier};
 
 /// The id of the next HTTP session. It starts above the ids that Tarantool's sessions can reach.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
@@ -45,12 +46,7 @@ impl Backend for InstanceBackend {
     }
 
     fn log_in(&self, name: String, password: Vec<u8>, peer: SocketAddr) -> BoxFuture<'static, Result<User>> {
-        let password_hash = wire::verifier::chap_sha1(password);
-        let log_in = move || {
-            let id = logins::log_in(&name, &password_hash, peer)?;
-            Ok(User { id, name, password_hash, session: NEXT_SESSION.fetch_add(CHANNELS, Ordering::Relaxed) })
-        };
-        fibers::run(&fibers::LOGINS, log_in).boxed()
+        log_in(name, password, peer).boxed()
     }
 
     fn call(
@@ -133,9 +129,46 @@ async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(TX_TIMEOUT, work).await.unwrap_or_else(|_| Err(Problem::Unresponsive.into()))
 }
 
+/// Checks a password against the user's hash for IPROTO. A user who has none, and so takes no place in Tarantool, is
+/// checked against the verifier for SCRAM.
+async fn log_in(name: String, password: Vec<u8>, peer: SocketAddr) -> Result<User> {
+    let password_hash = verifier::chap_sha1(&password);
+    let (asked, hash) = (name.clone(), password_hash.clone());
+    let stored = fibers::run(&fibers::LOGINS, move || logins::verifier_instead_of_hash(&asked, &hash)).await?;
+    // This takes milliseconds, so it is done here and not on the tx thread.
+    let scram_verifier = stored.filter(|stored| is_verifier_of(stored, &password));
+    let finish = move || {
+        let id = match &scram_verifier {
+            Some(proven) => logins::log_in_with_scram(&name, Some(proven), peer)?
+                .ok_or_else(|| Error::new(Code::AccessDenied, "the user was changed meanwhile: log in again"))?,
+            None => logins::log_in(&name, &password_hash, peer)?,
+        };
+        Ok(User {
+            id,
+            name,
+            password_hash,
+            scram_verifier,
+            session: NEXT_SESSION.fetch_add(CHANNELS, Ordering::Relaxed),
+        })
+    };
+    fibers::run(&fibers::LOGINS, finish).await
+}
+
+/// Only the default rounds and length of salt can match, which bounds the work of a login.
+fn is_verifier_of(stored: &ScramVerifier, password: &[u8]) -> bool {
+    let computed = stored.salt[..].try_into().ok().and_then(|salt| verifier::from_password(password, salt).ok());
+    computed.and_then(|computed| ScramVerifier::parse(&computed.scram_sha_256?)).as_ref() == Some(stored)
+}
+
+pub(super) fn is_logged_in(state: &catalog::State, user: &User) -> bool {
+    match &user.scram_verifier {
+        Some(verifier) => logins::is_verifier_still_valid(state, user.id, verifier),
+        None => logins::is_still_valid(state, user.id, &user.password_hash),
+    }
+}
+
 pub(super) fn check_logged_in(user: &User) -> Result<()> {
-    let is_valid = logins::is_still_valid(&node::get()?.state(), user.id, &user.password_hash);
-    if is_valid { Ok(()) } else { Err(logged_out_error()) }
+    if is_logged_in(&node::get()?.state(), user) { Ok(()) } else { Err(logged_out_error()) }
 }
 
 /// Runs `work` so that the audit names the user and the address.

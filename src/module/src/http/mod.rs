@@ -15,7 +15,6 @@ mod fibers;
 mod health;
 mod process;
 
-use crate::access::logins;
 use crate::bridge::threads;
 use crate::host::{endpoint, process::open_files_limit};
 use crate::net::listen_address;
@@ -81,7 +80,7 @@ pub fn on_catalog_change(state: &catalog::State) {
     }
     SERVER.with(|slot| {
         if let Some(server) = &*slot.borrow() {
-            server.retain_sessions(|user| logins::is_still_valid(state, user.id, &user.password_hash));
+            server.retain_sessions(|user| backend::is_logged_in(state, user));
         }
     });
 }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     fn user(id: u32) -> User {
-        User { id, name: format!("u{id}"), password_hash: String::new(), session: 0 }
+        User { id, name: format!("u{id}"), password_hash: String::new(), scram_verifier: None, session: 0 }
     }
 
     #[test]

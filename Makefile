@@ -264,6 +264,7 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.planning | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.transactions | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.routing | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tls | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tasks | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.moves | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.backup | tee -a $(BUILD)/bench.md

@@ -179,12 +179,20 @@ groups:
           description: picodata role status shows the error.
 
       - alert: PicodataCertificateStale
-        expr: picodata_http_certificate_stale == 1 or picodata_pg_certificate_stale == 1
+        expr: picodata_http_certificate_stale == 1 or picodata_pg_certificate_stale == 1 or picodata_tls_certificate_stale == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its certificate, and would not start again"
           description: Its log says why.
+
+      - alert: PicodataCertificateExpires
+        expr: picodata_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of the option {{ $labels.option }} of {{ $labels.instance }} expires within 14 days"
+          description: Replace its files. No restart is needed.
 
       - alert: PicodataSeriesDropped
         expr: picodata_metrics_dropped_series > 0

@@ -95,7 +95,10 @@ class Cpu:
 
 def load(instance, operation, **settings):
     words = [f"{name}={value}" for name, value in settings.items()]
-    done = subprocess.run([generator(), "load", instance.address, operation, *words], capture_output=True, text=True)
+    tls = instance.config.get("tls")
+    env = {"PICODATA_TLS_CA": tls["ca"]} if tls else {}
+    command = [generator(), "load", instance.address, operation, *words]
+    done = subprocess.run(command, env=env, capture_output=True, text=True)
     if done.returncode != 0:
         raise RuntimeError(f"{operation}: {done.stderr.strip()}")
     return json.loads(done.stdout)

@@ -1,8 +1,8 @@
 """Compares puts and gets through a router with vshard: `python -m bench.routing`.
 
 Each system has a router without buckets and two storages, and rows of 100 bytes. The figure is the CPU time of all
-three processes for one request with 128 in flight, as the median of alternating turns. vshard runs if TARANTOOL_VSHARD
-names a checkout of tarantool/vshard.
+three processes for one request, by default with 128 in flight, as the median of alternating turns.
+vshard runs if TARANTOOL_VSHARD names a checkout of tarantool/vshard.
 """
 
 import argparse
@@ -24,7 +24,8 @@ LOAD = {"in_flight": 128, "keys": KEYS, "login": f"admin:{PASSWORD}"}
 @contextlib.contextmanager
 def started(system):
     with tempfile.TemporaryDirectory(prefix="picodata-bench-") as folder:
-        cluster = Cluster(folder, len(CASE.before), memtx_memory=1 << 30)
+        options = {"tls": None} if system is Vshard else {}
+        cluster = Cluster(folder, len(CASE.before), memtx_memory=1 << 30, **options)
         try:
             db = system(cluster, CASE)
             load_function(db.router, *requests(db)["put"], requests=KEYS, milliseconds=600_000, **LOAD)
@@ -37,9 +38,9 @@ def requests(db):
     return {"put": (db.PUT, "t", [KEY, KEY, "x" * CASE.row_bytes]), "get": (db.GET, "t", [KEY, KEY])}
 
 
-def cpu_us(db, cluster, operation, seconds):
-    cpu = Cpu(cluster)
-    result = load_function(db.router, *requests(db)[operation], milliseconds=int(seconds * 1000), **LOAD)
+def cpu_us(db, cluster, operation, args):
+    cpu, settings = Cpu(cluster), LOAD | {"in_flight": args.in_flight, "milliseconds": int(args.seconds * 1000)}
+    result = load_function(db.router, *requests(db)[operation], **settings)
     return cpu.per(result["operations"])[0]
 
 
@@ -47,6 +48,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=2, help="duration of one turn")
     parser.add_argument("--turns", type=int, default=5)
+    parser.add_argument("--in-flight", type=int, default=LOAD["in_flight"])
     args, where = parser.parse_args(), machine()
     systems = [Picodata, Vshard] if "TARANTOOL_VSHARD" in os.environ else [Picodata]
     figures = collections.defaultdict(lambda: collections.defaultdict(list))
@@ -55,7 +57,7 @@ def main():
         for _ in range(args.turns):
             for operation in ("put", "get"):
                 for system in systems:
-                    figures[operation][system].append(cpu_us(*running[system], operation, args.seconds))
+                    figures[operation][system].append(cpu_us(*running[system], operation, args))
     rows = []
     for operation, turns in figures.items():
         ours, *theirs = (statistics.median(turns[system]) for system in systems)

@@ -6,7 +6,7 @@ import socket
 from http.client import HTTPConnection, HTTPMessage, HTTPSConnection
 from typing import NamedTuple
 
-from harness import ports
+from harness import certificates, ports
 from harness.instance import PASSWORD
 from harness.waiting import WAIT_S, wait_until
 
@@ -24,6 +24,8 @@ class Response(NamedTuple):
 
 def with_http(instances, **options):
     """Gives each instance an HTTP server on a free port, from its next start on. Returns the argument."""
+    if "certificate" not in options and certificates.default_option():
+        options.setdefault("tls", False)
     for instance in instances:
         instance.config["http"] = {"listen": f"127.0.0.1:{ports.take()}", **options}
     return instances

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import psycopg
 
-from harness import ports
+from harness import certificates, ports
 from harness.instance import PASSWORD
 from harness.waiting import WAIT_S, wait_until
 
@@ -39,6 +39,8 @@ def with_pg(instances, tls=True, **options):
     """Gives each instance a free port, from its next start on. They share one certificate. Returns the argument."""
     if tls and "certificate" not in options:
         options |= make_certificate(instances[0].folder, "pg")
+    if not tls and certificates.default_option():
+        options["tls"] = False
     for instance in instances:
         instance.config["pg"] = {"listen": f"127.0.0.1:{ports.take()}", **options}
     return instances

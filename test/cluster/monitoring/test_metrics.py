@@ -197,7 +197,8 @@ def test_all_metrics_are_documented_and_pass_promtool(pair):
         checked = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True)
         assert checked.returncode == 0, checked.stderr
         served |= set(re.findall(r"^# TYPE (?!picodata_app_)(\w+) ", text, re.MULTILINE))
-    assert served == DOCUMENTED - {"picodata_http_certificate_stale"}
+    of_option_tls = {name for name in DOCUMENTED if name.startswith("picodata_tls_")}
+    assert served == DOCUMENTED - {"picodata_http_certificate_stale"} - of_option_tls
     assert sum(not series.startswith("picodata_app_") for series in scrape(pair[0])) < 500
 
 

@@ -1,1 +1,1 @@
-"""One process: loading the module, starting, its environment, and stopping."""
+"""The option `tls`: what crosses the network, clients, certificates, and turning it on."""

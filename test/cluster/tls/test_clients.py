@@ -185,3 +185,21 @@ def test_stalled_handshakes_and_slow_readers_take_little_memory_and_disturb_nobo
             assert other.call("picodata.sql", ["INSERT INTO t VALUES (200, 'a')"])[0]["row_count"] == 1
         assert db.resident_bytes() - before < 100 << 20
     assert cluster[1].sql("DELETE FROM t") == 1 and db.status()["raft_term"] == term
+
+
+def test_more_users_than_tarantool_allows_log_in_over_http(db):
+    names = [f"reader{number}" for number in range(30)]
+    for name in names:
+        db.sql(f"CREATE USER {name} PASSWORD 'password of {name}' USING scram-sha-256")
+    db.sql(f"GRANT pg_monitor TO {', '.join(names)}")
+
+    def status(name, password):
+        return http.get(db, "/metrics", (name, password), tls=context_of(db)).status
+
+    assert {status(name, f"password of {name}") for name in names} == {200}
+    login, body = (names[0], f"password of {names[0]}"), json.dumps({"text": "SELECT current_user"})
+    answer = http.request(db, "POST", "/api/v1/sql", login, body, {"Content-Type": "application/json"}, context_of(db))
+    assert answer.json()["rows"] == [[names[0]]]
+    assert status(names[1], f"password of {names[2]}") == 401
+    db.sql(f"ALTER USER {names[2]} PASSWORD 'another one' USING scram-sha-256")
+    assert (status(names[2], f"password of {names[2]}"), status(names[2], "another one")) == (401, 200)

@@ -17,7 +17,7 @@ import time
 
 from bench.operations import generator, load
 from bench.short.workload import Statement
-from harness import PASSWORD, ROOT, Cluster, ports, postgres, tpch
+from harness import PASSWORD, ROOT, Cluster, environment, ports, postgres, tpch
 
 PICODATA, POSTGRESQL = "picodata", "postgresql"
 LOGIN = f"admin:{PASSWORD}"
@@ -59,7 +59,7 @@ def running(command, turn):
     """Warms up the load generator. Yields a function that starts its run, and one that waits for its summary. The
     connections stay open until the block ends."""
     command, pipe = [*command, f"first={turn * REQUESTS_PER_TURN_MAX}"], subprocess.PIPE
-    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment()) as process:
 
         def read_line():
             if not (line := process.stdout.readline()):

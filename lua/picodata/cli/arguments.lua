@@ -251,7 +251,7 @@ function arguments.synopsis(command)
     for _, slot in ipairs(command.arguments or {}) do
         table.insert(parts, slot.needed and slot[1] or '[' .. slot[1] .. ']')
     end
-    if command.takes_assignments then table.insert(parts, '[NAME=VALUE ...]') end
+    if command.takes_assignments then table.insert(parts, ('[NAME=%s ...]'):format(command.value or 'VALUE')) end
     if command.connects then table.insert(parts, '[ADDRESS]') end
     for _, flag in ipairs(command.flags or {}) do table.insert(parts, '[' .. arguments.flag_text(flag) .. ']') end
     return table.concat(parts, ' ')

@@ -41,12 +41,16 @@ local function subjects_of(args)
     return subjects
 end
 
--- Writes a file under another name first: a running instance may read it at any time.
+-- Writes a file under another name first: a running instance may read it at any time. A file that is replaced
+-- passes its owner and mode on, so that the instance can still read it.
 local function write(path, text, mode)
     local temporary = path .. '.new'
     fio.unlink(temporary)
     local file, failure = fio.open(temporary, {'O_WRONLY', 'O_CREAT', 'O_EXCL'}, mode)
-    local is_written = file and file:write(text) and file:fsync() and file:close() and fio.rename(temporary, path)
+    local old = fio.stat(path)
+    local is_written = file and file:write(text) and file:fsync() and file:close()
+        and (not old or fio.chown(temporary, old.uid, old.gid) and fio.chmod(temporary, old.mode))
+        and fio.rename(temporary, path)
     if not is_written then
         error(('%s cannot be written: %s'):format(path, failure or require('errno').strerror()), 0)
     end
@@ -66,7 +70,11 @@ function certs.create(args)
         local existing = find_existing(subject[1])
         if existing then error(existing .. ' exists; add --renew to replace it', 0) end
     end
-    local request = {ca = find_existing('ca') and {paths_of('ca')} or nil, subjects = subjects, days = days}
+    local has_ca = args.renew or find_existing('ca')
+    local request = {ca = has_ca and {paths_of('ca')} or nil, subjects = subjects, days = days}
+    for _, path in ipairs(request.ca or {}) do
+        if not fio.path.exists(path) then error(path .. ' is missing; put it back, or name a new folder', 0) end
+    end
     local issued = msgpack.decode(require('picodata.core').issue_certificates(msgpack.encode(request)))
     local is_made, failure = fio.mktree(args.folder, PRIVATE_FOLDER)
     if not is_made then error(('%s cannot be created: %s'):format(args.folder, failure), 0) end

@@ -36,12 +36,12 @@ function client.use_tls(files)
 end
 
 --- Connects to the result of `login.find`. Returns the connection; or nil, a message that names the address, and
---- whether the instance refused the user or the password.
+--- whether the instance refused the user or the password, or TLS is set up wrongly.
 function client.try_connect(address)
     local options = {user = address.user, password = address.password, connect_timeout = CONNECT_TIMEOUT_S}
-    local connection, failure = tls.connect(address.host, address.port, options, tls_files)
+    local connection, failure, is_final = tls.connect(address.host, address.port, options, tls_files)
     if not connection then
-        return nil, ('no connection to %s:%s: %s'):format(address.host, address.port, failure), false
+        return nil, ('no connection to %s:%s: %s'):format(address.host, address.port, failure), is_final
     end
     if connection:is_connected() then return connection end
     local reason = tostring(connection.error or 'no answer')

@@ -10,7 +10,7 @@
 --                      may look like an unknown flag.
 --   formats            the values of --format, the default first; table, csv and json if omitted. See output.show
 --   examples           command lines for the help; at least one, and none with a password
---   takes_assignments  accepts NAME=VALUE words
+--   takes_assignments  accepts NAME=VALUE words; `value` replaces VALUE in the help
 --   connects           accepts an ADDRESS; with `takes_host_alone` also a host without a port, as the last word
 --   reads_script       reads SQL from standard input; the usage error says so if a file is passed as an argument
 --   is_hidden          not listed in the help, and not completed
@@ -92,12 +92,12 @@ return {
         arguments = {{'FILE.yaml', field = 'file', needed = 'a YAML file'}}, run = instance.check,
     },
     {
-        name = 'certs create', summary = 'make a TLS certificate for each NAME=HOST,...; a new folder gets a CA',
+        name = 'certs create', summary = 'make a TLS certificate for each instance; a new folder gets a CA',
         examples = {
             'picodata certs create certs i1=db1.example.com,10.0.0.1 i2=db2.example.com',
             'picodata certs create certs --client app',
         },
-        arguments = {FOLDER}, takes_assignments = true, flags = certs.FLAGS, run = certs.create,
+        arguments = {FOLDER}, takes_assignments = true, value = 'HOST,...', flags = certs.FLAGS, run = certs.create,
     },
     {
         name = 'rotate-secret', summary = 'switch all instances to the first cluster secret of their configuration',

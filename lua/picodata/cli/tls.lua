@@ -6,6 +6,7 @@
 local fio = require('fio')
 local msgpack = require('msgpack')
 local net_box = require('net.box')
+local codes = require('picodata.codes')
 
 local tls = {}
 
@@ -39,6 +40,7 @@ function tls.files(prefix, parsed)
     for _, file in ipairs(FILES) do
         local field = (prefix .. '_' .. file[1]):gsub('%-', '_')
         local variable = os.getenv('PICODATA_' .. field:upper())
+        if parsed[field] == '' then error({usage = flag_name(prefix, file[1]) .. ' needs FILE'}) end
         files[file[1]] = parsed[field] or variable ~= '' and variable or nil
     end
     for _, rule in ipairs({{'certificate', 'key'}, {'key', 'certificate'}, {'certificate', 'ca'}}) do
@@ -49,20 +51,22 @@ function tls.files(prefix, parsed)
     return files.ca and files or nil
 end
 
---- Like `net_box.connect`, with TLS if there are `files`. Returns nil and the cause if TLS cannot be established.
+--- Like `net_box.connect`, with TLS if there are `files`. If TLS cannot be established, returns nil, the cause, and
+--- whether another attempt would fail too.
 function tls.connect(host, port, options, files)
     if not files then return net_box.connect(host, port, options) end
     local folder, failure = fio.tempdir()
-    if not folder then return nil, 'TLS needs a temporary folder: ' .. tostring(failure) end
+    if not folder then return nil, 'TLS needs a temporary folder: ' .. tostring(failure), true end
     local request = {
         socket = folder .. '/tls', host = host, port = tonumber(port), timeout_s = options.connect_timeout,
         ca = files.ca, certificate = files.certificate, key = files.key,
     }
     local is_open, refusal = pcall(require('picodata.core').open_tunnel, msgpack.encode(request))
-    local connection = is_open and net_box.connect('unix/:' .. request.socket, options) or nil
+    local connection = is_open and net_box.connect('unix/:' .. request.socket, options)
     fio.unlink(request.socket)
     fio.rmdir(folder)
-    return connection, not is_open and refusal.message or nil
+    if is_open then return connection end
+    return nil, refusal.message, refusal.code == codes.CONFIG
 end
 
 return tls

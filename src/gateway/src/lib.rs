@@ -14,11 +14,13 @@
 //! | `listener` | accepts connections, and decides where each goes |
 //! | `refusal` | tells a client in IPROTO why it is not served |
 //! | `relay` | copies bytes between two streams |
+//! | `flush` | delivers the last responses before the process exits |
 //! | `origins` | the real addresses of relayed connections |
 //! | `tunnel` | outgoing connections of Tarantool's own clients: appliers, and net.box in the `picodata` command |
 //! | `failures` | logs failed handshakes without flooding the log |
 
 mod failures;
+mod flush;
 mod listener;
 mod origins;
 mod refusal;
@@ -180,13 +182,13 @@ impl Shared {
         *self.allows_plaintext.borrow()
     }
 
-    /// Runs a relay without TLS, for as long as that is allowed.
-    async fn while_plaintext_is_allowed(&self, relay: impl Future<Output = ()>) {
+    /// Runs a relay without TLS, for as long as that is allowed. Returns whether the relay has ended by itself.
+    async fn while_plaintext_is_allowed(&self, relay: impl Future<Output = ()>) -> bool {
         let mut allows = self.allows_plaintext.subscribe();
         tokio::select! {
             biased;
-            _ = allows.wait_for(|allows| !allows) => {}
-            () = relay => {}
+            _ = allows.wait_for(|allows| !allows) => false,
+            () = relay => true,
         }
     }
 }
@@ -197,6 +199,6 @@ fn runtime(name: &str, threads: usize, on_thread_start: fn()) -> io::Result<Runt
 }
 
 async fn within<T>(timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
+    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake or the IPROTO greeting timed out");
     tokio::time::timeout(timeout, handshake).await.unwrap_or_else(|_| Err(timed_out()))
 }

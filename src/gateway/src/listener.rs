@@ -3,6 +3,7 @@
 //! A TLS client speaks first, whereas an IPROTO client waits for the server's greeting. So a connection that stays
 //! silent for a while is taken to be plain text.
 
+use crate::flush::{FlushRequest, Flusher};
 use crate::origins::{Origin, Peer};
 use crate::refusal::refuse;
 use crate::{Gateway, HANDSHAKE_TIMEOUT, KEEPALIVE, Shared, relay, within};
@@ -17,6 +18,8 @@ use std::time::Duration;
 use tls::{Protocol, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
+use tokio::sync::broadcast;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -50,6 +53,18 @@ pub struct Accepted {
 pub struct Listening {
     socket: std::net::TcpListener,
     accepting: AbortHandle,
+    flusher: Option<(Flusher, Handle)>,
+}
+
+impl Listening {
+    /// Sends the responses that Tarantool has given to clients so far, and then calls `done`, maybe on another thread. A
+    /// client that does not read delays that without limit. Only the first call has an effect.
+    pub fn flush(&mut self, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+        match self.flusher.take() {
+            Some((flusher, runtime)) => drop(runtime.spawn(async move { done(flusher.run().await) })),
+            None => done(Ok(())),
+        }
+    }
 }
 
 impl Drop for Listening {
@@ -70,14 +85,18 @@ impl Gateway {
         options.listen(BACKLOG)?;
         let _entered = self.shared.handshakes.enter();
         let listener = TcpListener::from_std(socket.try_clone()?)?;
-        let port = Arc::new(Port { shared: Arc::clone(&self.shared), backend });
-        Ok(Listening { socket, accepting: tokio::spawn(port.accept_all(listener)).abort_handle() })
+        let flushes = broadcast::Sender::new(1);
+        let flusher = backend.socket.as_deref().map(|path| Flusher::connect(path, flushes.clone())).transpose()?;
+        let port = Arc::new(Port { shared: Arc::clone(&self.shared), backend, flushes });
+        let accepting = tokio::spawn(port.accept_all(listener)).abort_handle();
+        Ok(Listening { socket, accepting, flusher: flusher.map(|flusher| (flusher, Handle::current())) })
     }
 }
 
 struct Port {
     shared: Arc<Shared>,
     backend: Backend,
+    flushes: broadcast::Sender<FlushRequest>,
 }
 
 impl Port {
@@ -116,16 +135,14 @@ impl Port {
     }
 
     async fn open(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
-        // An instance takes the orderly end of a silent connection as proof that this process has exited. So until the
-        // connection is served, dropping it must reset it.
-        SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
+        reset_on_close(&stream, true)?;
         let silence = if self.shared.allows_plaintext() { SILENCE_BEFORE_SERVING } else { SILENCE_BEFORE_REFUSING };
         let mut first = [0];
         match tokio::time::timeout(silence, stream.peek(&mut first)).await {
             // A probe has found the port open.
             Ok(Ok(0) | Err(_)) => Ok(()),
             Ok(Ok(_)) if first == [HANDSHAKE_RECORD] => {
-                SockRef::from(&stream).set_linger(None)?;
+                reset_on_close(&stream, false)?;
                 self.open_tls(stream, address).await
             }
             _ => self.open_plaintext(stream, address).await,
@@ -138,7 +155,6 @@ impl Port {
             let hint = "set transport=ssl in a connector, --tls-ca for the picodata command, or tls for an instance";
             return self.refuse(stream, address, error.with_hint(hint)).await;
         }
-        SockRef::from(&stream).set_linger(None)?;
         let origin = Origin { address, peer: Peer::Plaintext };
         match &self.backend.socket {
             Some(socket) => self.relay(stream, |stream| stream, socket, origin).await,
@@ -170,6 +186,7 @@ impl Port {
     }
 
     fn hand_over(&self, stream: TcpStream, session: Option<Session>, origin: Origin) -> io::Result<()> {
+        reset_on_close(&stream, false)?;
         (self.backend.hand_over)(Accepted { stream: stream.into_std()?, session, origin });
         Ok(())
     }
@@ -177,7 +194,7 @@ impl Port {
     /// Starts to relay a stream on the relays' threads. `tcp_of` returns the socket below it.
     async fn relay<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: &Arc<Self>,
-        mut stream: S,
+        stream: S,
         tcp_of: fn(&mut S) -> &mut TcpStream,
         socket: &Path,
         origin: Origin,
@@ -190,19 +207,31 @@ impl Port {
         }
         let (port, socket) = (Arc::clone(self), socket.to_owned());
         self.shared.relays.spawn(async move {
-            let (shared, _slot) = (&port.shared, slot);
-            let connected = match relay::adopt(tcp_of(&mut stream)) {
-                Ok(()) => shared.origins.connect(&socket, origin).await,
-                Err(error) => Err(error),
-            };
-            match connected {
-                Ok((local, _entry)) if origin.peer == Peer::Plaintext => {
-                    shared.while_plaintext_is_allowed(relay::run(stream, local)).await;
-                }
-                Ok((local, _entry)) => relay::run(stream, local).await,
-                Err(error) => port.log_failure(origin.address, &format!("it cannot be passed to Tarantool: {error}")),
+            let _slot = slot;
+            if let Err(error) = port.run_relay(stream, tcp_of, &socket, origin).await {
+                port.log_failure(origin.address, &format!("it cannot be passed to Tarantool: {error}"));
             }
         });
+        Ok(())
+    }
+
+    async fn run_relay<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        mut stream: S,
+        tcp_of: fn(&mut S) -> &mut TcpStream,
+        socket: &Path,
+        origin: Origin,
+    ) -> io::Result<()> {
+        relay::adopt(tcp_of(&mut stream))?;
+        let (local, _entry) = self.shared.origins.connect(socket, origin).await?;
+        reset_on_close(tcp_of(&mut stream), false)?;
+        let flushes = if origin.peer == Peer::Instance { relay::no_flushes() } else { self.flushes.subscribe() };
+        let relay = relay::run(&mut stream, local, flushes);
+        if origin.peer != Peer::Plaintext {
+            relay.await;
+        } else if !self.shared.while_plaintext_is_allowed(relay).await {
+            reset_on_close(tcp_of(&mut stream), true)?;
+        }
         Ok(())
     }
 
@@ -221,4 +250,10 @@ impl Port {
     fn log_failure(&self, address: SocketAddr, cause: &str) {
         self.shared.failures.record(format!("a connection from {} failed: {cause}", address.ip()));
     }
+}
+
+/// An instance takes the orderly end of a silent connection as proof that this process has exited. So one that the
+/// gateway gives up must be reset, and one that it serves must not.
+fn reset_on_close(stream: &TcpStream, resets: bool) -> io::Result<()> {
+    SockRef::from(stream).set_linger(resets.then_some(Duration::ZERO))
 }

@@ -82,14 +82,16 @@ async fn replicate(shared: &Arc<Shared>, target: &Target, local: UnixStream) -> 
         Ok(mut remote) => {
             let _entered = shared.relays.enter();
             relay::adopt(remote.get_mut().0)?;
-            tokio::spawn(relay::run(remote, UnixStream::from_std(local)?));
+            tokio::spawn(relay::run(remote, UnixStream::from_std(local)?, relay::no_flushes()));
         }
         Err(error) if tls::is_plaintext_peer(&error) && shared.allows_plaintext() => {
             let mut remote = target.connect().await?;
             let _entered = shared.relays.enter();
             relay::adopt(&mut remote)?;
             let (local, shared) = (UnixStream::from_std(local)?, Arc::clone(shared));
-            tokio::spawn(async move { shared.while_plaintext_is_allowed(relay::run(remote, local)).await });
+            tokio::spawn(async move {
+                shared.while_plaintext_is_allowed(relay::run(remote, local, relay::no_flushes())).await
+            });
         }
         Err(error) => return Err(error),
     }
@@ -113,11 +115,13 @@ pub fn open_client_tunnel(
     };
     runtime.block_on(async {
         let remote = within(timeout, target.connect_with_tls(connector)).await?;
-        let listener = UnixListener::bind(path)?;
+        let listener = UnixListener::bind(path).map_err(|error| {
+            io::Error::other(format!("the socket {} cannot be created: {error}; set TMPDIR", path.display()))
+        })?;
         tokio::spawn(async move {
             if let Ok(Ok((local, _))) = tokio::time::timeout(timeout, listener.accept()).await {
                 drop(listener);
-                relay::run(remote, local).await;
+                relay::run(remote, local, relay::no_flushes()).await;
             }
         });
         Ok(())

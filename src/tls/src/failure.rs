@@ -37,10 +37,24 @@ pub(crate) fn explain_certificate(cause: &CertificateError) -> String {
             format!("is not valid before {}; compare the clocks", format_time(not_before.as_secs() as i64))
         }
         NotValidForNameContext { expected, presented } => {
-            format!("is not for the host {}, but for [{}]", expected.to_str(), presented.join(", ").escape_debug())
+            // They come as `DnsName("db1")` and `IpAddress(10.0.0.1)`.
+            let names = presented.iter().map(|name| name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"'));
+            format!(
+                "is not for the host {}, but for [{}]",
+                expected.to_str(),
+                Vec::from_iter(names).join(", ").escape_debug()
+            )
         }
         NotValidForName => "names no host in a subjectAltName, so it is not an instance's".into(),
         InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
+        UnsupportedSignatureAlgorithmContext { .. } | UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with an unsupported algorithm, such as SHA-1".into()
+        }
+        // rustls passes these errors of its verifier on without types of its own.
+        Other(cause) if cause.to_string() == "CaUsedAsEndEntity" => {
+            "is that of a CA, as a self-signed one usually is".into()
+        }
+        Other(cause) if cause.to_string() == "UnsupportedCertVersion" => "is not of X.509 version 3".into(),
         other => format!("is invalid: {other}"),
     }
 }

@@ -7,7 +7,7 @@
 use crate::certificate::config_for_clients;
 use crate::client::{client_config, server_name};
 use crate::failure::explain_certificate;
-use crate::pem::{KeyPair, PemFile, absolute};
+use crate::pem::{KeyPair, PemFile, absolute, trust};
 use crate::reloading::Reloading;
 use crate::x509;
 use model::{Error, Result};
@@ -66,7 +66,7 @@ pub struct InstanceCredentials {
     pub requires_client_certificate: bool,
     pub for_instances: Arc<ServerConfig>,
     outgoing: Arc<ClientConfig>,
-    /// The Unix time at which the certificate expires, or the last of the authorities if that is earlier.
+    /// The Unix time at which the certificate expires, or the CA that has signed it if that is earlier.
     pub expires_at_s: i64,
 }
 
@@ -91,20 +91,20 @@ impl InstanceCertificate {
         let credentials = Reloading::load(move |sources| {
             let (certificate, key, ca) = (sources.read(&certificate)?, sources.read(&key)?, sources.read(&ca)?);
             let client_ca = client_ca.as_deref().map(|path| sources.read(path)).transpose()?;
-            let (pair, verifier) = (KeyPair::parse(&certificate, &key)?, InstanceVerifier::new(&ca)?);
+            let (pair, verifier) = (KeyPair::parse(&certificate, &key)?, InstanceVerifier::new(ca.authorities()?));
             verifier.verify_own(&pair.chain, &host).map_err(|why| {
                 certificate.error(why).with_hint(format!(
                     "an instance needs a server's certificate for its advertise host {host}, signed by a CA in {}",
                     ca.path().display()
                 ))
             })?;
-            let ca_expires_at_s = ca.certificates()?.iter().filter_map(|it| x509::expires_at_s(it)).max();
+            let ca_expires_at_s = signer_expires_at_s(&pair, &ca, &host)?;
             Ok(InstanceCredentials {
                 for_clients: config_for_clients(&pair, client_ca.as_ref())?,
                 requires_client_certificate: client_ca.is_some(),
                 for_instances: config_for_instances(&pair, verifier)?,
                 outgoing: Arc::new(client_config(&ca, Some(&pair))?),
-                expires_at_s: pair.expires_at_s().min(ca_expires_at_s.unwrap_or(i64::MAX)),
+                expires_at_s: pair.expires_at_s().min(ca_expires_at_s),
             })
         })?;
         Ok(Self(credentials))
@@ -118,6 +118,22 @@ impl InstanceCertificate {
     /// Whether the files are unusable, so that an earlier version of them is in use.
     pub fn is_stale(&self) -> bool {
         self.0.is_stale()
+    }
+}
+
+/// The Unix time at which the last of the authorities that have signed a chain expires.
+///
+/// Errors: `Config` if that is past. rustls would not mind, but other clients do.
+fn signer_expires_at_s(pair: &KeyPair, ca: &PemFile, host: &str) -> Result<i64> {
+    let has_signed = |authority: &&CertificateDer<'_>| {
+        trust(vec![(*authority).clone()])
+            .is_ok_and(|it| InstanceVerifier::new(it).verify_own(&pair.chain, host).is_ok())
+    };
+    match ca.certificates()?.iter().filter(has_signed).filter_map(|signer| x509::expires_at_s(signer)).max() {
+        Some(at_s) if at_s < UnixTime::now().as_secs() as i64 => {
+            Err(ca.error(format!("the CA of the instance's certificate expired at {}", x509::format_time(at_s))))
+        }
+        at_s => Ok(at_s.unwrap_or(i64::MAX)),
     }
 }
 
@@ -138,8 +154,8 @@ struct InstanceVerifier {
 }
 
 impl InstanceVerifier {
-    fn new(ca: &PemFile) -> Result<Self> {
-        Ok(Self { authorities: ca.authorities()?, algorithms: crate::provider().signature_verification_algorithms })
+    fn new(authorities: Arc<RootCertStore>) -> Self {
+        Self { authorities, algorithms: crate::provider().signature_verification_algorithms }
     }
 
     /// Makes the checks that other instances will make. The error says why they would refuse the chain.

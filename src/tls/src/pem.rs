@@ -1,5 +1,6 @@
 //! Reads certificates and keys from PEM files. All errors are `Config`, and name the file.
 
+use crate::failure::explain_certificate;
 use crate::x509;
 use model::{Code, Error, Result};
 use std::path::{Path, PathBuf};
@@ -31,8 +32,12 @@ impl PemFile {
             return Err(file_error(path, "it is not a regular file of at most 1 MiB"));
         }
         let bytes = std::fs::read(path).map_err(failed)?;
-        // Some editors begin a file with a byte order mark.
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec();
+        // The parser skips a section that does not begin its line, as after a byte order mark, or in a file that was
+        // appended to one without a final line break.
+        let bytes = String::from_utf8_lossy(&bytes)
+            .replace("-----BEGIN ", "\n-----BEGIN ")
+            .replace('\u{feff}', "")
+            .into_bytes();
         Ok(Self { path: path.to_owned(), bytes })
     }
 
@@ -61,12 +66,14 @@ impl PemFile {
     }
 
     pub fn authorities(&self) -> Result<Arc<RootCertStore>> {
-        let mut authorities = RootCertStore::empty();
-        for certificate in self.certificates()? {
-            authorities.add(certificate).map_err(|error| self.error(error))?;
-        }
-        Ok(Arc::new(authorities))
+        trust(self.certificates()?).map_err(|error| self.error(error))
     }
+}
+
+pub(crate) fn trust(certificates: Vec<CertificateDer<'_>>) -> Result<Arc<RootCertStore>, rustls::Error> {
+    let mut authorities = RootCertStore::empty();
+    certificates.into_iter().try_for_each(|certificate| authorities.add(certificate))?;
+    Ok(Arc::new(authorities))
 }
 
 impl KeyPair {
@@ -78,7 +85,7 @@ impl KeyPair {
                 .error(format!("it is not the key of {}", certificate.path.display()))
                 .with_hint("the server's own certificate must be the first in its file"),
             rustls::Error::InvalidCertificate(cause) => certificate
-                .error(cause)
+                .error(format!("it {}", explain_certificate(&cause)))
                 .with_hint("use an X.509 version 3 certificate, with the host's name as a subjectAltName"),
             _ => key.error(error).with_hint("use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519"),
         })?;

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import certificates, cli, http, wait_until
+from harness import certificates, cli, http, pg, wait_until
 from harness.backups import fail, succeed
 from harness.workers import Worker
 
@@ -64,6 +64,7 @@ def test_files_that_others_would_refuse_stop_a_start_and_name_the_cause(factory,
             (certificates.option(tmp_path / "a", "far"), "is not for the host 127.0.0.1"),
             (certificates.option(tmp_path / "a", "app"), "lacks the extended key usage"),
             (certificates.signed_by_openssl(tmp_path / "a", "old", host, days=-1), "expired"),
+            (good | pg.make_certificate(tmp_path, "own") | {"ca": f"{tmp_path}/own.crt"}, "is that of a CA"),
             (good | {"ca": f"{other}/missing.crt"}, "missing.crt cannot be used"),
         ]
     ):
@@ -134,3 +135,35 @@ def test_status_warns_before_a_certificate_expires_until_it_is_renewed(factory, 
     certificates.for_loopback(tmp_path, "--renew")
     wait_until(lambda: not warnings(), "the warning to end")
     http.wait_metric(cluster[1], "picodata_tls_certificate_stale", 0)
+
+
+def test_the_expiry_is_that_of_the_signing_ca_in_a_bundle_as_people_save_it(factory, tmp_path):
+    ca = pg.make_certificate(tmp_path, "ca")
+    tls = certificates.signed_by_openssl(tmp_path, "node", "subjectAltName=IP:127.0.0.1")
+    other = pathlib.Path(certificates.for_loopback(tmp_path / "other")["ca"]).read_text()
+    bundle = tmp_path / "bundle.crt"
+    bundle.write_text(other.rstrip() + "\ufeff" + pathlib.Path(ca["certificate"]).read_text(), newline="\r\n")
+    db = factory.instance(tls=tls | {"ca": str(bundle)})
+    db.connector_options = {"ssl_ca_file": ca["certificate"]}
+    db.start()
+    wait_until(lambda: any("or its CA, expires" in warning for warning in db.status()["warnings"]), "a warning")
+
+
+def test_a_renewal_needs_the_ca_and_keeps_the_modes_of_the_files(tmp_path):
+    key = pathlib.Path(certificates.for_loopback(tmp_path)["key"])
+    key.chmod(0o640)
+    before = key.read_text()
+    certificates.for_loopback(tmp_path, "--renew")
+    assert key.read_text() != before and stat.S_IMODE(key.stat().st_mode) == 0o640
+    for name in ("ca.key", "ca.crt"):
+        (tmp_path / name).unlink()
+        assert f"{name} is missing" in fail("certs", "create", tmp_path, "node=127.0.0.1", "--renew")
+
+
+def test_a_start_deletes_no_file_in_the_place_of_its_sockets(factory, tmp_path):
+    instance = factory.instance(tls=certificates.for_loopback(tmp_path))
+    notes = pathlib.Path(instance.config["data_dir"]) / "sockets" / "notes.txt"
+    notes.parent.mkdir(parents=True)
+    notes.write_text("precious")
+    assert instance.start().exit_code() == 1 and "it has the file notes.txt" in instance.log()
+    assert notes.read_text() == "precious"

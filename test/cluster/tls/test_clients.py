@@ -7,6 +7,7 @@ import pathlib
 import socket
 import ssl
 import stat
+import time
 
 import msgpack
 import psycopg
@@ -123,7 +124,7 @@ def test_the_command_verifies_the_server(db, folder, tmp_path):
     foreign = certificates.for_loopback(tmp_path)["ca"]
     assert "certificate is not signed by a trusted CA" in fail("status", cli.address(db), "--tls-ca", foreign)
     wait_for_log(db, "does not trust the CA that signed this side's certificate")
-    assert "missing.crt cannot be used" in fail("status", cli.address(db), "--tls-ca", "missing.crt")
+    assert "missing.crt cannot be used" in fail("status", "--wait", cli.address(db), "--tls-ca", "missing.crt")
     assert "--tls-key needs --tls-certificate" in fail("status", "--tls-ca", ca, "--tls-key", "k", status=2)
     assert "password" in fail("status", f"admin:wrong@{db.address}", "--tls-ca", ca)
 
@@ -132,7 +133,7 @@ def test_a_wrong_host_name_is_named_on_both_sides(factory, tmp_path):
     certificates.create(tmp_path, "only=127.0.0.1")
     db = factory.cluster(1, tls=certificates.option(tmp_path, "only")).start()[0]
     error = fail("status", f"admin:{PASSWORD}@localhost:{db.port}", "--tls-ca", tmp_path / "ca.crt")
-    assert "is not for the host localhost" in error and "127.0.0.1" in error
+    assert "is not for the host localhost, but for [127.0.0.1]" in error
     wait_for_log(db, "as it does if the host name is wrong")
 
 
@@ -203,3 +204,12 @@ def test_more_users_than_tarantool_allows_log_in_over_http(db):
     assert status(names[1], f"password of {names[2]}") == 401
     db.sql(f"ALTER USER {names[2]} PASSWORD 'another one' USING scram-sha-256")
     assert (status(names[2], f"password of {names[2]}"), status(names[2], "another one")) == (401, 200)
+
+
+def test_the_right_password_of_such_a_user_is_delayed_after_wrong_ones(db):
+    db.sql("CREATE USER guessed PASSWORD 'the right one' USING scram-sha-256")
+    for _ in range(5):
+        assert http.get(db, "/api/v1/status", ("guessed", "wrong"), tls=context_of(db)).status == 401
+    began = time.monotonic()
+    assert http.get(db, "/api/v1/status", ("guessed", "the right one"), tls=context_of(db)).status == 200
+    assert time.monotonic() - began >= 0.9

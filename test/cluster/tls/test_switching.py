@@ -1,10 +1,13 @@
 """A running cluster turns TLS on and off, and fails over with it."""
 
 import contextlib
+import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import tarantool
 
+from console.client import Api
 from harness import PASSWORD, certificates, cli, connect, http, wait_until
 from harness.backups import restore, succeed
 from harness.workers import Worker, retrying
@@ -52,7 +55,8 @@ def test_a_rolling_restart_turns_tls_on_without_a_failed_request(factory, tmp_pa
     assert any("plain text is still allowed" in warning for warning in db.status()["warnings"])
     with writing(cluster[2]):
         cluster[1].call("set_setting", "require_tls", True)
-    assert plain._socket.recv(1) == b""
+    with pytest.raises(ConnectionResetError):
+        plain._socket.recv(1)
     for instance in cluster:
         with pytest.raises(tarantool.error.Error, match="accepts only TLS"):
             connect(instance.host, instance.port, tls=None)
@@ -126,3 +130,50 @@ def test_the_cluster_secret_is_still_checked_and_can_be_rotated(factory, tmp_pat
     secrets.write_text("newer")
     restart(cluster, cluster[3], tls)
     assert cluster[3].sql("INSERT INTO t SELECT i, i FROM generate_series(1, 20) i") == 20
+
+
+def test_a_copy_of_an_instance_still_requires_tls(factory, tmp_path):
+    db = factory.cluster(1, tls=certificates.for_loopback(tmp_path / "certs")).start()[0]
+    db.call("backup", str(tmp_path / "copy"))
+    db.stop()
+    db.config |= {"tls": None, "data_dir": str(tmp_path / "copy")}
+    assert db.start().exit_code() == 1 and "this instance's cluster requires TLS" in db.log()
+    (tmp_path / "copy" / "require_tls").unlink()
+    db.start()
+    wait_until(lambda: any("lacks the option tls" in it for it in db.status()["warnings"]), "a warning")
+
+
+def test_a_stop_delivers_the_responses_to_all_calls_that_it_has_waited_for(factory, tmp_path):
+    db, clients, size = factory.cluster(1, tls=certificates.for_loopback(tmp_path)).start()[0], 100, 200_000
+    db.sql("""CREATE PROCEDURE last(size INT) RETURNS TABLE (filler TEXT) LANGUAGE lua AS $$
+        local fiber = require('fiber')
+        box.space.waiting:replace{fiber.id()}
+        while box.space.waiting:get(0) == nil do fiber.sleep(0.01) end
+        return {{('x'):rep(size)}} $$""")
+    db.eval("box.schema.space.create('waiting'):create_index('primary')")
+    with ThreadPoolExecutor(clients) as pool:
+        calls = [pool.submit(db.connect().call, "picodata.sql", ["CALL last(?)", [size]]) for _ in range(clients)]
+        wait_until(lambda: db.eval("return box.space.waiting:len()") == [clients], "all calls to run")
+        db.send_signal(signal.SIGTERM)
+        wait_until(lambda: "stopping" in db.log(), "the stop to begin")
+        db.eval("require('fiber').new(function() box.space.waiting:replace{0} end)")
+        assert [len(call.result()[0]["rows"][0][0]) for call in calls] == [size] * clients
+    assert db.exit_code() == 0
+
+
+@pytest.mark.long_timers
+def test_the_disconnect_of_an_instance_ends_no_transaction_of_an_http_user(factory, tmp_path):
+    cluster = http.with_http(factory.cluster(2, tls=certificates.for_loopback(tmp_path)), tls=False).start()
+    leader = cluster.leader()
+    http.wait_health(leader, "ok")
+    api = Api(leader).log_in()
+
+    def post(channel, **fields):
+        api.headers["X-Channel"] = str(channel)
+        return api.post("sql", **fields)
+
+    handles = [post(channel, text="BEGIN", options={"idle_timeout": 600})["transaction"] for channel in range(12)]
+    other = next(instance for instance in cluster if instance is not leader)
+    restart(cluster, other, other.config["tls"])
+    for channel, handle in enumerate(handles):
+        assert post(channel, text="SELECT 1", options={"transaction": handle})["rows"] == [[1]]

@@ -32,6 +32,7 @@ function storage.connect(text, previous, tls_files)
     if not connection then error(('no connection to the source %s: %s'):format(address, failure), 0) end
     if not connection:wait_connected(CONNECT_TIMEOUT_S) then
         local hint = connection.peer_uuid and '; check the user, and the password in PICODATA_SOURCE_PASSWORD' or ''
+        if tostring(connection.error):find('accepts only TLS') then hint = '; for a source, use --source-tls-ca' end
         error(('no connection to the source %s: %s%s'):format(address, connection.error or 'no answer', hint), 0)
     end
     local self = setmetatable({address = address, login = given, connection = connection}, Storage)

@@ -237,13 +237,25 @@ pub fn scram_verifier(name: &str) -> Result<ScramVerifier> {
 ///
 /// Errors: `NotReady` before this instance is a member.
 pub fn verifier_instead_of_hash(name: &str, hash: &str) -> Result<Option<ScramVerifier>> {
-    let state = latest::access_view()?.state;
-    let role = login_role(&state, name);
-    if role.is_some_and(|role| !is_managed(role) || hash_of(role).is_some_and(|own| own == hash)) {
+    let has_hash = |role: &catalog::access::Role| !is_managed(role) || hash_of(role).is_some_and(|own| own == hash);
+    // `log_in` catches up by itself, so the usual login does not do that twice.
+    if login_role(&node::get()?.state(), name).is_some_and(has_hash) {
         return Ok(None);
     }
-    let own = role.filter(|role| hash_of(role).is_none()).and_then(scram_of);
+    let state = latest::access_view()?.state;
+    let own = login_role(&state, name).filter(|role| hash_of(role).is_none()).and_then(scram_of);
     own.map_or_else(|| mock_verifier(node::get()?, name), Ok).map(Some)
+}
+
+pub fn has_only_verifier(state: &State, name: &str) -> bool {
+    login_role(state, name).is_some_and(|role| role.id != ADMIN && hash_of(role).is_none())
+}
+
+/// Like `log_in_with_scram`, with the errors of `log_in`, so that they do not tell which kind of password a user has.
+pub fn log_in_with_verifier(name: &str, proven: Option<&ScramVerifier>, peer: SocketAddr) -> Result<RoleId> {
+    let denied = |message: String| Error::new(Code::AccessDenied, message);
+    let id = log_in_with_scram(name, proven, peer).map_err(|error| denied(error.to_string()))?;
+    id.ok_or_else(|| denied("the user name or the password is wrong".into()))
 }
 
 /// Like `log_in`, after a SCRAM exchange. `proven` is the verifier for which the client's proof was right. Returns None

@@ -53,7 +53,11 @@ pub fn warnings(node: &Node, state: &State) -> Vec<String> {
             warnings.push(format!("the certificate of {name}, or its CA, {verb} at {at}; replace the files"));
         }
     }
-    if uses_tls && !state.settings.boolean(Setting::RequireTls) {
+    let is_required = state.settings.boolean(Setting::RequireTls);
+    if is_required && node.config.tls.is_none() {
+        warnings.push(format!("require_tls is set, but {} lacks the option tls and serves plain text", node.me.name));
+    }
+    if uses_tls && !is_required {
         warnings.push("plain text is still allowed; set require_tls when all instances and clients use TLS".into());
     }
     warnings

@@ -19,13 +19,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Semaphore;
 use web::backend::{Console, logged_out_error};
 use web::health::{Problem, TX_TIMEOUT};
 use web::{Backend, User};
 use wire::verifier::{self, ScramVerifier};
 
-/// The id of the next HTTP session. It starts above the ids that Tarantool's sessions can reach.
-static NEXT_SESSION: AtomicU64 = AtomicU64::new(1 << 48);
+static NEXT_SESSION: AtomicU64 = AtomicU64::new(session::FIRST_HTTP_ID);
+/// The limit on threads that check passwords against SCRAM verifiers.
+static PASSWORD_CHECKS: Semaphore = Semaphore::const_new(2);
 /// The number of connections that a login can have.
 const CHANNELS: u64 = 1 << u16::BITS;
 
@@ -135,13 +137,20 @@ async fn log_in(name: String, password: Vec<u8>, peer: SocketAddr) -> Result<Use
     let password_hash = verifier::chap_sha1(&password);
     let (asked, hash) = (name.clone(), password_hash.clone());
     let stored = fibers::run(&fibers::LOGINS, move || logins::verifier_instead_of_hash(&asked, &hash)).await?;
-    // This takes milliseconds, so it is done here and not on the tx thread.
-    let scram_verifier = stored.filter(|stored| is_verifier_of(stored, &password));
+    let scram_verifier = match stored {
+        Some(stored) => {
+            // This takes milliseconds, which neither the tx thread nor the server's threads can spare.
+            let permit = PASSWORD_CHECKS.acquire().await;
+            let check = move || (is_verifier_of(&stored, &password).then_some(stored), permit);
+            tokio::task::spawn_blocking(check).await.map_err(|error| Error::internal(error.to_string()))?.0
+        }
+        None => None,
+    };
     let finish = move || {
-        let id = match &scram_verifier {
-            Some(proven) => logins::log_in_with_scram(&name, Some(proven), peer)?
-                .ok_or_else(|| Error::new(Code::AccessDenied, "the user was changed meanwhile: log in again"))?,
-            None => logins::log_in(&name, &password_hash, peer)?,
+        // Right and wrong passwords of a user must be counted together, or the right one would skip the delay.
+        let id = match scram_verifier.is_some() || logins::has_only_verifier(&node::get()?.state(), &name) {
+            true => logins::log_in_with_verifier(&name, scram_verifier.as_ref(), peer)?,
+            false => logins::log_in(&name, &password_hash, peer)?,
         };
         Ok(User {
             id,

@@ -15,7 +15,7 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use tls::{InstanceCertificate, InstanceFiles};
 
-const REQUIRED_FILE: &str = "require_tls";
+pub const REQUIRED_FILE: &str = "require_tls";
 /// How long before the certificate expires `status` begins to warn.
 const WARNING_S: i64 = 30 * 86_400;
 

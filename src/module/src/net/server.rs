@@ -29,7 +29,7 @@ const OUTBOUND_BYTES_MAX: usize = 64 << 20;
 const LOGIN_BYTES_MAX: usize = 4 << 10;
 
 tx_local! {
-    static PORT: RefCell<Option<Port>> = const { RefCell::new(None) };
+    static PORT: Cell<Option<&'static Port>> = const { Cell::new(None) };
 }
 
 struct Server {
@@ -63,8 +63,16 @@ pub fn start(gateway: &Gateway, listen: &str, instance_uuid: &str, on_disconnect
             }
         });
     });
-    PORT.set(Some(Port::open(gateway, Listener::bind(listen)?, Relaying::AllButCalls, receiver)?));
+    let port = Port::open(gateway, Listener::bind(listen)?, Relaying::AllButCalls, receiver)?;
+    PORT.set(Some(Box::leak(Box::new(port))));
     Ok(())
+}
+
+/// Waits until the relays have sent the responses to clients, if this process has any. Call once, before it exits.
+pub fn flush_clients(deadline: Deadline) {
+    if let Some(Err(error)) = PORT.get().map(|port| port.flush(deadline)) {
+        log::warn!("stopping: clients may lose responses: {error}");
+    }
 }
 
 impl Server {

@@ -14,11 +14,11 @@ use model::{Code, Error, Result};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::c_int;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirEntry, File, Permissions};
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -48,7 +48,7 @@ tx_local! {
     /// The tunnels to the upstream members, each with its socket, and the number of those opened so far.
     static TUNNELS: RefCell<BTreeMap<Address, (Tunnel, PathBuf)>> = const { RefCell::new(BTreeMap::new()) };
     static TUNNEL_COUNT: Cell<u64> = const { Cell::new(0) };
-    static HANDSHAKE_ENDED: OnceCell<Rc<Event>> = const { OnceCell::new() };
+    static WORK_ENDED: OnceCell<Rc<Event>> = const { OnceCell::new() };
 }
 
 /// The gateway; None without the option `tls`. Any thread may call this.
@@ -62,10 +62,8 @@ pub fn gateway() -> Option<Arc<Gateway>> {
 pub fn start(certificate: InstanceCertificate, data_folder: &Path, allows_plaintext: bool) -> Result<()> {
     inbox::start()?;
     let event = Rc::new(Event::new()?);
-    HANDSHAKE_ENDED.with(|slot| _ = slot.set(event));
-    let folder = data_folder.join(SOCKETS_FOLDER);
-    let sockets = create_private_folder(&folder)
-        .map_err(|error| Error::new(Code::Config, format!("{} cannot be created: {error}", folder.display())))?;
+    WORK_ENDED.with(|slot| _ = slot.set(event));
+    let sockets = create_private_folder(data_folder)?;
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let started = Gateway::start(Options {
         certificate,
@@ -88,12 +86,35 @@ pub fn stop() {
     SOCKETS.take();
 }
 
-/// Replaces the folder, which may have the sockets of an earlier process.
-fn create_private_folder(path: &Path) -> io::Result<File> {
-    fs::remove_dir_all(path)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    DirBuilder::new().mode(0o700).create(path)?;
-    File::open(path)
+/// Returns the sockets that an earlier process has left in a data folder.
+///
+/// Errors: `Config` if anything else is in their place.
+pub fn stale_sockets(data_folder: &Path) -> Result<Vec<PathBuf>> {
+    let folder = data_folder.join(SOCKETS_FOLDER);
+    let socket = |entry: io::Result<DirEntry>| match entry? {
+        entry if entry.file_type()?.is_socket() => Ok(entry.path()),
+        entry => Err(io::Error::other(format!("it has the file {}", entry.file_name().display()))),
+    };
+    match fs::read_dir(&folder).and_then(|entries| entries.map(socket).collect()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        found => found.map_err(|error| folder_error(&folder, &error)),
+    }
+}
+
+fn create_private_folder(data_folder: &Path) -> Result<File> {
+    let (folder, stale) = (data_folder.join(SOCKETS_FOLDER), stale_sockets(data_folder)?);
+    let create = || {
+        stale.iter().try_for_each(fs::remove_file)?;
+        fs::create_dir_all(&folder)?;
+        fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
+        File::open(&folder)
+    };
+    create().map_err(|error| folder_error(&folder, &error))
+}
+
+fn folder_error(folder: &Path, cause: &io::Error) -> Error {
+    Error::new(Code::Config, format!("tls: {} cannot be used for sockets: {cause}", folder.display()))
+        .with_hint("move it away")
 }
 
 /// The path of a socket leads through the folder's descriptor, because it may have only 107 bytes.
@@ -120,7 +141,7 @@ pub(super) enum Relaying {
 
 /// The public port, which the gateway serves until this is dropped.
 pub(super) struct Port {
-    _listening: Listening,
+    listening: RefCell<Listening>,
     _receiver: Rc<Receiver>,
 }
 
@@ -133,7 +154,12 @@ impl Port {
         let hand_over = Box::new(|accepted| _ = inbox::post_droppable(move || receive(accepted)));
         let listening = gateway.listen(listener.into_std(), Backend { socket, hand_over });
         let listening = listening.map_err(|error| Error::new(Code::Config, format!("tls: cannot listen: {error}")))?;
-        Ok(Self { _listening: listening, _receiver: receiver })
+        Ok(Self { listening: listening.into(), _receiver: receiver })
+    }
+
+    /// Waits until the responses that Tarantool has given to clients have left this process.
+    pub fn flush(&self, deadline: Deadline) -> io::Result<()> {
+        wait_for("clients to read their responses", deadline, |done| self.listening.borrow_mut().flush(done))
     }
 }
 
@@ -154,16 +180,25 @@ pub(super) fn secure(
     deadline: Deadline,
 ) -> io::Result<(TcpStream, Session)> {
     let host = address.parse::<Address>().map_err(|error| io::Error::other(error.message))?.host;
-    let ended = HANDSHAKE_ENDED.with(|slot| slot.get().cloned()).ok_or(io::ErrorKind::NotConnected)?;
-    let (sender, result) = mpsc::channel();
     let timeout = Duration::try_from_secs_f64(deadline.left_s()).unwrap_or(Duration::MAX);
-    gateway.secure(stream, host, timeout, move |secured| {
-        if sender.send(secured).is_ok() {
-            inbox::post(|| HANDSHAKE_ENDED.with(|slot| slot.get().iter().for_each(|ended| ended.notify_all())));
+    wait_for("the TLS handshake", deadline, |done| gateway.secure(stream, host, timeout, done))
+}
+
+/// Starts work of the gateway, and parks the fiber until that calls the function which it is given.
+fn wait_for<T: Send + 'static>(
+    what: &str,
+    deadline: Deadline,
+    start: impl FnOnce(Box<dyn FnOnce(io::Result<T>) + Send>),
+) -> io::Result<T> {
+    let ended = WORK_ENDED.with(|slot| slot.get().cloned()).ok_or(io::ErrorKind::NotConnected)?;
+    let (sender, receiver) = mpsc::channel();
+    start(Box::new(move |result| {
+        if sender.send(result).is_ok() {
+            inbox::post(|| WORK_ENDED.with(|slot| slot.get().iter().for_each(|ended| ended.notify_all())));
         }
-    });
-    let secured = ended.wait_until(deadline, "the TLS handshake", || result.try_recv().ok());
-    secured.map_err(|error| io::Error::new(io::ErrorKind::TimedOut, error.message))?
+    }));
+    let result = ended.wait_until(deadline, what, || receiver.try_recv().ok());
+    result.map_err(|error| io::Error::new(io::ErrorKind::TimedOut, error.message))?
 }
 
 /// Returns the URIs through which Tarantool reaches these members, and closes the tunnels to all others.

@@ -9,7 +9,7 @@
 
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
-use crate::net::{InstancePeer, Priority};
+use crate::net::{self, InstancePeer, Priority};
 use crate::node::stopping_peers::{self, StoppingPeer};
 use crate::node::{self, Node};
 use model::{InstanceName, Result};
@@ -40,6 +40,8 @@ pub fn await_responses_delivered(node: &'static Node, notified: Vec<InstanceName
     if let (Ok(itself), Ok(args)) = (node.peer(&node.me.name), notice(node)) {
         _ = itself.call(SHUTDOWN_NOTICE_RPC, &args, Priority::Normal, deadline);
     }
+    // With TLS that call does not pass through Tarantool, and the responses have further to go.
+    net::server::flush_clients(deadline);
 }
 
 fn notice(node: &Node) -> Result<Vec<u8>> {

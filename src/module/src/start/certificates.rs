@@ -6,6 +6,7 @@ use gateway::Target;
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use std::ffi::c_int;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 use tls::{Authority, ClientFiles, Issued, Subject};
@@ -67,6 +68,11 @@ fn connect(request: TunnelRequest) -> Result<()> {
     let connector = ClientFiles { ca: request.ca.as_ref(), certificate }.load()?;
     let (target, timeout) =
         (Target { host: request.host, port: request.port }, Duration::from_secs(request.timeout_s.into()));
-    gateway::open_client_tunnel(request.socket.as_ref(), &target, connector, timeout, threads::block_signals)
-        .map_err(|error| Error::new(Code::Unreachable, tls::explain(&error)))
+    gateway::open_client_tunnel(request.socket.as_ref(), &target, connector, timeout, threads::block_signals).map_err(
+        |error| {
+            // Unlike the network's errors, those of TLS itself would be the same in another attempt.
+            let code = if error.kind() == ErrorKind::InvalidData { Code::Config } else { Code::Unreachable };
+            Error::new(code, tls::explain(&error))
+        },
+    )
 }

@@ -50,6 +50,7 @@ fn check(options: &[u8]) -> Result<String> {
     if let Some(folder) = DataFolder::inspect(&config.data_dir)? {
         stored_identity(&folder, &config)?;
         tls::check_required(&config, &folder)?;
+        config.tls.as_ref().map(|_| crate::net::tls::stale_sockets(folder.path())).transpose()?;
     }
     tls::load_certificate(&config)?;
     config.http.as_ref().map(crate::http::load_certificate).transpose()?;

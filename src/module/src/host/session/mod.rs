@@ -19,6 +19,10 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The first ids of the sessions that Tarantool does not know. It counts its own from 1, and no range reaches the next.
+const FIRST_PEER_ID: u64 = 1 << 47;
+pub const FIRST_HTTP_ID: u64 = 1 << 48;
+
 /// The user, the settings and the origin of a call. Over IPROTO and from Lua, a session lasts for one call.
 #[derive(Clone)]
 pub struct Session {

@@ -1,12 +1,10 @@
 //! The session of another instance whose connection the module serves itself, so that Tarantool has none for it.
 
+use super::FIRST_PEER_ID;
 use crate::host::fiber;
 use foldhash::HashMap;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-
-/// Tarantool counts its sessions from 1, and never gets this far. Lua's numbers hold these ids exactly.
-const FIRST_ID: u64 = 1 << 48;
 
 pub struct PeerSession {
     id: u64,
@@ -16,7 +14,7 @@ pub struct PeerSession {
 }
 
 tx_local! {
-    static NEXT_ID: Cell<u64> = const { Cell::new(FIRST_ID) };
+    static NEXT_ID: Cell<u64> = const { Cell::new(FIRST_PEER_ID) };
     /// The session that each fiber works for, by fiber id, and the number of entries.
     static BY_FIBER: RefCell<HashMap<usize, Rc<PeerSession>>> = RefCell::default();
     static COUNT: Cell<usize> = const { Cell::new(0) };

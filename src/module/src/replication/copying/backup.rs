@@ -101,8 +101,9 @@ fn take_snapshot(node: &Node) -> Result<Vec<PathBuf>> {
     (0..reader.array_len()?).map(|_| reader.str().map(PathBuf::from)).collect()
 }
 
-fn copy_all(files: Vec<PathBuf>, target: &Path) -> Result<u64> {
+fn copy_all(mut files: Vec<PathBuf>, target: &Path) -> Result<u64> {
     let (from, to) = (restart::data_folder()?, target.to_owned());
+    files.extend(Some(from.join(crate::local::tls::REQUIRED_FILE)).filter(|file| file.exists()));
     let identity = Identity { is_backup: true, ..restart::identity()? }.to_bytes()?;
     // Copying may take minutes, so it must not use a thread that queries need.
     let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| io_error("writing", &to, &error));

@@ -35,11 +35,15 @@ impl Planner<'_> {
     }
 }
 
-/// The slots of the primary keys of a tree's tables, where a key is one column.
-pub(super) fn primary_keys(relation: &Relation) -> Vec<Slot> {
-    let mut keys = Vec::new();
-    relation.visit(&mut |relation| keys.extend(primary_key(relation)));
-    keys
+/// The slots of the primary keys of a tree's tables, where a key is one column. Without a LIMIT or a subquery there are
+/// none to try: the join order alone can then begin with the table.
+pub(super) fn candidate_keys(relation: &Relation) -> Vec<Slot> {
+    let (mut keys, mut may_gain) = (Vec::new(), false);
+    relation.visit(&mut |relation| {
+        may_gain |= matches!(relation, Relation::Limit { .. } | Relation::Join { kind: JoinKind::Subquery { .. }, .. });
+        keys.extend(primary_key(relation));
+    });
+    if may_gain { keys } else { Vec::new() }
 }
 
 fn primary_key(relation: &Relation) -> Option<Slot> {

@@ -6,7 +6,7 @@
 
 use super::cost::{self, Cost};
 use super::joins::{flatten, rejects_nulls};
-use super::key_lists::primary_keys;
+use super::key_lists::candidate_keys;
 use super::{Location, Needs, Planner, Query, Stream, TemporarySlot};
 use crate::expr::Slots;
 use crate::plan::Node;
@@ -43,7 +43,7 @@ impl Planner<'_> {
                 (best, rewritten) = (stream, Some(other));
             }
         }
-        for key in primary_keys(&query.relation) {
+        for key in candidate_keys(&query.relation) {
             if !self.is_worth_rewriting(&best) {
                 break;
             }

@@ -4,7 +4,7 @@ use crate::pem::PemFile;
 use model::{Code, Error, Result};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -33,7 +33,7 @@ pub struct Issued {
 impl Authority {
     /// Creates an authority. Also returns its own certificate and key.
     pub fn create() -> Result<(Self, Issued)> {
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let params = authority_params(&key);
         let issued = Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem() };
         Ok((Self(Issuer::new(params, key)), issued))
@@ -80,7 +80,7 @@ impl Authority {
             [] => ExtendedKeyUsagePurpose::ClientAuth,
             _ => ExtendedKeyUsagePurpose::ServerAuth,
         }];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         Ok(Issued { certificate: params.signed_by(&key, &self.0).map_err(failed)?.pem(), key: key.serialize_pem() })
     }
 }
@@ -104,6 +104,10 @@ fn named_params(name: &str, days: u32) -> CertificateParams {
     let now = SystemTime::now();
     (params.not_before, params.not_after) = ((now - BACKDATED).into(), (now + DAY * days).into());
     params
+}
+
+fn new_key() -> Result<KeyPair> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 fn failed(error: rcgen::Error) -> Error {

@@ -36,5 +36,7 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 
 #[expect(deprecated, reason = "the provider with post-quantum key exchange needs cmake and a long C build")]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    // The default order begins with P-384, which takes most of the time of a handshake.
+    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
 }

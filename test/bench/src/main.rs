@@ -9,6 +9,7 @@
 //!     picodata-bench transaction picodata|postgresql ADDRESS[,ADDRESS...] text=SQL;SQL values=1000 connections=8
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond
 //!
+//! The server `postgresql` may also be picodata's PostgreSQL port, with `pg_login=USER:PASSWORD`.
 //! IPROTO uses TLS if PICODATA_TLS_CA names the file of a CA.
 
 mod iproto;
@@ -16,6 +17,7 @@ mod load;
 mod operation;
 mod ping;
 mod postgres;
+mod scram;
 mod socket;
 mod sql;
 mod statement;

@@ -1,9 +1,10 @@
-//! A minimal PostgreSQL client, for a server that trusts the user `postgres`.
+//! A minimal PostgreSQL client, for a server that trusts the user or asks for SCRAM.
 //!
 //! It sends the same messages as libpq does for pgbench. It exists so that both databases get the same values from the
 //! same client, and so that connecting and preparing stay outside the measured time.
 
 use crate::socket::{Pipeline, Socket};
+use crate::{Settings, scram};
 use model::{Code, Error, Result};
 use std::collections::VecDeque;
 
@@ -15,14 +16,18 @@ pub struct Connection {
     socket: Socket,
     /// The ids of the requests in flight. The server responds in order.
     pending: VecDeque<u64>,
+    password: String,
 }
 
 impl Connection {
-    pub fn open(address: &str) -> Result<Self> {
-        let mut connection = Self { socket: Socket::open(address)?, pending: VecDeque::from([0]) };
+    pub fn open(address: &str, settings: &Settings) -> Result<Self> {
+        let login = settings.text("pg_login", "postgres");
+        let (user, password) = login.split_once(':').unwrap_or((&login, ""));
+        let mut connection =
+            Self { socket: Socket::open(address)?, pending: VecDeque::from([0]), password: password.into() };
         write_with_length(&mut connection.socket.outgoing, |out| {
             out.extend(PROTOCOL_VERSION.to_be_bytes());
-            out.extend(b"user\0postgres\0\0");
+            ["user", user, ""].into_iter().for_each(|text| write_string(out, text));
         });
         connection.round_trip()?;
         Ok(connection)
@@ -72,6 +77,29 @@ impl Connection {
         self.pending.push_back(id);
     }
 
+    /// Answers a request for authentication.
+    fn authenticate(&mut self, request: &[u8]) -> Result<()> {
+        const OK: u32 = 0;
+        const SASL: u32 = 10;
+        const SASL_CONTINUE: u32 = 11;
+        const SASL_FINAL: u32 = 12;
+        match request.split_first_chunk().map(|(kind, data)| (u32::from_be_bytes(*kind), data)) {
+            Some((OK | SASL_FINAL, _)) => {}
+            Some((SASL, _)) => self.message(b'p', |out| {
+                let first = [scram::HEADER, scram::FIRST].concat();
+                write_string(out, scram::MECHANISM);
+                out.extend((first.len() as u32).to_be_bytes().into_iter().chain(first.bytes()));
+            }),
+            Some((SASL_CONTINUE, challenge)) => {
+                let last = scram::final_message(&self.password, &String::from_utf8_lossy(challenge));
+                let last = last.ok_or_else(|| server_error("its challenge is malformed"))?;
+                self.message(b'p', |out| out.extend(last.bytes()));
+            }
+            _ => return Err(server_error("it asks for an unsupported kind of login")),
+        }
+        self.socket.flush()
+    }
+
     fn sync(&mut self, id: u64) {
         self.message(b'S', |_| {});
         self.pending.push_back(id);
@@ -94,7 +122,10 @@ impl Pipeline for Connection {
             match (kind, &message[HEADER_BYTES..]) {
                 (b'Z', _) => return Ok(self.pending.pop_front()),
                 (b'E', fields) => return Err(read_error(fields)),
-                (b'R', method) if method != [0; 4] => return Err(server_error("a password is required")),
+                (b'R', request) => {
+                    let request = request.to_vec();
+                    self.authenticate(&request)?;
+                }
                 _ => {}
             }
         }

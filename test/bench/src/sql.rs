@@ -47,8 +47,8 @@ impl Session for iproto::Connection {
 }
 
 impl Session for postgres::Connection {
-    fn start(address: &str, statement: &Statement, _: &Settings) -> Result<Self> {
-        let mut connection = Self::open(address)?;
+    fn start(address: &str, statement: &Statement, settings: &Settings) -> Result<Self> {
+        let mut connection = Self::open(address, settings)?;
         if !statement.uses_literals {
             connection.prepare(0, &statement.text)?;
         }

@@ -95,8 +95,8 @@ fn read_handle(body: &[u8]) -> Result<&str> {
 impl Session for postgres::Connection {
     type Connection = Self;
 
-    fn start(address: &str, steps: &[Step], _: &Settings) -> Result<Self> {
-        let mut connection = Self::open(address)?;
+    fn start(address: &str, steps: &[Step], settings: &Settings) -> Result<Self> {
+        let mut connection = Self::open(address, settings)?;
         steps.iter().enumerate().try_for_each(|(number, step)| connection.prepare(number, &step.text))?;
         Ok(connection)
     }

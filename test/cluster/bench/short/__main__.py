@@ -31,6 +31,8 @@ def parse_arguments():
     parser.add_argument("--only", type=re.compile, default="", metavar="REGEX", help="selects statements by name")
     parser.add_argument("--divisor", type=int, default=1, help="divides the row counts")
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build", help="the folder with picodata.so")
+    parser.add_argument("--replicasets", type=int, choices=(1, 2), default=2)
+    parser.add_argument("--pg", action="store_true", help="sends the statements to picodata's PostgreSQL port")
     parser.add_argument("--keep", action="store_true", help="leaves the servers running until SIGINT or SIGTERM")
     args = parser.parse_args()
     if not set(args.sets) <= set(SETS):
@@ -96,7 +98,7 @@ def main():
     # Exiting by an exception stops the servers and removes their folders.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: sys.exit(128 + number))
-    with servers.started(args.build.resolve()) as running:
+    with servers.started(args.build.resolve(), args.replicasets, args.pg) as running:
         prepare(running, workload, measurements)
         if figures := measure(running, sets, args.seconds, args.turns):
             how = f"{workload.customers:,} customers; turns: {args.turns} of {args.seconds:g} s"

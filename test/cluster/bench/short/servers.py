@@ -17,7 +17,7 @@ import time
 
 from bench.operations import generator, load
 from bench.short.workload import Statement
-from harness import PASSWORD, ROOT, Cluster, environment, ports, postgres, tpch
+from harness import PASSWORD, ROOT, Cluster, environment, pg, ports, postgres, tpch
 
 PICODATA, POSTGRESQL = "picodata", "postgresql"
 LOGIN = f"admin:{PASSWORD}"
@@ -40,16 +40,16 @@ class Run:
 
 
 @contextlib.contextmanager
-def started(build):
+def started(build, replicasets=2, uses_pg_port=False):
     """Starts both databases. `build` is a folder of libraries; its checkout's Lua files are used if it has any."""
     env = {"LUA_CPATH": f"{build}/?.so;;", "LUA_PATH": f"{build.parent}/lua/?.lua;{ROOT}/lua/?.lua;;"}
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="picodata-bench-"))
-        cluster = Cluster(folder, 2, memtx_memory=1 << 30, env=env)
+        cluster = Cluster(folder, replicasets, memtx_memory=1 << 30, env=env)
         stack.callback(cluster.kill)
         server = postgres.Server(listen_addresses="127.0.0.1", port=ports.take(), shared_buffers="1GB")
         stack.callback(server.stop)
-        cluster.start().wait_balanced()
+        (pg.start(cluster, tls=False) if uses_pg_port else cluster.start()).wait_balanced()
         cluster[0].call("set_setting", "schema_timeout_s", TIMEOUT_S)
         yield Servers(cluster, server.start())
 
@@ -124,6 +124,9 @@ class Servers:
             "milliseconds": int(seconds * 1000),
         }
         words = [f"{name}={value}" for name, value in settings.items()]
+        if run.server == PICODATA and "pg" in self.cluster[0].config:
+            addresses = ",".join(instance.config["pg"]["listen"] for instance in self.cluster)
+            return [generator(), "sql", POSTGRESQL, addresses, *words, f"pg_login={LOGIN}"]
         return [generator(), "sql", run.server, ",".join(self.addresses[run.server]), *words]
 
     def _running(self, run, seconds, turn):

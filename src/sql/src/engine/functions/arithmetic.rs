@@ -424,7 +424,7 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
 
 pub fn is_comparison(op: &BinaryOperator) -> bool {
     use BinaryOperator as B;
-    matches!(op, B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq)
+    matches!(op, B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq | B::Spaceship)
 }
 
 /// Narrows a literal or a parameter to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.

@@ -16,6 +16,7 @@
 //! | `CAST(a AS type)`, `(a - b)`                 | `as_written(CAST(a AS type), 'type')`, `as_written((a - b), '()')` |
 //! | `INTERVAL '1-2' YEAR TO MONTH` and the like  | `INTERVAL '14 months 0 days 0.000000 seconds'` |
 //! | `FROM b, LATERAL (...) AS c JOIN d ON ...`    | `FROM b CROSS JOIN LATERAL (...) AS c JOIN d ON ...` |
+//! | `a IS NOT DISTINCT FROM 'text'`              | `a <=> 'text'`                               |
 //! | `ARRAY[a, b]`                                | `make_array(a, b)`                           |
 //! | `a COLLATE "C"`                              | `a`                                          |
 //! | `1e3`, `U&'\0061'`                           | an exact decimal, a plain string              |
@@ -272,6 +273,11 @@ impl QueryRewriter<'_> {
             }
             Expr::InSubquery { expr: row, subquery, negated } => {
                 self.rewrite_row_in_subquery(row, subquery, *negated)?
+            }
+            // The planner lets us type a string literal only as the operand of an operator.
+            Expr::IsDistinctFrom(a, b) | Expr::IsNotDistinctFrom(a, b) if is_text_literal(a) != is_text_literal(b) => {
+                let same = binary(a.as_ref().clone(), BinaryOperator::Spaceship, b.as_ref().clone());
+                Some(negated_if(matches!(expr, Expr::IsDistinctFrom(..)), same))
             }
             Expr::IsNull(row) => rows::apply_test_to_row_fields(row, Expr::IsNull),
             Expr::IsNotNull(row) => rows::apply_test_to_row_fields(row, Expr::IsNotNull),

@@ -90,6 +90,8 @@ def port(servers, args):
 
 def shake_hands(instance, count):
     context, due = ssl.create_default_context(cafile=instance.config["tls"]["ca"]), time.monotonic()
+    # With P-384, which some machines prefer, this client would need two processors.
+    context.set_ecdh_curve("prime256v1")
     while True:
         with context.wrap_socket(
             socket.create_connection((instance.host, instance.port)), server_hostname=instance.host

@@ -282,10 +282,7 @@ impl QueryRewriter<'_> {
             Expr::IsNull(row) => rows::apply_test_to_row_fields(row, Expr::IsNull),
             Expr::IsNotNull(row) => rows::apply_test_to_row_fields(row, Expr::IsNotNull),
             Expr::SimilarTo { negated, expr, pattern, escape_char } => {
-                let escape = escape_char.take().map_or_else(|| text("\\"), Expr::Value);
-                let pattern = call("similar_pattern", vec![pattern.as_ref().clone(), escape]);
-                let op = if *negated { BinaryOperator::PGRegexNotMatch } else { BinaryOperator::PGRegexMatch };
-                Some(Expr::Nested(Box::new(binary(expr.as_ref().clone(), op, pattern))))
+                Some(similar_to_match(expr, pattern, escape_char.take().map(Expr::Value), *negated))
             }
             Expr::Value(value) => match &value.value {
                 Value::Number(digits, _) if digits.contains(['e', 'E']) || digits.len() > EXACT_DIGITS_MAX => {
@@ -318,6 +315,13 @@ impl QueryRewriter<'_> {
             _ => None,
         })
     }
+}
+
+/// Writes SIMILAR TO as the match of a regular expression.
+fn similar_to_match(value: &Expr, pattern: &Expr, escape: Option<Expr>, negated: bool) -> Expr {
+    let pattern = call("similar_pattern", vec![pattern.clone(), escape.unwrap_or_else(|| text("\\"))]);
+    let op = if negated { BinaryOperator::PGRegexNotMatch } else { BinaryOperator::PGRegexMatch };
+    Expr::Nested(Box::new(binary(value.clone(), op, pattern)))
 }
 
 impl QueryRewriter<'_> {

@@ -46,6 +46,8 @@ pub const FORMAT_WITH_TRIGGERS: Format = Format(13);
 pub const FORMAT_14: Format = Format(14);
 /// The first format with the setting `require_tls`.
 pub const FORMAT_WITH_TLS: Format = Format(15);
+/// The first format whose instances run shuffles, and fragments on replicas.
+pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

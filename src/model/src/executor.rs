@@ -1,4 +1,4 @@
-//! The setting that chooses between the two SQL executors.
+//! The settings that choose how a statement runs: its executor, and its shuffles.
 
 use crate::{Code, Error, Result};
 
@@ -21,5 +21,24 @@ impl ExecutorChoice {
             "datafusion" => Ok(Self::DataFusion),
             _ => Err(Error::new(Code::Argument, "executor must be 'auto', 'light' or 'datafusion'")),
         }
+    }
+}
+
+/// When a query sends rows between replicasets, to join or group them there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ShuffleChoice {
+    /// If the planner estimates that to be cheaper.
+    #[default]
+    Auto,
+    Always,
+    Never,
+}
+
+impl ShuffleChoice {
+    /// Parses `auto`, `always` or `never`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [("auto", Self::Auto), ("always", Self::Always), ("never", Self::Never)]
+            .into_iter()
+            .find_map(|(own, choice)| (own == name).then_some(choice))
     }
 }

@@ -66,7 +66,7 @@ pub use conversion::ColumnRewrites;
 pub use decimal::Decimal;
 pub use error::{Code, Error, Result};
 pub use error_details::ErrorDetails;
-pub use executor::ExecutorChoice;
+pub use executor::{ExecutorChoice, ShuffleChoice};
 pub use extension::Extension;
 pub use format::Format;
 pub use ids::{BucketId, Epoch, InstanceName, RaftId, ReplicasetName, TableId, TierName};

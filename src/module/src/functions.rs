@@ -151,6 +151,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (storage::batch::BATCH_RPC, storage::batch::serve_batch),
     (storage::select::SELECT_RPC, storage::select::serve_select),
     (storage::replica::REPLICA_SELECT_RPC, storage::replica::serve_replica_select),
+    (query::replicas::CONFIRM_RPC, query::replicas::serve_confirm),
     (storage::transactions::messages::TRANSACTION_RPC, storage::transactions::messages::serve),
     (storage::transactions::backup_scan::BACKUP_SCAN_RPC, storage::transactions::backup_scan::serve_backup_scan),
     (backup::cancelling::RESTORE_CLEARED_RPC, backup::cancelling::serve_restore_cleared),

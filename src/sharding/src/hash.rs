@@ -114,14 +114,14 @@ impl KeyHasher {
     /// Errors: `WrongType` for an array.
     pub fn push(&mut self, value: &Value) -> Result<()> {
         match value {
-            Value::Null => self.chain(TAG_NULL, &[]),
-            Value::Boolean(b) => self.chain(TAG_BOOLEAN, &[u8::from(*b)]),
+            Value::Null => self.null(),
+            Value::Boolean(b) => self.boolean(*b),
             Value::Integer(i) => self.integer(*i),
             Value::Double(d) => self.double(*d),
             Value::Decimal(d) => self.decimal(*d),
-            Value::Text(s) => self.chain(TAG_TEXT, s.as_bytes()),
-            Value::Bytes(b) => self.chain(TAG_BYTES, b),
-            Value::Uuid(u) => self.chain(TAG_UUID, u),
+            Value::Text(s) => self.text(s),
+            Value::Bytes(b) => self.bytes(b),
+            Value::Uuid(u) => self.uuid(u),
             Value::Date(i) | Value::Time(i) | Value::Timestamp(i) | Value::TimestampTz(i) => self.integer(*i),
             Value::Array(_) => return Err(not_a_key("an array")),
         }
@@ -168,7 +168,28 @@ impl KeyHasher {
         Ok(())
     }
 
-    fn integer(&mut self, value: i64) {
+    pub fn null(&mut self) {
+        self.chain(TAG_NULL, &[]);
+    }
+
+    pub fn boolean(&mut self, value: bool) {
+        self.chain(TAG_BOOLEAN, &[u8::from(value)]);
+    }
+
+    pub fn text(&mut self, value: &str) {
+        self.chain(TAG_TEXT, value.as_bytes());
+    }
+
+    pub fn bytes(&mut self, value: &[u8]) {
+        self.chain(TAG_BYTES, value);
+    }
+
+    pub fn uuid(&mut self, value: &[u8; 16]) {
+        self.chain(TAG_UUID, value);
+    }
+
+    #[inline]
+    pub fn integer(&mut self, value: i64) {
         self.chain(TAG_INTEGER, &value.to_le_bytes());
     }
 
@@ -179,7 +200,7 @@ impl KeyHasher {
         }
     }
 
-    fn double(&mut self, value: f64) {
+    pub fn double(&mut self, value: f64) {
         // 2^63 as a double is one past the largest i64.
         const BOUND: f64 = 9_223_372_036_854_775_808.0;
         if value.trunc() == value && (-BOUND..BOUND).contains(&value) {
@@ -189,7 +210,7 @@ impl KeyHasher {
         }
     }
 
-    fn decimal(&mut self, value: Decimal) {
+    pub fn decimal(&mut self, value: Decimal) {
         match value.to_i64() {
             Some(i) => self.integer(i),
             None => self.number(nearest_double(value)),

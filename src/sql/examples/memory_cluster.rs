@@ -1,7 +1,7 @@
 //! An in-memory cluster that executes statements over pipes, for the differential tester (`test/differential`).
 //!
 //! Arguments: the number of replicasets, and optionally the executor and the statistics (`true`, `scaled` or
-//! `wrong`).
+//! `wrong`). The executor `shuffles` is DataFusion with forced shuffles, and with joins that spill.
 //! Each request is a big-endian four-byte length and the MessagePack `[text, parameters]`, which may name another
 //! executor as a third element. Each response is a length and the MessagePack `[true, {metadata, rows} | {row_count}]`
 //! or `[false, code, message]`. Statements run on each node in turn.
@@ -56,15 +56,19 @@ fn encoded(answer: &Result<StatementResult>) -> Vec<u8> {
 fn main() -> io::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let replicasets = arguments.next().and_then(|n| n.parse().ok()).unwrap_or(3);
-    let executor =
-        ExecutorChoice::from_name(arguments.next().as_deref().unwrap_or("auto")).map_err(io::Error::other)?;
+    let (session, executor) = match arguments.next().as_deref().unwrap_or("auto") {
+        "shuffles" => (Session::with_forced_shuffles(replicasets), ExecutorChoice::DataFusion),
+        name => {
+            ExecutorChoice::from_name(name).map(|it| (Session::new(replicasets, it), it)).map_err(io::Error::other)?
+        }
+    };
     let statistics = match arguments.next().as_deref() {
         None | Some("true") => StatisticsQuality::True,
         Some("scaled") => StatisticsQuality::Scaled,
         Some("wrong") => StatisticsQuality::Wrong,
         Some(other) => return Err(io::Error::other(format!("unknown statistics \"{other}\""))),
     };
-    let session = Arc::new(Session::new(replicasets, executor).with_statistics(statistics));
+    let session = Arc::new(session.with_statistics(statistics));
     let runtime = runtime(1).map_err(io::Error::other)?;
     let (mut input, mut output) = (io::stdin().lock(), io::stdout().lock());
     let mut number = 0;

@@ -18,13 +18,17 @@ fn files() -> Vec<PathBuf> {
 
 /// Runs all files on one kind of cluster and reports every difference.
 fn check(replicasets: usize, executor: ExecutorChoice, statistics: StatisticsQuality) {
+    check_sessions(&|| Session::new(replicasets, executor).with_statistics(statistics));
+}
+
+fn check_sessions(new_session: &dyn Fn() -> Session) {
     let runtime = runtime(2).expect("threads");
     let mut wrong = Vec::new();
     for path in files() {
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let session = new_session();
         let run = async move {
-            let session = Session::new(replicasets, executor).with_statistics(statistics);
             let mut wrong = Vec::new();
             for (number, record) in slt::records(&text).iter().enumerate() {
                 let answer = session.run(number, &record.sql).await;
@@ -64,4 +68,9 @@ fn sql_logic_tests_pass_on_one_replicaset_with_datafusion_alone() {
 #[test]
 fn sql_logic_tests_pass_on_three_replicasets_with_datafusion_alone() {
     check(3, ExecutorChoice::DataFusion, StatisticsQuality::True);
+}
+
+#[test]
+fn sql_logic_tests_pass_on_three_replicasets_with_shuffles_and_spilling_joins() {
+    check_sessions(&|| Session::with_forced_shuffles(3));
 }

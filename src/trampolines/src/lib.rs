@@ -98,7 +98,7 @@ trampolines! {
     export restore_rows restore_cleared
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
-    statements statements_reset rotate reshard activity advisory notifications analyze sample_rows
+    statements statements_reset rotate reshard activity advisory notifications analyze sample_rows confirm_replicated
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua vshard
     tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
 }

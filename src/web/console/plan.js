@@ -1,7 +1,7 @@
 // Shows the lines of EXPLAIN and EXPLAIN ANALYZE as a tree.
 
 import {h} from './dom.js';
-import {duration, groupBy, sum} from './format.js';
+import {bytes, duration, groupBy} from './format.js';
 import {meter, muted} from './widgets.js';
 
 const SECONDS = {ns: 1e-9, µs: 1e-6, ms: 1e-3, s: 1};
@@ -13,7 +13,7 @@ function parseLine(line) {
   const figures = metrics || (details.startsWith('rows=') ? details : '');
   const [, amount, unit] = figures.match(/\b(?:elapsed_compute|time)=([\d.]+) ?(ns|µs|ms|s)/) ?? [];
   return {
-    title, metrics,
+    title, metrics, figures,
     details: figures === details ? '' : details,
     rows: figures.match(/\b(?:output_)?rows=([^,]+)/)?.[1],
     // DataFusion reports 1 ns for a step that it does not time.
@@ -34,26 +34,38 @@ function parsePlan(lines) {
   return nestFragments(path[0].children);
 }
 
-const RUN_TITLE = /^Gather (\d+), (.*)/;
+const RUN_TITLE = /^((?:Gather|Shuffle) \d+), (.*)/;
+const STAGE_TITLE = /^Stage of (.*)/;
 const flatten = steps => steps.flatMap(step => [step, ...flatten(step.children)]);
 
-/** EXPLAIN ANALYZE lists the runs of fragments after the plan, by the number of their gather. Moves them below it. */
+/** EXPLAIN ANALYZE lists the totals and the runs of each stage after the plan. Moves them to their gather or shuffle. */
 function nestFragments(roots) {
-  const runsOf = groupBy(roots, step => Number(step.title.match(RUN_TITLE)?.[1] ?? 0));
-  const plan = runsOf.get(0) ?? [];
-  flatten(plan).filter(step => step.title.startsWith('Gather from')).forEach((gather, at) => {
-    const runs = runsOf.get(at + 1);
-    runsOf.delete(at + 1);
-    // A gather does not count its own rows.
-    gather.rows = runs && String(sum(runs, run => run.rows));
-    if (!runs) return;
-    const [fragment, ...broadcasts] = gather.children;
+  const linesOf = groupBy(roots, ({title}) => (title.match(STAGE_TITLE) ?? title.match(RUN_TITLE))?.[1] ?? '');
+  const withRuns = (step, name, fragment) => {
+    const [totals, ...runs] = linesOf.get(name) ?? [];
+    linesOf.delete(name);
+    if (!totals) return null;
     // A local run may have no lines of its own: its figures are then in the gather's copy of the fragment.
     const stepsOf = run => run.children.length === 0 && run.title.endsWith('(here)') ? [fragment] : run.children;
     const nested = run => ({...run, title: run.title.replace(RUN_TITLE, 'On $2'), children: stepsOf(run)});
-    gather.children = [...runs.map(nested), ...broadcasts];
+    const details = [step.details, describeStage(totals.figures)].filter(Boolean).join('; ');
+    return {...step, details, rows: totals.rows, children: runs.map(nested)};
+  };
+  flatten(linesOf.get('') ?? []).filter(step => step.title.startsWith('Gather from')).forEach((gather, at) => {
+    const [fragment, ...broadcasts] = gather.children;
+    const stage = withRuns(gather, `Gather ${at + 1}`, fragment);
+    // A gather does not count its own rows.
+    if (!stage) return delete gather.rows;
+    const shuffles = flatten([fragment]).filter(step => /^Shuffle \d+$/.test(step.title));
+    const earlier = shuffles.map(shuffle => withRuns(shuffle, shuffle.title) ?? {...shuffle, children: []});
+    Object.assign(gather, stage, {children: [...stage.children, ...earlier, ...broadcasts]});
   });
-  return [...runsOf.values()].flat();
+  return [...linesOf.values()].flat();
+}
+
+function describeStage(figures) {
+  const [, sent, memory, slowest] = figures.match(/bytes=(\d+), memory=(\d+), slowest=(.*)/) ?? [];
+  return slowest && `${bytes(Number(sent))} sent, ${bytes(Number(memory))} of memory, slowest: ${slowest}`;
 }
 
 export function planTree(lines) {

@@ -90,6 +90,21 @@ def test_results_are_exact_and_stay_text(cluster, console):
     assert console.page.locator("main img").count() == 0
 
 
+def test_a_plan_shows_each_stage_with_its_slowest_instance(cluster, console):
+    cluster[0].sql("CREATE TABLE staged (id INT PRIMARY KEY, k INT)")
+    cluster[0].sql("INSERT INTO staged SELECT i, i % 7 FROM generate_series(1, 70) i")
+    cluster[0].sql("ALTER ROLE ALL SET picodata.shuffle = always")
+    try:
+        console.log_in(cluster[0]).go("SQL")
+        console.run("EXPLAIN ANALYZE SELECT count(*) FROM staged a FULL JOIN staged b ON a.k = b.id")
+        stages = console.page.locator(".plan summary").filter(has_text="slowest: i")
+        expect(stages).to_contain_text(["Gather from", "Shuffle 1"])
+        expect(stages.last).to_contain_text("70 rows")
+    finally:
+        cluster[0].sql("ALTER ROLE ALL RESET picodata.shuffle")
+        cluster[0].sql("DROP TABLE staged")
+
+
 def test_arrays_and_large_values_keep_their_form(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     expect(console.run("""SELECT repeat('"', 4000000)""")).to_contain_text("1 row")

@@ -1,4 +1,4 @@
-"""Sorts and aggregates that exceed their memory use temporary files, within a limit, and leave none behind."""
+"""Sorts, aggregates and joins that exceed their memory use temporary files, within a limit, and leave none behind."""
 
 import concurrent.futures
 import os
@@ -97,6 +97,7 @@ QUERIES = {
         "AggregateExec",
         "router",
     ),
+    "hash-join": (f"SELECT count(*) FROM {ROWS} JOIN (SELECT s FROM {ROWS}) o ON r.s = o.s", "Join in parts", "router"),
     "grouping-sets": (
         f"SELECT count(*), sum(a), max(s) FROM (SELECT s, sum(k) AS a FROM {ROWS} GROUP BY ROLLUP (s)) q",
         "AggregateExec",
@@ -107,6 +108,8 @@ QUERIES = {
 
 def start(factory, size, **config):
     cluster = factory.cluster(size, **config).start().wait_balanced()
+    # Otherwise no large group would be left for the router.
+    cluster[0].sql("ALTER ROLE ALL SET picodata.shuffle = never")
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, name TEXT, price DECIMAL(10, 2))")
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, name TEXT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("INSERT INTO t SELECT i, md5((i % 1000)::TEXT), i * 0.01 FROM generate_series(0, 1999) i")
@@ -150,7 +153,7 @@ def spilling_operators(instance, text, options):
     for (line,) in run(instance, f"EXPLAIN ANALYZE {text}", options):
         place = "storages" if re.match(r"Gather \d+, ", line) else place
         if (spilled := re.search(r"spilled_bytes=([\d.]+)", line)) and float(spilled[1]) > 0:
-            found.append((line.split(":")[0].strip(), place))
+            found.append((re.split("[:,]", line)[0].strip(), place))
     return found
 
 
@@ -169,13 +172,11 @@ def test_a_query_that_fits_in_memory_does_not_spill(loaded):
 @pytest.mark.parametrize(
     "text",
     [
-        f"SELECT count(*) FROM {ROWS} JOIN (SELECT s FROM {ROWS}) o ON r.s = o.s",
-        f"SELECT count(*) FROM {ROWS} FULL JOIN (SELECT s FROM {ROWS}) o ON r.s < o.s",
         f"SELECT max(length(v)) FROM (SELECT string_agg(s, ',') AS v FROM {ROWS} GROUP BY id / 5000) q",
         f"SELECT k FROM {ROWS} ORDER BY s, k LIMIT 1 OFFSET 399990",
         "SELECT count(l) FROM (SELECT array_agg(repeat('x', 5000000)) AS l FROM t GROUP BY id) q",
     ],
-    ids=["hash-join", "nested-loop-join", "one-large-group", "top-k", "lists-of-a-long-string"],
+    ids=["one-large-group", "top-k", "lists-of-a-long-string"],
 )
 def test_what_cannot_spill_is_limited_by_memory(loaded, text):
     expect_error("LIMIT_EXCEEDED", run, loaded[0], text, SMALL)

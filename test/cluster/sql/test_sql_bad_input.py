@@ -93,9 +93,10 @@ def test_bad_parameters_fail_with_the_expected_code(loaded, what):
     assert_untouched(loaded)
 
 
-def test_a_join_that_exceeds_its_memory_limit_fails_only_that_statement(loaded):
+def test_a_query_that_exceeds_its_memory_limit_fails_only_that_statement(loaded):
     pairs = "(SELECT a.v * 1000 + b.v AS k FROM t a CROSS JOIN t b)"
-    join = f"SELECT x.k FROM {pairs} x JOIN {pairs} y ON x.k = y.k"
+    # The join spills, but a sort with a limit cannot.
+    join = f"SELECT x.k FROM {pairs} x JOIN {pairs} y ON x.k = y.k ORDER BY x.k LIMIT 999999"
     for text in [
         f"SELECT count(*) FROM ({join}) j",
         f"INSERT INTO copy SELECT k, k, NULL FROM ({join}) j",

@@ -19,6 +19,9 @@ pub enum Pool {
     /// For the statements of clients. They wait for worker threads and for each other's locks, so they must neither take
     /// the fibers that those need, nor queue behind each other. The limit on connections bounds their number.
     Clients,
+    /// For calls that wait for the rows of fragments. Those may need the first pool, or further such calls, on this
+    /// instance too. So a call must never queue: `on_tx_fiber_for_fragment` refuses too many.
+    Fragments,
 }
 
 struct Fibers {
@@ -29,7 +32,7 @@ struct Fibers {
 }
 
 tx_local! {
-    static POOLS: RefCell<[Option<Rc<Fibers>>; 2]> = const { RefCell::new([None, None]) };
+    static POOLS: RefCell<[Option<Rc<Fibers>>; 3]> = const { RefCell::new([None, None, None]) };
 }
 
 impl Pool {
@@ -37,6 +40,7 @@ impl Pool {
     fn name_and_fibers_max(self) -> (&'static str, usize) {
         match self {
             Self::Workers => ("pico_bridge", 512),
+            Self::Fragments => ("pico_fragment", usize::MAX),
             Self::Clients => ("pico_statement", usize::MAX),
         }
     }

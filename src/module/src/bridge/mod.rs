@@ -17,7 +17,7 @@ use model::Result;
 pub use own_fiber::on_own_fiber;
 pub use run::run;
 pub use threads::configure;
-pub use tx::{on_tx, on_tx_fiber, submit_for_client};
+pub use tx::{on_tx, on_tx_fiber, on_tx_fiber_for_fragment, submit_for_client};
 
 /// Runs `future` on the worker threads; no fiber waits for it.
 ///

@@ -30,6 +30,23 @@ pub async fn on_tx_fiber<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send
     send_to_tx(f, |job| Pool::Workers.submit(job)).await
 }
 
+/// Like `on_tx_fiber`, for a call that waits for the rows of a fragment.
+///
+/// Errors: as `on_tx`; `LimitExceeded` if too many such calls wait.
+pub async fn on_tx_fiber_for_fragment<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    /// They leave half of `PERMITS` to the scans that they wait for.
+    static CALLS: Semaphore = Semaphore::const_new(8_192);
+    let permit = CALLS.try_acquire().map_err(|_| {
+        Error::new(Code::LimitExceeded, "too many stages of queries wait for rows on one instance")
+            .with_hint("run fewer large queries at once, or lower the setting sql_concurrent_max")
+    })?;
+    let call = move || {
+        let _permit = permit;
+        f()
+    };
+    send_to_tx(call, |job| Pool::Fragments.submit(job)).await
+}
+
 /// Starts a client's statement on a fiber that worker threads do not need. The job must catch its panics.
 ///
 /// Errors: `NotReady` during shutdown, or when the tx thread is far behind.

@@ -1,10 +1,11 @@
 //! Runs query fragments on other instances: a router sends an encoded plan to a replicaset's master, and pulls the
 //! result frames, as many per call as fit.
 //!
-//! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline. If that is far
-//! away, as it is for cursors, the fragment also ends with its router's connection.
+//! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline, or until its caller's
+//! connection closes. The consumers of a shuffle pull their partitions with the same calls.
 
 use super::cluster::{ClusterAdapter, UnreplicatedReads};
+use super::replicas::{ReplicaChoice, reader_of};
 use super::{SqlRuntime, read_views, schema};
 use crate::bridge;
 use crate::host::{Call, Deadline, fiber, inbox, session};
@@ -13,10 +14,11 @@ use crate::node::{self, Recipient};
 use crate::router;
 use async_trait::async_trait;
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
-use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_str, write_uint};
+use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_nil, write_str, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use sql::cluster::{FRAME_BYTES_MAX, FragmentFrames, QueryKey};
 use sql::stop::StopFlag;
+use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,8 +34,8 @@ const RESPONSE_BYTES: usize = 1 << 20;
 const _: () = assert!(RESPONSE_BYTES + FRAME_BYTES_MAX < wire::FRAME_BYTES_MAX - (64 << 10));
 /// The timeout for telling a storage to cancel a fragment.
 const CANCEL_TIMEOUT_MS: u64 = 1_000;
-/// The longest that a fragment is kept for a router that has lost its connection, and may have died.
-const ORPHAN_TIME_MAX: Duration = Duration::from_secs(60);
+/// The number of cancellations that are remembered for fragments that have not arrived.
+const EARLY_CANCELLATIONS_MAX: usize = 1_024;
 
 /// Identifies a fragment: the name of the calling instance, and a number that is unique there.
 type Key = QueryKey;
@@ -43,7 +45,6 @@ struct Fragment {
     state: State,
     /// The task that ends the fragment at its deadline.
     expiry: tokio::task::AbortHandle,
-    deadline: Instant,
     /// The session in which it was started.
     connection: u64,
     has_read: UnreplicatedReads,
@@ -68,6 +69,11 @@ impl Drop for Fragment {
 }
 
 static FRAGMENTS: Mutex<Option<HashMap<Key, Fragment>>> = Mutex::new(None);
+
+tx_local! {
+    /// A cancellation can overtake a large request, which would then run with nobody to end it.
+    static EARLY_CANCELLATIONS: RefCell<VecDeque<Key>> = RefCell::default();
+}
 
 fn fragments<T>(f: impl FnOnce(&mut HashMap<Key, Fragment>) -> T) -> T {
     f(FRAGMENTS.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default())
@@ -94,34 +100,40 @@ fn end(key: &Key) {
     drop(fragments(|fragments| fragments.remove(key)));
 }
 
-/// Ends the long fragments of a connection that was closed, and their read views.
+/// Ends the fragments of a connection that was closed, and their read views.
 pub fn on_disconnect(connection: u64) {
-    let latest = Instant::now() + ORPHAN_TIME_MAX;
-    let is_orphan = |_: &Key, it: &mut Fragment| it.connection == connection && it.deadline > latest;
+    let is_orphan = |_: &Key, it: &mut Fragment| it.connection == connection;
     let orphans: Vec<_> = fragments(|fragments| fragments.extract_if(is_orphan).collect());
     orphans.iter().for_each(|(key, _)| read_views::end_after_lost_fragment(key));
 }
 
-/// Starts a fragment at the master of a replicaset. Called on a worker thread.
+/// Starts a fragment at the master of a replicaset, or at its chosen replica. Called on a worker thread.
 pub async fn start(
     to: &ReplicasetName,
     request: Vec<u8>,
     context: impl FnOnce() -> Result<Option<Context>> + Send + 'static,
+    replicas: Option<Arc<ReplicaChoice>>,
     deadline: Instant,
 ) -> Result<Box<dyn FragmentFrames>> {
-    let to = to.clone();
-    let (address, context) = bridge::on_tx_fiber(move || Ok((master_of(&to)?, context()?))).await?;
+    let (to, chosen) = (to.clone(), replicas.clone());
+    let (address, context) = bridge::on_tx_fiber(move || Ok((reader_of(&to, chosen.as_deref())?, context()?))).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
     let key = Key { router, number: read_views::next_query_number() };
     // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);
-    write_array_len(&mut args, 4 + usize::from(context.is_some()));
+    write_array_len(&mut args, 4 + if replicas.is_some() { 2 } else { usize::from(context.is_some()) });
     write_key(&mut args, &frames.key);
     write_bin(&mut args, &request);
     // Tarantool's clock must not be used on worker threads.
     write_double(&mut args, deadline.saturating_duration_since(Instant::now()).as_secs_f64());
-    args.extend(context.as_ref().map(protocol::encode).transpose()?.unwrap_or_default());
+    match replicas {
+        Some(replicas) => {
+            write_nil(&mut args);
+            args.extend(protocol::encode(&*replicas)?);
+        }
+        None => args.extend(context.as_ref().map(protocol::encode).transpose()?.unwrap_or_default()),
+    }
     frames.fetch(FRAGMENT_RPC, args).await?;
     Ok(Box::new(frames))
 }
@@ -167,7 +179,7 @@ impl RemoteFrames {
     /// Makes one call and queues the returned frames. After an error, dropping `self` cancels the fragment.
     async fn fetch(&mut self, endpoint: &'static str, args: Vec<u8>) -> Result<()> {
         let (address, deadline) = (self.address.clone(), self.deadline);
-        let answer = bridge::on_tx_fiber(move || {
+        let answer = bridge::on_tx_fiber_for_fragment(move || {
             let answer = node::get()?.call(&address, endpoint, &args, Deadline::at(deadline));
             answer.map_err(|error| call_error(&address, error))
         })
@@ -218,33 +230,37 @@ impl Drop for RemoteFrames {
     }
 }
 
-/// `picodata.peer.fragment(router, number, request, seconds[, context])`: returns `[is over, [frame, ...]]`.
+/// `picodata.peer.fragment(router, number, request, seconds[, context[, replicas]])`: returns `[is over, [frame, ...]]`.
 pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let key = read_key(&mut reader)?;
+    if EARLY_CANCELLATIONS.with_borrow(|keys| keys.contains(&key)) {
+        return Err(Error::new(Code::Cancelled, "the fragment was cancelled"));
+    }
     let request = reader.bin()?.to_vec();
     let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 86_400.0)));
-    let context = (!reader.is_empty()).then(|| protocol::decode(reader.rest())).transpose()?;
+    let (context, replicas) = match reader.is_empty() {
+        true => (None, None),
+        false if reader.take_nil() => (None, Some(protocol::decode(reader.rest())?)),
+        false => (Some(protocol::decode(reader.rest())?), None),
+    };
     let sql = SqlRuntime::get()?;
     let (ending, until, connection) = (key.clone(), deadline.instant(), session::id());
     let expiry = bridge::spawn(async move {
         tokio::time::sleep_until(until.into()).await;
         end(&ending);
     })?;
-    let cluster = ClusterAdapter::for_fragment(key.clone(), context);
+    let cluster = ClusterAdapter::for_fragment(key.clone(), context, replicas);
     let has_read = cluster.unreplicated_reads();
     let stop = StopFlag::default();
     let stops = stop.clone();
-    let first = async move {
-        let frames = sql.engine.run_fragment(Arc::new(cluster), request, stops).await?;
-        Ok(Box::new(frames) as Box<dyn FragmentFrames>)
-    };
+    let first = async move { sql.engine.run_fragment(Arc::new(cluster), request, stops).await };
     let (abort, registration) = AbortHandle::new_pair();
     fragments(|fragments| {
         let state = State::Working(abort);
         let has_read = has_read.clone();
-        fragments.insert(key.clone(), Fragment { state, expiry, deadline: until, connection, has_read, stop })
+        fragments.insert(key.clone(), Fragment { state, expiry, connection, has_read, stop })
     });
     respond(call, key, registration, has_read, first)
 }
@@ -265,15 +281,23 @@ pub fn serve_next_frames(call: &mut Call<'_>) -> Result<()> {
         }
     });
     let (frames, has_read) = frames.ok_or_else(|| {
-        Error::new(Code::Cancelled, "the fragment is not running any more")
-            .with_hint("it timed out, or the storage restarted")
+        Error::new(Code::Unreachable, "the fragment is not running any more")
+            .with_hint("it timed out, its connection was lost, or the storage restarted")
     })?;
     respond(call, key, registration, has_read, async move { Ok(frames) })
 }
 
 /// `picodata.peer.fragment_cancel(router, number)`.
 pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
-    end(&argument(call)?);
+    let key = argument(call)?;
+    if is_fragment_running(&key) {
+        end(&key);
+        return Ok(());
+    }
+    EARLY_CANCELLATIONS.with_borrow_mut(|keys| {
+        keys.truncate(EARLY_CANCELLATIONS_MAX - 1);
+        keys.push_front(key);
+    });
     Ok(())
 }
 
@@ -308,7 +332,7 @@ fn respond(
 /// Reads frames until they fill a response or run out. Returns the response, and whether all frames were read.
 async fn collect(mut frames: Box<dyn FragmentFrames>, key: &Key) -> Result<(Vec<u8>, bool)> {
     let (mut batch, mut bytes, mut is_over) = (Vec::new(), 0, false);
-    while bytes < RESPONSE_BYTES {
+    while bytes < RESPONSE_BYTES.min(frames.response_bytes()) {
         match frames.next().await? {
             Some(frame) => {
                 bytes += frame.len();

@@ -27,6 +27,7 @@ mod prepared;
 mod queries_table;
 pub mod read_views;
 mod recheck;
+pub mod replicas;
 pub mod running;
 mod scans;
 mod schedules_table;
@@ -266,9 +267,12 @@ fn run_statement(
 ) -> Result<StatementResult> {
     let Execution { sql, session, statement, deadline, tally } = execution;
     activity::attach(session, statement, text.raw)?;
+    // A locking query runs as several texts, which have no locking clause.
+    let whole_text = text.raw;
     let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
         tally.worker_calls.update(|count| count + 1);
-        let cluster = ClusterAdapter::for_session(session, statement)?;
+        let cluster =
+            ClusterAdapter::for_session(session, statement)?.with_replicas(replica_staleness_max(session, whole_text));
         let rows_read = cluster.rows_read();
         let result = run_on_threads(sql, session, text, params, cluster, channel, deadline);
         tally.rows_read.update(|sum| sum + rows_read.load(Ordering::Relaxed));
@@ -357,11 +361,17 @@ fn deadline_of(session: &Session) -> Deadline {
 
 /// The `statement_timeout` of ALTER ROLE or ALTER DATABASE. A PostgreSQL client has got it at login instead.
 fn stored_timeout(session: &Session) -> Option<Duration> {
-    let schema = schema::current().filter(|it| !it.state.access.session_defaults.is_empty())?;
-    let settings = schema.state.access.session_defaults_of(session.user()).map(|(_, setting)| setting);
-    let (name, value) = settings.filter(|(name, _)| name == "statement_timeout").last()?;
-    let timeout = postgres::variables::parse_timeout(name, value).filter(|_| session.client_session().is_none())?;
-    Some(timeout.min(STORED_TIMEOUT_MAX))
+    let schema = schema::current().filter(|_| session.client_session().is_none())?;
+    Some(schema::stored_variables(&schema.state, session.user())?.statement_timeout?.min(STORED_TIMEOUT_MAX))
+}
+
+/// Returns how old the rows of a statement may be; None if it must read masters.
+fn replica_staleness_max(session: &Session, text: &str) -> Option<Duration> {
+    let staleness_max = match session.client_session() {
+        Some(client) => client.variables().current().replica_staleness_max,
+        None => schema::stored_variables(&schema::current()?.state, session.user())?.replica_staleness_max,
+    };
+    staleness_max.filter(|_| !may_have_locks(text))
 }
 
 /// Runs the statement on this fiber if it is a point statement; returns None if it is not.

@@ -1,6 +1,7 @@
 //! Shares one read view among all fragments of a query that run on this instance. It is kept under the query's key
 //! until the router reports the end of the query, or the query's deadline passes.
 
+use super::replicas::{ReplicaChoice, reader_of};
 use super::scans;
 use crate::host::{Call, Deadline, fiber, inbox};
 use crate::node;
@@ -100,8 +101,9 @@ pub fn end_after_lost_fragment(fragment: &QueryKey) {
     query.iter().for_each(end);
 }
 
-/// Ends the read views of a finished query, on this instance and on the masters of these replicasets.
-pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
+/// Ends the read views of a finished query: on this instance, on the masters of these replicasets, and on the replicas
+/// that it may have read instead.
+pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>, replicas: Option<Arc<ReplicaChoice>>) {
     end(key);
     if replicasets.is_empty() {
         return;
@@ -111,15 +113,18 @@ pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
     write_str(&mut args, key.router.as_str());
     write_uint(&mut args, key.number);
     inbox::post(move || {
-        let notify = move || {
-            let Ok(node) = node::get() else { return };
-            for replicaset in replicasets {
-                // If the call is lost, the storage ends the read view at the query's deadline.
-                let _ = super::fragments::master_of(&replicaset)
-                    .map(|address| node.call(&address, END_READ_VIEW_RPC, &args, Deadline::after_ms(END_TIMEOUT_MS)));
-            }
-        };
-        let _ = fiber::spawn("pico_moment_end", notify);
+        let Ok(node) = node::get() else { return };
+        let readers = |replicaset| [None, replicas.as_deref()].map(|choice| reader_of(replicaset, choice));
+        let mut instances: Vec<_> = replicasets.iter().flat_map(readers).flatten().collect();
+        instances.dedup_by(|a, b| a.uuid == b.uuid);
+        // Each call has a fiber, so that an instance that does not answer delays no other.
+        for instance in instances.into_iter().filter(|instance| instance.uuid != node.me.uuid) {
+            let args = args.clone();
+            // If the call is lost, the storage ends the read view at the query's deadline.
+            let notify =
+                move || drop(node.call(&instance, END_READ_VIEW_RPC, &args, Deadline::after_ms(END_TIMEOUT_MS)));
+            let _ = fiber::spawn("pico_moment_end", notify);
+        }
     });
 }
 

@@ -4,10 +4,12 @@
 //! The first slice is read when the scan is opened. If it has all the rows and no other scan shares the read view,
 //! later changes do not matter. Otherwise the read view is registered to track them.
 
+use super::replicas::ReplicaChoice;
 use crate::bridge;
 use crate::host::logical_clock;
 use crate::host::{Deadline, cpu_yield, inbox};
 use crate::storage::read_views::SharedReadView;
+use crate::storage::replica::PlacementVersions;
 use crate::storage::scan::ScanCursor;
 use crate::storage::transactions::reads::Visibility;
 use crate::storage::{self, read_views};
@@ -36,12 +38,16 @@ pub async fn open(
     request: ScanRequest,
     view: Arc<cluster::ReadView>,
     context: impl FnOnce() -> Result<Option<Context>> + Send + 'static,
+    as_replica: Option<Arc<ReplicaChoice>>,
 ) -> Result<Box<dyn Scan>> {
     let (yields, request) = (request.table.engine == Engine::Vinyl, Arc::new(request));
     let mut find_context: Box<dyn FnOnce() -> Result<Option<Context>> + Send> = Box::new(context);
     loop {
-        let (request, of) = (Arc::clone(&request), Arc::clone(&view));
-        let attempt = move || find_context().and_then(|context| Ok((context, try_open(&request, &of, context)?)));
+        let (request, of, as_replica) = (Arc::clone(&request), Arc::clone(&view), as_replica.clone());
+        let attempt = move || {
+            let (context, placement) = (find_context()?, as_replica.map(|it| it.prepare_reading()).transpose()?);
+            Ok((context, try_open(&request, &of, context, placement)?))
+        };
         match bridge::on_tx_fiber(attempt).await? {
             (_, Some((first, cursor))) => return Ok(Box::new(OpenScan { cursor, first, yields, _read_view: view })),
             (context, None) => find_context = Box::new(move || Ok(context)),
@@ -52,7 +58,12 @@ pub async fn open(
 type Opened = (Option<TupleBatch>, Option<CursorHandle>);
 
 /// Returns None if a commit that the scan must see has not ended yet.
-fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Context>) -> Result<Option<Opened>> {
+fn try_open(
+    request: &ScanRequest,
+    view: &cluster::ReadView,
+    context: Option<Context>,
+    as_replica: Option<PlacementVersions>,
+) -> Result<Option<Opened>> {
     let (storage, deadline) = (storage::get()?, Deadline::after_ms(COMMIT_WAIT_MS));
     let mut visibility = context.map_or_else(|| Ok(Visibility::latest()), |it| Visibility::of(&it, deadline))?;
     let known = match find_read_view(request, view, &mut visibility, deadline) {
@@ -60,7 +71,7 @@ fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Con
         result => result?,
     };
     let own = known.clone().unwrap_or_else(read_views::create);
-    let mut cursor = storage.open_scan(request, Rc::clone(&own), &visibility)?;
+    let mut cursor = storage.open_scan(request, Rc::clone(&own), &visibility, as_replica)?;
     // A vinyl read may yield, so its changes are tracked from the start.
     let (first, has_more) = match request.table.engine {
         Engine::Vinyl => (None, true),

@@ -4,7 +4,10 @@ use super::{queries_table, schedules_table, table_statistics};
 use crate::host::Deadline;
 use crate::{bridge, node};
 use catalog::access::Identity;
-use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SQL_EXPRESSIONS, FORMAT_WITH_TRIGGERS};
+use catalog::op::{
+    FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_POSTGRES, FORMAT_WITH_SHUFFLES, FORMAT_WITH_SQL_EXPRESSIONS,
+    FORMAT_WITH_TRIGGERS,
+};
 use catalog::{Setting, Shared, State, system};
 use light::statistics::TableStatistics;
 use model::access::{MONITOR, OPERATOR};
@@ -13,13 +16,13 @@ use model::namespace::{Namespaces, SearchPath};
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::user_type::UserType;
 use model::{
-    AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine,
-    SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
+    AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, RoleId, Routine,
+    SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName, View,
 };
 use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
 use postgres::session::ClientSession;
-use postgres::variables::split_names;
+use postgres::variables::{TypedVariables, split_names};
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::HashMap;
@@ -126,6 +129,12 @@ pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
             path_overrides: PathOverrides::default(),
         }));
     }
+}
+
+/// Returns the parameters that ALTER ROLE and ALTER DATABASE have set for a user; None if there are none at all.
+pub fn stored_variables(state: &State, user: RoleId) -> Option<TypedVariables> {
+    let settings = || state.access.session_defaults_of(user).map(|(_, (name, value))| (name.as_str(), value.as_str()));
+    (!state.access.session_defaults.is_empty()).then(|| TypedVariables::of_stored(settings()))
 }
 
 /// The newest version; None before this instance is a member.
@@ -307,6 +316,14 @@ impl Schema for CatalogSchema {
 
     fn supports_format_13(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_TRIGGERS
+    }
+
+    fn shuffle_choice(&self) -> ShuffleChoice {
+        match &self.client {
+            _ if self.state.format < FORMAT_WITH_SHUFFLES => ShuffleChoice::Never,
+            Some(client) => client.variables().current().shuffle,
+            None => stored_variables(&self.state, self.caller().role).map(|it| it.shuffle).unwrap_or_default(),
+        }
     }
 
     fn supports_format_14(&self) -> bool {

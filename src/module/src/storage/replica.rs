@@ -1,4 +1,4 @@
-//! `picodata.peer.replica_select`: a selection that a replica serves.
+//! `picodata.peer.replica_select`: a selection that a replica serves. The scans of queries have the same conditions.
 //!
 //! A replica's rows come from its master's log and its catalog from Raft, so neither tells how far the other is. It
 //! therefore answers only while it has a lease, its catalog shows that it is in sync and that the buckets are at rest,
@@ -9,13 +9,25 @@ use super::{Storage, bucket_audit, select};
 use crate::host::Call;
 use crate::node::{self, Node};
 use crate::replication::lease;
+use catalog::State;
 use crud::scan::FoundRows;
 use crud::{Layout, Selection};
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
 use sharding::BucketRange;
 
 pub const REPLICA_SELECT_RPC: &str = "picodata.peer.replica_select";
+
+/// The catalog versions at which rows last changed their replicaset and their tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementVersions(u64, u64);
+
+impl PlacementVersions {
+    pub fn of(state: &State) -> Self {
+        Self(state.placement.version, state.placement.switched)
+    }
+}
 
 /// Arguments: the router's catalog version, and the array of the arguments of `picodata.peer.select`. Returns the same.
 pub fn serve_replica_select(call: &mut Call<'_>) -> Result<()> {
@@ -49,6 +61,25 @@ impl Storage {
         self.read_as_replica(buckets, || self.search(layout, selection, buckets, count_only, &Visibility::latest()))
     }
 
+    /// Whether this instance serves its buckets as their master.
+    pub fn serves_as_master(&self) -> bool {
+        self.guard.borrow().is_master()
+    }
+
+    /// Checks that this replica has the rows that a query was planned for. All its buckets count, because the query's
+    /// later scans share the read view of the first.
+    ///
+    /// Errors: `Unreachable`, after which the masters run the query.
+    pub(super) fn check_replica_scan(&self, layout: &Layout, planned: PlacementVersions) -> Result<()> {
+        let buckets = self.guard.borrow().readable();
+        let checked = match check_at_rest(node::get()?, &buckets) {
+            Ok(now) if now != planned || layout.table.is_relocating() => Err(refusal("rows are moving")),
+            Ok(_) if self.serves_as_master() => Err(refusal("it has become the master")),
+            checked => checked.map(drop),
+        };
+        checked.map_err(|error| Error::new(Code::Unreachable, error.message))
+    }
+
     /// Runs a read of these buckets, and discards its result if rows have moved meanwhile.
     ///
     /// Errors: `NotReady` when the rows may be incomplete; those of `read`.
@@ -66,10 +97,8 @@ impl Storage {
     }
 }
 
-/// Returns the catalog versions at which rows last changed their replicaset and their tier.
-///
 /// Errors: `NotReady` unless this instance is in sync, has a lease, and has all of the buckets, none of them moving.
-fn check_at_rest(node: &Node, buckets: &[BucketRange]) -> Result<(u64, u64)> {
+fn check_at_rest(node: &Node, buckets: &[BucketRange]) -> Result<PlacementVersions> {
     let state = node.state();
     let me = state.topology.instances.get(&node.me.name).ok_or_else(|| refusal("it is not in the cluster"))?;
     let replicaset = state.topology.replicasets.get(&me.replicaset);
@@ -84,7 +113,7 @@ fn check_at_rest(node: &Node, buckets: &[BucketRange]) -> Result<(u64, u64)> {
     if bucket_audit::lacks_any_bucket(&state, me, buckets)? {
         return Err(refusal("it does not have the rows of all buckets"));
     }
-    Ok((state.placement.version, state.placement.switched))
+    Ok(PlacementVersions::of(&state))
 }
 
 fn refusal(why: &str) -> Error {

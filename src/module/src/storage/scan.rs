@@ -1,5 +1,6 @@
 //! Scans of this instance's rows for the crate `sql`: slices of raw tuples, copied on the tx thread.
 
+use super::replica::PlacementVersions;
 use super::select::ScanRegistration;
 use super::transactions::history::Attachment;
 use super::transactions::reads::Visibility;
@@ -33,6 +34,8 @@ pub struct ScanCursor {
     /// Positions of the requested columns.
     columns: Vec<usize>,
     registration: Option<ScanRegistration>,
+    /// On a replica, the placement that must still hold when the scan ends.
+    as_replica: Option<(Arc<Layout>, PlacementVersions)>,
     /// The row count, when only that is requested and Tarantool knows it.
     known_count: Option<usize>,
     last_slice_bytes: usize,
@@ -74,6 +77,10 @@ impl ScanCursor {
         };
         if !has_more {
             self.walk.check_index()?;
+            // The master does not wait for a replica's scan before it deletes the rows of buckets that have moved.
+            self.as_replica
+                .iter()
+                .try_for_each(|(layout, planned)| self.storage.check_replica_scan(layout, *planned))?;
         }
         self.last_slice_bytes = batch.bytes.len();
         Ok((batch, has_more))
@@ -90,6 +97,7 @@ impl Storage {
         request: &ScanRequest,
         view: Rc<RefCell<ReadView>>,
         visibility: &Visibility,
+        as_replica: Option<PlacementVersions>,
     ) -> Result<ScanCursor> {
         let id = request.table.id;
         let layout = self.check_definition(&request.table)?;
@@ -97,7 +105,13 @@ impl Storage {
         let mut buckets: Vec<BucketRange> =
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
-        let reading = if layout.is_sharded() { Some(self.begin_visible_scan(&buckets, visibility)?) } else { None };
+        if let Some(planned) = as_replica {
+            self.check_replica_scan(&layout, planned)?;
+            let mut each_bucket = buckets.iter().flat_map(|range| range.first..=range.last);
+            each_bucket.try_for_each(|bucket| self.guard.borrow().check_stale_read(bucket))?;
+        }
+        let is_guarded = layout.is_sharded() && as_replica.is_none();
+        let reading = if is_guarded { Some(self.begin_visible_scan(&buckets, visibility)?) } else { None };
         visibility.old_versions(&layout, &buckets)?;
         visibility.record(|reads| reads.add_table(id));
         visibility.check_definitions(&self.served_tables())?;
@@ -125,6 +139,7 @@ impl Storage {
             copy_position: place,
             columns: request.columns.clone(),
             registration: reading,
+            as_replica: as_replica.map(|planned| (layout, planned)),
             known_count: counted,
             last_slice_bytes: 0,
         })

@@ -129,7 +129,11 @@ pub static DEFINITIONS: &[Definition] = &[
     define("picodata.executor", Enum(&["auto", "light", "datafusion"]), "auto", Any, "The executor of statements."),
     define("picodata.memory_max", Integer(0, INT_MAX, Unit::Kilobytes), "0", Any,
         "The memory limit of a query on each instance."),
+    define("picodata.replica_staleness_max", TIMEOUT, "0", Any,
+        "If not 0, analytical queries run on replicas whose rows are at most this old."),
     define("picodata.rows_max", COUNT, "0", Any, "The most rows that a result may have."),
+    define("picodata.shuffle", Enum(&["auto", "always", "never"]), "auto", Any,
+        "When joins, groups and windows send rows between replicasets."),
 
     // Parameters that take effect for some values, and refuse the others.
     define("client_encoding", ValueKind::Encoding, "UTF8", Only(&["UTF8", "SQL_ASCII"]), "The client's encoding.")

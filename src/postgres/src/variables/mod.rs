@@ -32,7 +32,6 @@ use model::{Result, TransactionModes};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The most parameters with names like `app.user` that a session can define.
 const CUSTOM_NAMES_MAX: usize = 1_000;
@@ -97,10 +96,19 @@ pub struct Variables {
     transaction: Transaction,
 }
 
-/// Reads a value of a parameter such as `statement_timeout`. Returns None for 0, and for an invalid value.
-pub fn parse_timeout(name: &str, value: &str) -> Option<Duration> {
-    let ms = syntax::canonical_value(definitions::find(name)?, value, "").ok()?.parse().ok()?;
-    Some(Duration::from_millis(ms)).filter(|timeout| !timeout.is_zero())
+impl TypedVariables {
+    /// The parameters whose stored values also apply to sessions of other protocols.
+    pub const SHARED: [&str; 3] = ["statement_timeout", "picodata.replica_staleness_max", "picodata.shuffle"];
+
+    /// Returns those parameters, from names and values as ALTER ROLE stores them. Later ones win.
+    pub fn of_stored<'s>(settings: impl Iterator<Item = (&'s str, &'s str)>) -> Self {
+        let mut values = Self::default();
+        for (name, value) in settings.filter(|(name, _)| Self::SHARED.contains(name)) {
+            let text = definitions::find(name).and_then(|it| syntax::canonical_value(it, value, "").ok());
+            text.inspect(|text| values.update(name, text));
+        }
+        values
+    }
 }
 
 impl State {

@@ -6,7 +6,7 @@ use crate::session::Severity;
 use crate::values::{ByteaOutput, IntervalStyle, Style};
 use model::namespace::{CATALOG_SCHEMA, PUBLIC_SCHEMA, may_be_user_schema};
 use model::temporary::ALIAS;
-use model::{ExecutorChoice, IsolationLevel, TransactionModes};
+use model::{ExecutorChoice, IsolationLevel, ShuffleChoice, TransactionModes};
 use std::time::Duration;
 use zones::TimeZone;
 
@@ -28,6 +28,9 @@ pub struct TypedVariables {
     /// Whether `search_path` names schemas of users but not `public`, or may send new objects to `pg_temp`.
     pub path_omits_public: bool,
     pub executor: ExecutorChoice,
+    pub shuffle: ShuffleChoice,
+    /// None if queries read only masters.
+    pub replica_staleness_max: Option<Duration>,
     /// `usize::MAX` if the session sets no limit; the same for `rows_max`.
     pub memory_bytes_max: usize,
     pub rows_max: usize,
@@ -55,6 +58,8 @@ impl Default for TypedVariables {
             commits_before_schema_change: true,
             path_omits_public: false,
             executor: ExecutorChoice::Auto,
+            shuffle: ShuffleChoice::Auto,
+            replica_staleness_max: None,
             memory_bytes_max: usize::MAX,
             rows_max: usize::MAX,
             time_zone: TimeZone::UTC,
@@ -111,6 +116,8 @@ impl TypedVariables {
             "picodata.executor" => self.executor = ExecutorChoice::from_name(text).unwrap_or_default(),
             "picodata.memory_max" => self.memory_bytes_max = limit.map_or(usize::MAX, |kib| kib << 10),
             "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),
+            "picodata.replica_staleness_max" => self.replica_staleness_max = timeout,
+            "picodata.shuffle" => self.shuffle = ShuffleChoice::from_name(text).unwrap_or_default(),
             "search_path" => {
                 let names = split_names(text).unwrap_or_default();
                 let first = names.iter().find(|name| [ALIAS, CATALOG_SCHEMA, PUBLIC_SCHEMA].contains(&name.as_str()));

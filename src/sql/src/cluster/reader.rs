@@ -15,8 +15,12 @@ use std::time::Instant;
 pub trait DataReader: Authorizer + 'static {
     fn schema(&self) -> Arc<dyn Schema>;
 
-    /// Whether this process is currently the replicaset's master, so that a fragment for it needs no connection.
-    fn is_master_of(&self, replicaset: &ReplicasetName) -> bool;
+    /// Whether this process runs the replicaset's fragments, so that they need no connection. That is its master, unless
+    /// the statement reads replicas.
+    fn is_read_here(&self, replicaset: &ReplicasetName) -> bool;
+
+    /// Notes whether the statement is a query that changes nothing, so that its session may send it to replicas.
+    fn permit_replicas(&self, _is_permitted: bool) {}
 
     /// Opens a snapshot for `scans` scans of these tables. With a query key, returns the snapshot that the query
     /// already has in this process, or a new one that is kept until `end_query` or the deadline.
@@ -46,7 +50,7 @@ pub trait DataReader: Authorizer + 'static {
         Ok(false)
     }
 
-    /// Sends a fragment's bytes to the master of a replicaset, where `Engine::run_fragment` runs it.
+    /// Sends a fragment's bytes to the instance that reads a replicaset, where `Engine::run_fragment` runs it.
     async fn fragment(
         &self,
         to: &ReplicasetName,
@@ -62,6 +66,14 @@ pub trait DataReader: Authorizer + 'static {
         keys: Vec<Vec<Value>>,
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>>;
+
+    /// Whether local rows were read that may not be replicated yet, so that a response must wait for the replicas.
+    fn has_unreplicated_reads(&self) -> bool {
+        false
+    }
+
+    /// Notes that such rows were taken from another stage in this process.
+    fn note_unreplicated_reads(&self) {}
 
     /// Notes the rows that a query has read, for the statistics of its statement.
     fn count_rows_read(&self, _rows: u64) {}
@@ -238,4 +250,9 @@ pub const FRAME_BYTES_MAX: usize = 254 << 20;
 #[async_trait]
 pub trait FragmentFrames: Send {
     async fn next(&mut self) -> Result<Option<Vec<u8>>>;
+
+    /// The size at which a response to another instance takes no more frames. The sender has its own limit too.
+    fn response_bytes(&self) -> usize {
+        usize::MAX
+    }
 }

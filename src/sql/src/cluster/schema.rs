@@ -8,7 +8,7 @@ use model::namespace::{Namespaces, SearchPath};
 use model::user_type::UserType;
 use model::{
     AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Rights,
-    Routine, SchemaChange, Sequence, Table, TableId, TierName, Value, View,
+    Routine, SchemaChange, Sequence, ShuffleChoice, Table, TableId, TierName, Value, View,
 };
 use pgcatalog::Catalog;
 use pgcatalog::relations::Relation;
@@ -161,6 +161,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// Whether all instances know what format 14 adds: see `docs/architecture/catalog.md`.
     fn supports_format_14(&self) -> bool {
         true
+    }
+    /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
+    fn shuffle_choice(&self) -> ShuffleChoice {
+        ShuffleChoice::Never
     }
     /// Whether this is the schema of an expression that the catalog may store, whose results must never change.
     fn is_for_stored_expression(&self) -> bool {

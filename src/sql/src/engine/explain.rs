@@ -1,6 +1,7 @@
 //! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
+use crate::engine::run::frames::ProducerRun;
 use crate::engine::run::gather::{FragmentRunStats, GatherExec};
 use crate::engine::run::lookups::CollectKeysExec;
 use crate::engine::run::spill::SpillExec;
@@ -9,6 +10,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use generics::Tree;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let visited = plan.apply(&mut |node| {
         if let Some(gather) = node.downcast_ref::<GatherExec>() {
             gathers += 1;
-            gather.finished_fragment_runs().iter().for_each(|run| out.extend(run_lines(gathers, run)));
+            out.extend(gather_lines(gathers, gather.finished_fragment_runs()));
         }
         Ok(TreeNodeRecursion::Continue)
     });
@@ -52,18 +54,46 @@ pub fn redacted_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     out
 }
 
-/// Returns the first line of EXPLAIN ANALYZE.
-pub fn analyze_summary_line(rows: usize, elapsed: Duration) -> String {
-    format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))
+/// Returns the first line of EXPLAIN ANALYZE. The memory is that of the router.
+pub fn analyze_summary_line(rows: usize, elapsed: Duration, memory_bytes: usize) -> String {
+    format!("Query: rows={rows}, time={}, memory={memory_bytes}", show_time(elapsed.as_micros() as u64))
 }
 
-fn run_lines(gather: usize, run: &FragmentRunStats) -> Vec<String> {
+/// Describes the stages of a gather: its shuffles in their order, and then its own fragment.
+fn gather_lines(gather: usize, runs: Vec<FragmentRunStats>) -> Vec<String> {
+    let mut shuffles: BTreeMap<u32, Vec<FragmentRunStats>> = BTreeMap::new();
+    for ProducerRun { shuffle, replicaset, summary } in runs.iter().flat_map(|run| run.summary.producers.clone()) {
+        shuffles.entry(shuffle).or_default().push(FragmentRunStats { replicaset, is_local: false, summary });
+    }
+    let earlier = shuffles.into_iter().flat_map(|(shuffle, runs)| stage_lines(&format!("Shuffle {shuffle}"), runs));
+    earlier.chain(stage_lines(&format!("Gather {gather}"), runs)).collect()
+}
+
+/// Describes a stage: its totals, and then its run on each replicaset.
+fn stage_lines(stage: &str, mut runs: Vec<FragmentRunStats>) -> Vec<String> {
+    runs.sort_by(|a, b| a.replicaset.cmp(&b.replicaset));
+    let Some(slowest) = runs.iter().max_by_key(|run| run.summary.elapsed_us) else { return Vec::new() };
+    let all = || runs.iter().map(|run| &run.summary);
+    let (rows, bytes): (u64, u64) = (all().map(|run| run.rows).sum(), all().map(|run| run.bytes).sum());
+    let memory = all().map(|run| run.memory_bytes).max().unwrap_or_default();
+    // An instance of an earlier release does not tell its name.
+    let name = Some(slowest.summary.instance.as_str()).filter(|name| !name.is_empty());
+    let (name, time) = (name.unwrap_or(slowest.replicaset.as_str()), show_time(slowest.summary.elapsed_us));
+    let totals = format!("Stage of {stage}: rows={rows}, bytes={bytes}, memory={memory}, slowest={name} ({time})");
+    std::iter::once(totals).chain(runs.iter().flat_map(|run| run_lines(stage, run))).collect()
+}
+
+fn run_lines(stage: &str, run: &FragmentRunStats) -> Vec<String> {
     let summary = &run.summary;
     let head = match run.is_local {
-        true => format!("Gather {gather}, {} (here): rows={}", run.replicaset, summary.rows),
-        false => format!("Gather {gather}, {}: rows={}, bytes={}", run.replicaset, summary.rows, summary.bytes),
+        true => format!("{stage}, {} (here): rows={}", run.replicaset, summary.rows),
+        false => format!("{stage}, {}: rows={}, bytes={}", run.replicaset, summary.rows, summary.bytes),
     };
-    let mut out = vec![format!("{head}, time={}", show_time(summary.elapsed_us))];
+    let (time, memory, instance) = (show_time(summary.elapsed_us), summary.memory_bytes, &summary.instance);
+    let mut out = vec![match instance.is_empty() {
+        true => format!("{head}, time={time}"),
+        false => format!("{head}, time={time}, memory={memory}, instance={instance}"),
+    }];
     out.extend(summary.plan.iter().flat_map(|plan| lines(plan)).map(|line| format!("  {line}")));
     out
 }

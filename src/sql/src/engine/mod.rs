@@ -38,7 +38,6 @@ pub(crate) use lowering::standalone::with_row_limits;
 use model::{Code, Error, Result};
 pub use query::{Engine, Limits, QueryInput, QueryOutput, too_many_result_rows};
 pub use resolve::Output;
-pub use run::fragment::FrameStream;
 pub use run::spill::{ResultFile, SpillFolder};
 use session::Session;
 use std::sync::LazyLock;
@@ -47,7 +46,8 @@ use std::sync::LazyLock;
 pub mod decoders {
     pub use crate::engine::run::decode::Decoder;
     pub use crate::engine::run::frames::{
-        Encoder, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast, error_frame,
+        Encoder, FragmentSummary, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast,
+        error_frame,
     };
 }
 

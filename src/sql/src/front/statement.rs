@@ -560,6 +560,13 @@ pub(super) enum DistributionDraft {
 }
 
 impl Statement {
+    pub fn is_query_or_its_explain(&self) -> bool {
+        match self {
+            Statement::Explain { statement, .. } => statement.is_query_or_its_explain(),
+            other => matches!(other, Statement::Query(_)),
+        }
+    }
+
     /// The statement that gives the result: this one, or the one after a WITH that changes rows.
     pub fn main(&self) -> &Statement {
         match self {

@@ -19,7 +19,7 @@ use ::catalog::{ExistingRowsAction, PendingTableWork};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use model::{
-    AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table,
+    AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, ShuffleChoice, Table,
     TransactionModes, Value,
 };
 use std::collections::BTreeMap;
@@ -43,6 +43,7 @@ pub(super) struct Shared {
     pub stores: Vec<Mutex<Store>>,
     pub journal: Mutex<Journal>,
     pub statistics: Mutex<StatisticsByTable>,
+    shuffle: Mutex<ShuffleChoice>,
     runner: OnceLock<FragmentRunner>,
     counts: Counts,
 }
@@ -86,6 +87,7 @@ impl MemoryCluster {
             statistics: Mutex::default(),
             replicasets: names,
             catalog: Mutex::new(Catalog::new(BUCKET_COUNT)),
+            shuffle: Mutex::default(),
             runner: OnceLock::new(),
             counts: Counts::default(),
         };
@@ -96,6 +98,10 @@ impl MemoryCluster {
     pub fn with_runner(self, runner: FragmentRunner) -> Self {
         assert!(self.shared.runner.set(runner).is_ok(), "the runner is set once");
         self
+    }
+
+    pub fn set_shuffle(&self, choice: ShuffleChoice) {
+        *lock(&self.shared.shuffle) = choice;
     }
 
     /// The node of replicaset number `at`, from 0.
@@ -370,12 +376,13 @@ impl DataReader for MemoryNode {
             placement: self.shared.placement.clone(),
             bucket_count: BUCKET_COUNT,
             replicaset: self.shared.replicasets[self.at].clone(),
+            shuffle: *lock(&self.shared.shuffle),
             trigger_depth: self.trigger_depth,
             path_overrides: self.path_overrides.clone(),
         })
     }
 
-    fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
+    fn is_read_here(&self, replicaset: &ReplicasetName) -> bool {
         self.shared.replicasets[self.at] == *replicaset
     }
 

@@ -48,7 +48,9 @@ macro_rules! scans_in_one_step {
         }
 
         fn query_key(&self) -> $crate::cluster::QueryKey {
-            $crate::cluster::QueryKey { router: self.schema().local_instance(), number: 0 }
+            static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+            let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            $crate::cluster::QueryKey { router: self.schema().local_instance(), number }
         }
 
         fn end_query(&self, _: &$crate::cluster::QueryKey, _: Vec<model::ReplicasetName>) {}

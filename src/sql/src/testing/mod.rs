@@ -10,6 +10,7 @@ mod light;
 mod operations;
 pub mod point;
 mod schema;
+mod scratch;
 mod session;
 pub mod slt;
 mod statistics;

@@ -8,8 +8,8 @@ use model::namespace::Namespaces;
 use model::user_type::UserType;
 use model::{
     AccessChange, Column, ColumnType, Distribution, Durability, Engine, Extension, Index, InstanceName,
-    PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
-    TableState, TierName, Value, View,
+    PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, ShuffleChoice, Table,
+    TableId, TableState, TierName, Value, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ pub struct MemorySchema {
     pub placement: Vec<OwnedRange>,
     pub bucket_count: u32,
     pub replicaset: ReplicasetName,
+    pub shuffle: ShuffleChoice,
     pub trigger_depth: usize,
     pub path_overrides: PathOverrides,
 }
@@ -45,6 +46,10 @@ impl Schema for MemorySchema {
 
     fn trigger_depth(&self) -> usize {
         self.trigger_depth
+    }
+
+    fn shuffle_choice(&self) -> ShuffleChoice {
+        self.shuffle
     }
 
     fn supports_ddl_batches(&self) -> bool {

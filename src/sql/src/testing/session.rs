@@ -1,8 +1,9 @@
 //! A client of an in-memory cluster. It runs statements as the module would, on each node in turn.
 
 use super::cluster::lock;
+use super::scratch::ScratchFolder;
 use super::{FragmentRunner, MemoryCluster, StatisticsQuality, point};
-use crate::cluster::{Cluster, FragmentFrames};
+use crate::cluster::Cluster;
 use crate::engine::Engine;
 use crate::front::bridge::{EngineWithLimits, QueryLimits};
 use crate::front::prepared::{
@@ -12,12 +13,13 @@ use crate::front::{Executor, Limits, StatementContext};
 use crate::result::StatementResult;
 use crate::stop::StopFlag;
 use light::{Abort, Outcome};
-use model::{ExecutorChoice, Result, Value};
+use model::{ExecutorChoice, Result, ShuffleChoice, Value};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const MEMORY_BYTES_MAX: usize = 512 << 20;
 const PLAN_CACHE_BYTES: usize = 8 << 20;
+const SPILLING_JOIN_BYTES: usize = 2 << 10;
 const QUERIES_MAX: usize = 16;
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -28,21 +30,32 @@ pub struct Session {
     choice: ExecutorChoice,
     statistics: StatisticsQuality,
     plans: Mutex<PlanCache>,
+    _scratch: Option<ScratchFolder>,
 }
 
 impl Session {
     /// A new cluster without tables.
     pub fn new(replicasets: usize, choice: ExecutorChoice) -> Session {
-        let engine = Arc::new(Engine::new(MEMORY_BYTES_MAX));
+        Self::with_engine(replicasets, choice, Engine::new(MEMORY_BYTES_MAX))
+    }
+
+    /// A new cluster that treats small tables as large ones: it shuffles wherever it can, and its joins spill.
+    pub fn with_forced_shuffles(replicasets: usize) -> Session {
+        let scratch = ScratchFolder::default();
+        let folder = scratch.for_spilling().with_join_bytes_max(SPILLING_JOIN_BYTES);
+        let engine = Engine::new(MEMORY_BYTES_MAX).with_spill_folder(Some(folder));
+        let session = Self::with_engine(replicasets, ExecutorChoice::DataFusion, engine);
+        session.cluster.set_shuffle(ShuffleChoice::Always);
+        Session { _scratch: Some(scratch), ..session }
+    }
+
+    fn with_engine(replicasets: usize, choice: ExecutorChoice, engine: Engine) -> Session {
+        let engine = Arc::new(engine);
         let runner: FragmentRunner = {
             let engine = engine.clone();
             Arc::new(move |cluster, request| {
                 let engine = engine.clone();
-                Box::pin(async move {
-                    let frames: Box<dyn FragmentFrames> =
-                        Box::new(engine.run_fragment(cluster, request, StopFlag::default()).await?);
-                    Ok(frames)
-                })
+                Box::pin(async move { engine.run_fragment(cluster, request, StopFlag::default()).await })
             })
         };
         let cluster = MemoryCluster::new(replicasets).with_runner(runner);
@@ -51,7 +64,7 @@ impl Session {
         let nodes = (0..replicasets).map(|at| cluster.node(at)).collect();
         let executor = Executor::new(Arc::new(queries), Limits::default());
         let plans = Mutex::new(PlanCache::new(PLAN_CACHE_BYTES));
-        Session { nodes, cluster, executor, choice, statistics: StatisticsQuality::True, plans }
+        Session { nodes, cluster, executor, choice, statistics: StatisticsQuality::True, plans, _scratch: None }
     }
 
     pub fn with_statistics(self, statistics: StatisticsQuality) -> Session {

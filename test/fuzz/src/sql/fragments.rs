@@ -1,7 +1,7 @@
 //! Fuzzes query fragments as a storage receives them: decodes a request with a plan and runs it.
 
 use futures::FutureExt;
-use sql::cluster::{Cluster, FragmentFrames};
+use sql::cluster::Cluster;
 use sql::engine::{Engine, Limits, QueryInput, runtime};
 use sql::front::{Statement, parse};
 use sql::stop::StopFlag;
@@ -62,8 +62,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let runner = move |cluster, request: Vec<u8>| {
         storing.lock().unwrap_or_else(PoisonError::into_inner).push(request.clone());
         let engine = engine.clone();
-        let answer = async move { engine.run_fragment(cluster, request, StopFlag::default()).await };
-        answer.map(|frames| frames.map(|frames| Box::new(frames) as Box<dyn FragmentFrames>)).boxed()
+        async move { engine.run_fragment(cluster, request, StopFlag::default()).await }.boxed()
     };
     let storage = Storage::new(super::cluster().with_runner(Arc::new(runner)));
     for text in QUERIES {

@@ -4,7 +4,8 @@ use crate::harness::{joined, parts};
 use model::{Error, Table, Value};
 use sql::cluster::TupleBatch;
 use sql::engine::decoders::{
-    Decoder, Encoder, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast, error_frame,
+    Decoder, Encoder, FragmentSummary, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast,
+    error_frame,
 };
 use sql::engine::types::table_schema;
 use sql::testing::encode_tuple;
@@ -76,7 +77,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let rows = decoder().decode(&batch).expect("tuples of the table");
     let schema = rows.schema();
     let mut encoder = Encoder::new(&schema).expect("encodable types");
-    let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into()), 3))];
+    let summary = FragmentSummary { elapsed_us: 7, plan: Some("plan".into()), rows_read: 3, ..Default::default() };
+    let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(summary))];
     let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.expect("a frame")).collect();
     let shipped = encode_broadcast(&schema, &[rows]).expect("encodable rows");
     let request = RunFragmentRequest {

@@ -9,6 +9,7 @@ mod migrations;
 mod nesting;
 mod notices;
 mod reader;
+mod replicas;
 mod routines;
 mod sequences;
 mod server_calls;
@@ -20,6 +21,7 @@ use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;
+use crate::query::replicas::ReplicaChoice;
 use crate::router::coordinator::{StatementKey, StatementScope};
 use crate::storage;
 use ::catalog::CasGuard;
@@ -28,6 +30,7 @@ use model::access::ADMIN;
 use model::{Code, Error, Result, RoleId, TableId};
 use nesting::CalledRoutines;
 use postgres::session::ClientSession;
+use replicas::ReplicaUse;
 use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -59,6 +62,7 @@ pub struct ClusterAdapter {
     snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
     /// Set while several queries share `snapshot`: the tables that they may read.
     shared_tables: Mutex<Option<Vec<TableId>>>,
+    replicas: ReplicaUse,
     avoids_lock_waits: AtomicBool,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
@@ -128,8 +132,8 @@ impl ClusterAdapter {
         })
     }
 
-    pub fn for_fragment(key: QueryKey, fragment_context: Option<Context>) -> Self {
-        Self { fragment: Some(key), fragment_context, ..Self::default() }
+    pub fn for_fragment(key: QueryKey, fragment_context: Option<Context>, replicas: Option<ReplicaChoice>) -> Self {
+        Self { fragment: Some(key), fragment_context, replicas: ReplicaUse::chosen(replicas), ..Self::default() }
     }
 
     pub fn internal(statement: &StatementScope, once: Option<MigrationStatementGuard>) -> Self {

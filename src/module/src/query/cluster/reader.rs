@@ -5,6 +5,7 @@ use super::snapshots::ReadLocation;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::node;
+use crate::query::replicas::ReplicaChoice;
 use crate::query::table_statistics::{self, Freshness};
 use crate::query::{activity, fragments, read_views, scans, schema};
 use crate::router;
@@ -35,11 +36,18 @@ impl DataReader for ClusterAdapter {
         }
     }
 
-    fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
+    fn is_read_here(&self, replicaset: &ReplicasetName) -> bool {
+        if let Some(replica) = self.replicas.current().as_deref().and_then(|choice| choice.replica_of(replicaset)) {
+            return schema::current().is_some_and(|schema| schema.me == *replica);
+        }
         let is_master = |state: &State, me: &InstanceName| {
             state.topology.replicasets.get(replicaset).is_some_and(|record| record.master.as_ref() == Some(me))
         };
         schema::current().is_some_and(|schema| is_master(&schema.state, &schema.me))
+    }
+
+    fn permit_replicas(&self, is_permitted: bool) {
+        self.replicas.permit(is_permitted);
     }
 
     fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
@@ -60,16 +68,17 @@ impl DataReader for ClusterAdapter {
     }
 
     fn end_query(&self, query: &QueryKey, replicasets: Vec<ReplicasetName>) {
-        let others = replicasets.into_iter().filter(|replicaset| !self.is_master_of(replicaset));
-        read_views::end_everywhere(query, others.collect());
+        read_views::end_everywhere(query, replicasets, self.replicas.last());
     }
 
     async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
-        if !request.table.is_global() && request.table.durability == Durability::Replicated {
-            self.unreplicated_reads.0.store(true, Ordering::Release);
+        let is_chosen = |choice: &Arc<ReplicaChoice>| schema::current().is_some_and(|it| choice.includes(&it.me));
+        let as_replica = self.replicas.current().filter(is_chosen);
+        if as_replica.is_none() && !request.table.is_global() && request.table.durability == Durability::Replicated {
+            self.note_unreplicated_reads();
         }
         let context = self.read_context_lookup(ReadLocation::Here(request.table.id));
-        self.explain_read_error(scans::open(request, read_view, context).await).await
+        self.explain_read_error(scans::open(request, read_view, context, as_replica).await).await
     }
 
     async fn is_columnar(&self, scan: ScanRequest) -> Result<bool> {
@@ -83,7 +92,7 @@ impl DataReader for ClusterAdapter {
         deadline: Instant,
     ) -> Result<Box<dyn FragmentFrames>> {
         let context = self.read_context_lookup(ReadLocation::Master(to.clone()));
-        self.explain_read_error(fragments::start(to, request, context, deadline).await).await
+        self.explain_read_error(fragments::start(to, request, context, self.replicas.current(), deadline).await).await
     }
 
     async fn rows(
@@ -96,6 +105,14 @@ impl DataReader for ClusterAdapter {
         let table = Arc::clone(table);
         self.in_statement(move |statement| router::get()?.get_rows(statement, &table, keys, Deadline::at(deadline)))
             .await
+    }
+
+    fn has_unreplicated_reads(&self) -> bool {
+        self.unreplicated_reads.0.load(Ordering::Acquire)
+    }
+
+    fn note_unreplicated_reads(&self) {
+        self.unreplicated_reads.0.store(true, Ordering::Release);
     }
 
     fn count_rows_read(&self, rows: u64) {
@@ -147,6 +164,7 @@ impl DataReader for ClusterAdapter {
     }
 
     async fn wait_for_change(&self, attempt: u32, deadline: Instant) -> Result<()> {
+        self.replicas.stop();
         let pause_ms = (PAUSE_FIRST_MS << attempt.clamp(1, 16)).min(PAUSE_MAX_MS);
         bridge::on_tx_fiber(move || {
             if router::execute::has_no_leader() {

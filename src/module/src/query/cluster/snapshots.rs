@@ -114,6 +114,9 @@ impl ClusterAdapter {
             reads = QueryReads { tables, replicasets: None, has_local_scans: true };
         }
         self.record_query_start(is_shared);
+        if !is_shared && self.choose_replicas().await? {
+            return Ok(());
+        }
         self.replace_snapshot(reads, is_shared, deadline).await.map(drop)
     }
 
@@ -133,6 +136,7 @@ impl ClusterAdapter {
         is_shared: bool,
         deadline: Instant,
     ) -> Result<Option<SnapshotRef>> {
+        self.replicas.stop();
         let pinned = move |statement: &StatementScope| {
             Ok(pin(statement, reads, is_shared, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
         };
@@ -160,8 +164,9 @@ impl ClusterAdapter {
         let snapshot: Option<SnapshotRef> = snapshot.as_ref().and_then(|it| it.0.as_ref()).map(|it| it.reference);
         let (statement, own, called) = (self.call.key(), self.fragment_context, self.called());
         let reads_before = called.query_start.as_ref().filter(|_| called.has_called).and_then(UndoPoint::position);
+        let reads_replicas = self.replicas.current().is_some();
         move || {
-            let Some(statement) = statement else { return Ok(own) };
+            let Some(statement) = statement.filter(|_| !reads_replicas) else { return Ok(own) };
             let target = target_of(&router::get()?.routes(), &place)?;
             let deadline = Deadline::after_ms(COPY_MS);
             let context = statement.statement()?.read_context(target.as_deref(), snapshot, reads_before, deadline);

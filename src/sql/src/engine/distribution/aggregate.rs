@@ -1,7 +1,9 @@
 //! Places aggregates over sharded rows. An aggregate runs entirely on the storages if each group is on one storage;
-//! otherwise it is split into a partial and a final phase.
+//! otherwise it is split into a partial and a final phase. The final phase of many groups runs on the storages too, after
+//! a shuffle.
 
 use crate::engine::distribution::keys::{self, ShardingKeyColumns};
+use crate::engine::distribution::shuffle::ShardedPlan;
 use crate::engine::distribution::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::expressions::Column;
@@ -33,25 +35,36 @@ impl DistributionPlanner<'_> {
             });
         }
         if !is_whole {
-            let gathered = self.gather(input, spread)?;
-            return Ok(PlacedPlan::router(with_mode(node, *node.mode(), gathered)?));
+            return self.final_phase(node, ShardedPlan { plan: input, spread });
         }
         if let Some(keys) = grouped_keys(node, &spread.keys) {
             let plan = with_mode(node, AggregateMode::Single, input)?;
             return Ok(PlacedPlan { plan, location: PlanLocation::Storages(RowDistribution { keys, ..spread }) });
         }
         let partial = with_mode(node, AggregateMode::Partial, input)?;
-        let gathered = self.gather(partial, spread)?;
         let last = AggregateExec::try_new(
             AggregateMode::Final,
             node.group_expr().as_final(),
             node.aggr_expr().to_vec(),
             // The partial phase has already applied the filters.
             vec![None; node.aggr_expr().len()],
-            gathered,
+            partial.clone(),
             node.input_schema(),
         )?;
-        Ok(PlacedPlan::router(Arc::new(last)))
+        self.final_phase(&last, ShardedPlan { plan: partial, spread })
+    }
+
+    /// Places the phase that combines the partial groups of all storages.
+    fn final_phase(&mut self, node: &AggregateExec, partial: ShardedPlan) -> DfResult<PlacedPlan> {
+        if self.is_worth_shuffling(|| self.estimated_rows(&*partial.plan))
+            && let Some(shuffled) = self.shuffle_by(partial.clone(), &node.group_expr().input_exprs())?
+            && let Some(keys) = grouped_keys(node, &shuffled.spread.keys)
+        {
+            let location = PlanLocation::Storages(RowDistribution { keys, ..shuffled.spread });
+            return Ok(PlacedPlan { plan: with_mode(node, *node.mode(), shuffled.plan)?, location });
+        }
+        let gathered = self.gather(partial.plan, partial.spread)?;
+        Ok(PlacedPlan::router(with_mode(node, *node.mode(), gathered)?))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Makes the smaller input of each join its left one, which the join keeps in memory.
 //!
-//! Joins do not spill, so a wrong choice can make a query exceed its memory limit. Selectivities that are only
+//! A wrong choice can make the join spill, or exceed its memory limit. Selectivities that are only
 //! guessed are therefore trusted up to a factor of `SHRINK_MAX` here.
 
 use super::estimates::{estimate, row_bytes};

@@ -1,6 +1,7 @@
 //! Traces a column of a physical plan back to the table column that it copies, for row estimates.
 
-use crate::engine::run::gather::{BroadcastExec, GatherExec};
+use crate::engine::run::broadcast::BroadcastExec;
+use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::JoinType;
 use datafusion::physical_expr::PhysicalExpr;

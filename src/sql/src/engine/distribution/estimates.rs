@@ -9,7 +9,8 @@
 
 use super::column_sources::{Broadcasts, Source, column_source};
 use super::conditions::selectivity;
-use crate::engine::run::gather::{BroadcastExec, GatherExec};
+use crate::engine::run::broadcast::BroadcastExec;
+use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::JoinType;
 use datafusion::physical_plan::ExecutionPlan;

@@ -1,16 +1,21 @@
-//! Places joins with at least one side on the storages: as a colocated join, as a broadcast join, or on the router.
+//! Places joins with at least one side on the storages: as a colocated join, after a broadcast or a shuffle, or on the
+//! router.
+//!
+//! The choice follows the bytes that must be sent. A broadcast sends one side to every replicaset. A shuffle sends each
+//! row once, and only of the sides that do not lie by the join columns, but takes a further stage.
 
 use crate::engine::distribution::estimates::{estimate, row_bytes};
 use crate::engine::distribution::keys::{self, ShardingKeyColumns};
+use crate::engine::distribution::shuffle::{JoinShuffles, ShardedPlan};
 use crate::engine::distribution::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution, rebuild};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::physical::partitions::to_one_partition;
-use crate::engine::run::gather::BroadcastExec;
+use crate::engine::run::broadcast::BroadcastExec;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use model::Error;
+use model::{Error, ShuffleChoice};
 use std::sync::Arc;
 
 /// The limits on the estimated rows and bytes of a broadcast input.
@@ -18,6 +23,10 @@ pub(super) const BROADCAST_ROWS_MAX: usize = 200_000;
 const BROADCAST_BYTES_MAX: usize = 16 << 20;
 /// An input of at most this many rows is broadcast, whatever the estimate for the other side.
 const FEW_ROWS: usize = 1000;
+/// The cost of setting up a shuffle on one replicaset, as the bytes that could be sent instead.
+const STAGE_BYTES: usize = 512 << 10;
+/// The cost of adding a row to a hash table, in the same unit.
+const HASHED_ROW_BYTES: usize = 16;
 
 pub(super) fn is_join(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>()
@@ -83,17 +92,7 @@ impl DistributionPlanner<'_> {
                 PlacedPlan { plan: l, location: PlanLocation::Storages(a) },
                 PlacedPlan { plan: r, location: PlanLocation::Storages(b) },
             ) if !join.null_aware && is_colocated(&*plan, &a, &b, [&*l, &*r]) => {
-                let mut keys = join.keys_of(JoinSide::Left, &a.keys, left_columns);
-                keys.extend(join.keys_of(JoinSide::Right, &b.keys, left_columns));
-                let plan = rebuild(plan, vec![l, r])?;
-                let limit = plan.fetch();
-                let spread = RowDistribution {
-                    tiered_like: a.tiered_like,
-                    keys,
-                    limit,
-                    broadcasts: [a.broadcasts, b.broadcasts].concat(),
-                };
-                Ok(PlacedPlan { plan, location: PlanLocation::Storages(spread) })
+                colocated(plan, &join, [ShardedPlan { plan: l, spread: a }, ShardedPlan { plan: r, spread: b }])
             }
             (
                 PlacedPlan { plan: l, location: PlanLocation::Storages(spread) },
@@ -109,7 +108,7 @@ impl DistributionPlanner<'_> {
                 let keys = join.keys_of(JoinSide::Right, &spread.keys, left_columns);
                 at_storages(rebuild(plan, vec![l, r])?, RowDistribution { keys, ..spread })
             }
-            (left, right) => self.broadcast_or_gather(plan, &join, left, right),
+            (left, right) => self.exchange(plan, &join, left, right),
         }
     }
 
@@ -123,8 +122,8 @@ impl DistributionPlanner<'_> {
         }
     }
 
-    /// Places a join that is not colocated: broadcasts the small side, or gathers both sides on the router.
-    fn broadcast_or_gather(
+    /// Places a join that is not colocated: broadcasts the small side, shuffles, or gathers both sides on the router.
+    fn exchange(
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
         join: &JoinShape,
@@ -141,6 +140,10 @@ impl DistributionPlanner<'_> {
         let ship_right = can_stay(JoinSide::Left, &left) && is_worth_broadcasting(right_size, left_size);
         let ship_left = can_stay(JoinSide::Right, &right) && is_worth_broadcasting(left_size, right_size);
         let prefer_right = ship_right && (!ship_left || bytes_of(right_size) <= bytes_of(left_size));
+        let broadcast_size = if prefer_right { right_size } else { left_size.filter(|_| ship_left) };
+        if let Some(sides) = self.shuffled_sides(&*plan, [(&left, left_size), (&right, right_size)], broadcast_size)? {
+            return colocated(plan, join, sides);
+        }
         let (stays, broadcast, side) = match (prefer_right, ship_left) {
             (true, _) => (left, right, JoinSide::Left),
             (false, true) => (right, left, JoinSide::Right),
@@ -164,10 +167,59 @@ impl DistributionPlanner<'_> {
         at_storages(rebuild(plan, inputs)?, spread)
     }
 
+    /// Shuffles the sides of a join, unless the router or a broadcast of `broadcast_size` would be cheaper.
+    fn shuffled_sides(
+        &mut self,
+        plan: &dyn ExecutionPlan,
+        inputs: [(&PlacedPlan, SizeEstimate); 2],
+        broadcast_size: SizeEstimate,
+    ) -> DfResult<Option<[ShardedPlan; 2]>> {
+        let sides = inputs.map(|(input, _)| match &input.location {
+            PlanLocation::Storages(spread) => Some(ShardedPlan { plan: input.plan.clone(), spread: spread.clone() }),
+            PlanLocation::Anywhere | PlanLocation::Router => None,
+        });
+        // For NOT IN, one NULL on any storage decides about all rows.
+        let join = plan.downcast_ref::<HashJoinExec>().filter(|join| !join.null_aware);
+        let (Some(join), [Some(left), Some(right)]) = (join, sides) else { return Ok(None) };
+        if !self.is_worth_shuffling(|| Some(inputs[0].1?.0 as f64 + inputs[1].1?.0 as f64)) {
+            return Ok(None);
+        }
+        let bytes = inputs.map(|(_, size)| bytes_of(size).unwrap_or_default());
+        let Some(JoinShuffles { tier, keys }) =
+            self.join_shuffles([&left, &right], join.on(), usize::from(bytes[1] > bytes[0]))?
+        else {
+            return Ok(None);
+        };
+        let replicasets = tier.destinations.replicasets.len();
+        let moved = (0..2).filter(|side| keys[*side].is_some());
+        let cost =
+            moved.fold(0_usize, |sum, side| sum.saturating_add(bytes[side]).saturating_add(replicasets * STAGE_BYTES));
+        let is_forced = self.schema.shuffle_choice() == ShuffleChoice::Always;
+        if !is_forced && broadcast_size.is_some_and(|(rows, bytes)| broadcast_cost(rows, bytes, replicasets) <= cost) {
+            return Ok(None);
+        }
+        let mut place = |side, key| match key {
+            Some(key) => self.shuffle(side, key, &tier),
+            None => Ok(side),
+        };
+        let [left_key, right_key] = keys;
+        Ok(Some([place(left, left_key)?, place(right, right_key)?]))
+    }
+
     fn estimate_size(&self, plan: &dyn ExecutionPlan) -> SizeEstimate {
         let rows = estimate(plan, &self.broadcasts)?.planned_rows();
         Some((rows as usize, (rows * row_bytes(plan)) as usize))
     }
+}
+
+/// Places a join that finds all matches of a row on the row's own storage.
+fn colocated(plan: Arc<dyn ExecutionPlan>, join: &JoinShape, [left, right]: [ShardedPlan; 2]) -> DfResult<PlacedPlan> {
+    let left_columns = left.plan.schema().fields().len();
+    let mut keys = join.keys_of(JoinSide::Left, &left.spread.keys, left_columns);
+    keys.extend(join.keys_of(JoinSide::Right, &right.spread.keys, left_columns));
+    let broadcasts = [left.spread.broadcasts, right.spread.broadcasts].concat();
+    let spread = RowDistribution { tiered_like: left.spread.tiered_like, keys, limit: None, broadcasts };
+    at_storages(rebuild(plan, vec![left.plan, right.plan])?, spread)
 }
 
 fn at_storages(plan: Arc<dyn ExecutionPlan>, mut spread: RowDistribution) -> DfResult<PlacedPlan> {
@@ -190,6 +242,11 @@ type SizeEstimate = Option<(usize, usize)>;
 
 fn bytes_of(size: SizeEstimate) -> Option<usize> {
     size.map(|(_, bytes)| bytes)
+}
+
+/// The rows pass through the router, and every replicaset builds a hash table of them all.
+fn broadcast_cost(rows: usize, bytes: usize, replicasets: usize) -> usize {
+    (bytes + rows * HASHED_ROW_BYTES) * (replicasets + 1)
 }
 
 fn is_worth_broadcasting(broadcast: SizeEstimate, stays: SizeEstimate) -> bool {

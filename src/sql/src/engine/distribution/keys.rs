@@ -116,7 +116,7 @@ fn column_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 }
 
 /// Returns the column that an expression refers to, looking through a value-preserving cast.
-fn exact_column_of(expr: &Arc<dyn PhysicalExpr>, input: &dyn ExecutionPlan) -> Option<usize> {
+pub(super) fn exact_column_of(expr: &Arc<dyn PhysicalExpr>, input: &dyn ExecutionPlan) -> Option<usize> {
     let Some(cast) = expr.downcast_ref::<CastExpr>() else { return column_of(expr) };
     let at = column_of(cast.expr())?;
     let schema = input.schema();

@@ -10,7 +10,8 @@
 //! If a node cannot run on the storages but its input can, a `GatherExec` brings the rows to the router, as high in the
 //! plan as correctness allows. Filters, projections, sorts, top-k, limits and aggregates (in two phases, or in one if
 //! they group by a sharding key) stay below it. So do joins on sharding keys and joins with global tables. For other
-//! joins, a small side is collected on the router and broadcast with the fragment; otherwise both sides are gathered.
+//! joins, a small side is collected on the router and broadcast with the fragment. Large joins, groupings and windows
+//! stay on the storages after a *shuffle* of their rows by key. The rest is gathered.
 //!
 //! For `SELECT city, count(*) FROM users WHERE age > 30 GROUP BY city`, with `users` sharded by `id`:
 //!
@@ -30,6 +31,7 @@ mod join_order;
 mod keys;
 mod order;
 mod samples;
+mod shuffle;
 
 pub use build_side::ChooseBuildSides;
 pub use join_order::ReorderJoins;
@@ -43,9 +45,11 @@ use crate::engine::plan::physical::sorts::window_functions;
 use crate::engine::plan::workarounds::projection_pushdown;
 use crate::engine::run::gather::{GatherExec, GatherTarget};
 use crate::engine::run::scan::ScanExec;
+use crate::engine::run::shuffle::ShuffleExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -59,9 +63,11 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions, WindowExpr};
+use estimates::Estimate;
 use generics::Tree;
 use keys::ShardingKeyColumns;
 use model::{Distribution, Table};
+use shuffle::ShardedPlan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -78,7 +84,7 @@ pub fn distribute(
     schema: &dyn Schema,
     options: DistributionOptions,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let mut placer = DistributionPlanner { schema, options, broadcasts: Vec::new() };
+    let mut placer = DistributionPlanner { schema, options, broadcasts: Vec::new(), shuffle_count: 0 };
     let placed = placer.place(add_join_yields(plan)?)?;
     order::finalize_sorts(placer.at_router(placed)?)
 }
@@ -98,6 +104,7 @@ struct DistributionPlanner<'a> {
     options: DistributionOptions,
     /// The broadcast inputs so far. The id of an input is its position here.
     broadcasts: Vec<Arc<dyn ExecutionPlan>>,
+    shuffle_count: u32,
 }
 
 /// A subplan and the location where it can run.
@@ -212,6 +219,8 @@ impl DistributionPlanner<'_> {
         if let Some((skip, fetch)) = limit_of(&*plan) {
             return self.limit(plan, input, spread, skip, fetch);
         }
+        let ShardedPlan { plan: input, spread } =
+            self.shuffle_for_window(&*plan, ShardedPlan { plan: input, spread })?;
         let keys = match keys_if_pushable(&*plan, &spread.keys) {
             Some(keys) => keys,
             None => {
@@ -222,6 +231,31 @@ impl DistributionPlanner<'_> {
         let plan = rebuild(plan, vec![input])?;
         let limit = plan.fetch();
         Ok(PlacedPlan { plan, location: PlanLocation::Storages(RowDistribution { keys, limit, ..spread }) })
+    }
+
+    /// If the node is a window over many rows whose partitions span storages, shuffles its input below the sort.
+    fn shuffle_for_window(&mut self, node: &dyn ExecutionPlan, input: ShardedPlan) -> DfResult<ShardedPlan> {
+        let (Some(functions @ [first, ..]), Some(sort)) =
+            (window_functions(node), input.plan.downcast_ref::<SortExec>())
+        else {
+            return Ok(input);
+        };
+        if keys::covers_key(&input.spread.keys, first.partition_by())
+            || !functions.iter().all(|function| is_serializable(&**function))
+            || !self.is_worth_shuffling(|| self.estimated_rows(sort))
+        {
+            return Ok(input);
+        }
+        let unsorted = ShardedPlan { plan: sort.input().clone(), spread: input.spread.clone() };
+        let columns: Vec<_> = first.partition_by().iter().filter(|key| key.is::<Column>()).cloned().collect();
+        match self.shuffle_by(unsorted, &columns)? {
+            Some(ShardedPlan { plan, spread }) => Ok(ShardedPlan { plan: rebuild(input.plan, vec![plan])?, spread }),
+            None => Ok(input),
+        }
+    }
+
+    fn estimated_rows(&self, plan: &dyn ExecutionPlan) -> Option<f64> {
+        estimates::estimate(plan, &self.broadcasts).map(Estimate::planned_rows)
     }
 
     /// Places a LIMIT: each storage sends at most limit + offset rows, and the router applies the limit.
@@ -283,12 +317,17 @@ impl DistributionPlanner<'_> {
         Ok(Arc::new(GatherExec::new(plan, targets, order, spread.limit, spread.broadcasts)))
     }
 
-    /// Returns the replicasets that own buckets which some scan of the fragment needs.
+    /// Returns the replicasets that own buckets which some scan of the fragment needs, or get rows from its shuffles.
     fn targets(&self, fragment: &Arc<dyn ExecutionPlan>) -> DfResult<Vec<GatherTarget>> {
         let mut targets: BTreeMap<_, GatherTarget> = BTreeMap::new();
         fragment.apply(&mut |node| {
+            if let Some(shuffle) = node.downcast_ref::<ShuffleExec>() {
+                for name in &shuffle.destinations.replicasets {
+                    targets.entry(name.clone()).or_insert_with(|| GatherTarget::new(name.clone()));
+                }
+                return Ok(TreeNodeRecursion::Jump);
+            }
             let Some(scan) = node.downcast_ref::<ScanExec>() else { return Ok(TreeNodeRecursion::Continue) };
-
             if scan.access.ranges.is_empty() {
                 return Ok(TreeNodeRecursion::Continue);
             }
@@ -300,9 +339,8 @@ impl DistributionPlanner<'_> {
                 if buckets.is_empty() {
                     continue;
                 }
-                let target = targets
-                    .entry(owned.replicaset.clone())
-                    .or_insert_with(|| GatherTarget { replicaset: owned.replicaset, buckets: BTreeMap::new() });
+                let target =
+                    targets.entry(owned.replicaset.clone()).or_insert_with(|| GatherTarget::new(owned.replicaset));
                 target.buckets.entry(scan.id).or_default().extend(buckets);
             }
             Ok(TreeNodeRecursion::Continue)

@@ -13,21 +13,22 @@ mod streaming;
 
 use super::distribution::DistributionOptions;
 use super::errors::{from_datafusion_error, is_memory_limit};
+use super::limits::memory::SharedPools;
 use super::limits::value_size::size_of_scalar;
 use super::limits::{depth, function_memory};
 use super::plan::semantics::materialize;
-use super::plan::server_calls::{is_interpreted, is_notify, plan_calls};
+use super::plan::server_calls::{is_interpreted, is_notify, is_server_call, plan_calls};
 use super::plan::{scalar_subqueries, unnest};
 use super::resolve::Output;
-use super::run::fragment::FrameStream;
-use super::run::frames::RunFragmentRequest;
+use super::run::frames::{ReadPartitionRequest, RunFragmentRequest};
 use super::run::read_views::SharedReadViews;
-use super::run::site::ExecutionSite;
+use super::run::shuffle::ShuffleOutputs;
+use super::run::site::{ExecutionSite, query_pool};
 use super::run::spill::{ResultFile, SpillFolder};
 use super::run::{cancellation, fragment, lookups, provider, read_views, spill, split_batches};
 use super::session::Session;
 use super::{distribution, explain, functions, lowering, types};
-use crate::cluster::{DataReader, FunctionCaller, Schema};
+use crate::cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
 use crate::result::ResultColumn;
 use crate::stop::StopFlag;
 use crate::syntax::parameter::Parameters;
@@ -45,7 +46,7 @@ use postgres::types::Field;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -57,6 +58,8 @@ pub struct Engine {
     session: Session,
     pool: Arc<dyn MemoryPool>,
     spill_folder: Option<Arc<SpillFolder>>,
+    shuffle_outputs: Arc<ShuffleOutputs>,
+    shared_pools: SharedPools,
 }
 
 /// The resource limits of one query.
@@ -122,6 +125,8 @@ struct RunningQuery {
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
     calls: calls::MadeCalls,
+    /// The most memory that one of its parts has reserved on this instance.
+    peak_memory_bytes: AtomicUsize,
 }
 
 impl RunningQuery {
@@ -187,10 +192,17 @@ impl Engine {
     /// `memory_bytes_max` limits the memory of all queries of this instance together.
     pub fn new(memory_bytes_max: usize) -> Self {
         function_memory::propagate_to_spawned_tasks();
-        Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)), spill_folder: None }
+        let pool = Arc::new(GreedyMemoryPool::new(memory_bytes_max));
+        Self {
+            session: Session::new(),
+            pool,
+            spill_folder: None,
+            shuffle_outputs: Arc::default(),
+            shared_pools: SharedPools::default(),
+        }
     }
 
-    /// Lets sorts and aggregates spill to a folder. Without one, they fail when they exceed their memory.
+    /// Lets sorts, aggregates, joins and shuffles spill to a folder. Without one, they fail when they exceed their memory.
     pub fn with_spill_folder(self, folder: Option<SpillFolder>) -> Self {
         Self { spill_folder: folder.map(Arc::new), ..self }
     }
@@ -317,7 +329,8 @@ impl Engine {
         let analyze = async {
             let mut running = self.start(cluster, &input, true);
             let (output, plan) = self.run(&mut running, &input).await?;
-            let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed())];
+            let memory_bytes = running.peak_memory_bytes.load(Ordering::Relaxed);
+            let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed(), memory_bytes)];
             let analyzed = explain::analyzed_lines(&plan);
             let is_redacted =
                 running.has_hidden_values() || explain::may_quote_rows(&analyzed) && running.has_hidden_tables();
@@ -328,17 +341,26 @@ impl Engine {
         with_deadline(limits.deadline, analyze).await
     }
 
-    /// Starts a fragment on its storage. Errors during execution are returned as frames of the stream.
+    /// Starts a fragment on its storage, or the reading of a shuffle's partition. Errors during execution are returned
+    /// as frames of the stream.
     pub async fn run_fragment(
         &self,
         cluster: Arc<dyn DataReader>,
         request: Vec<u8>,
         stop: StopFlag,
-    ) -> Result<FrameStream> {
+    ) -> Result<Box<dyn FragmentFrames>> {
+        if let Some(request) = ReadPartitionRequest::decode(&request)? {
+            return self.shuffle_outputs.open(request, cluster);
+        }
         let request = RunFragmentRequest::decode(&request)?;
-        let site = Arc::new(fragment::execution_site_for(cluster, &request, self.spill_folder.clone(), stop).await?);
-        let context = self.session.fragment_context(site.clone(), &self.pool);
-        FrameStream::start(&request.plan, context, &site)
+        let (folder, outputs) = (self.spill_folder.clone(), self.shuffle_outputs.clone());
+        let site = Arc::new(fragment::execution_site_for(cluster, &request, folder, outputs, stop).await?);
+        fragment::start(
+            &request.plan,
+            self.session.fragment_context(site.clone(), &self.pool),
+            &site,
+            &self.shared_pools,
+        )
     }
 
     fn start(&self, cluster: Arc<dyn DataReader>, input: &QueryInput<'_>, analyze: bool) -> RunningQuery {
@@ -349,6 +371,7 @@ impl Engine {
             deadline: limits.deadline,
             memory_bytes_max: limits.memory_bytes_max,
             spill_folder: self.spill_folder.clone(),
+            shuffle_outputs: self.shuffle_outputs.clone(),
             buckets: Default::default(),
             broadcasts: Default::default(),
             analyze,
@@ -369,6 +392,7 @@ impl Engine {
             reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
             calls: calls::MadeCalls::default(),
+            peak_memory_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -396,6 +420,10 @@ impl Engine {
         let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
         running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.table_ids())?;
+        if plan_calls(&plan, is_server_call) {
+            // The calls could store values that the query has read.
+            running.site.cluster.permit_replicas(false);
+        }
         Ok((plan, outputs))
     }
 
@@ -560,6 +588,7 @@ impl Engine {
         rows_max: usize,
     ) -> Result<CollectedRows> {
         let context = self.session.task_context(running.site_for(&plan).await?, &self.pool);
+        let pool = query_pool(&context).map_err(from_datafusion_error)?;
         let held = MemoryConsumer::new("result").register(context.memory_pool());
         let mut bytes = RecordBatchMemoryCounter::new();
         let mut stream = function_memory::execute_tracked(plan, context).map_err(from_datafusion_error)?;
@@ -573,6 +602,7 @@ impl Engine {
             held.try_grow(bytes.count_batch(&batch)).map_err(from_datafusion_error)?;
             batches.push(batch);
         }
+        running.peak_memory_bytes.fetch_max(pool.peak_bytes(), Ordering::Relaxed);
         Ok(CollectedRows { batches, reservation: held })
     }
 }

@@ -1,4 +1,4 @@
-//! Serialises our own plan nodes: scans, broadcast inputs and `HidePropertiesExec`.
+//! Serialises our own plan nodes: scans, broadcast inputs, shuffles and `HidePropertiesExec`.
 //!
 //! A scan carries the name, id and version of its table. A storage whose catalog has another version of the table fails
 //! with `SchemaChanged` instead of decoding rows with the wrong columns.
@@ -6,9 +6,10 @@
 use crate::cluster::{Bound, KeyRange, Schema};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
-use crate::engine::run::gather::BroadcastExec;
+use crate::engine::run::broadcast::BroadcastExec;
 use crate::engine::run::ranges::{AccessPath, index_columns};
 use crate::engine::run::scan::ScanExec;
+use crate::engine::run::shuffle::{ShuffleExec, ShuffleReadExec, codec as shuffles};
 use crate::engine::run::site::ExecutionSite;
 use datafusion::arrow::datatypes;
 use datafusion::error::Result as DfResult;
@@ -27,6 +28,8 @@ use std::sync::Arc;
 const SCAN: u64 = 1;
 const SHIPPED: u64 = 2;
 const HIDING: u64 = 3;
+const SHUFFLE: u64 = 4;
+const SHUFFLE_READ: u64 = 5;
 /// The maximum length of a projection: the maximum number of columns in a table.
 const PROJECTION_MAX: usize = model::table::COLUMNS_MAX;
 
@@ -49,6 +52,14 @@ impl PhysicalExtensionCodec for PlanCodec {
             write_uint(out, SHIPPED);
             return shipped.encode(out);
         }
+        if let Some(shuffle) = node.downcast_ref::<ShuffleExec>() {
+            write_uint(out, SHUFFLE);
+            return shuffles::encode_shuffle(shuffle, out);
+        }
+        if let Some(read) = node.downcast_ref::<ShuffleReadExec>() {
+            write_uint(out, SHUFFLE_READ);
+            return shuffles::encode_read(read, out).map_err(to_datafusion_error);
+        }
         if node.is::<HidePropertiesExec>() {
             write_uint(out, HIDING);
             return Ok(());
@@ -68,6 +79,10 @@ impl PhysicalExtensionCodec for PlanCodec {
         match reader.uint().map_err(to_datafusion_error)? {
             SCAN => decode_scan(&mut reader, &*site.schema),
             SHIPPED => BroadcastExec::decode(&mut reader).map(|shipped| Arc::new(shipped) as _),
+            SHUFFLE => {
+                Ok(Arc::new(shuffles::decode_shuffle(&mut reader, inputs, context).map_err(to_datafusion_error)?))
+            }
+            SHUFFLE_READ => Ok(Arc::new(shuffles::decode_read(&mut reader).map_err(to_datafusion_error)?)),
             HIDING => match inputs {
                 [input] => Ok(Arc::new(HidePropertiesExec::new(input.clone()))),
                 _ => Err(to_datafusion_error(malformed_node())),
@@ -199,10 +214,10 @@ fn same_table(schema: &dyn Schema, name: &str, id: u64, version: u64) -> Result<
     })
 }
 
-fn read_u32(reader: &mut Reader<'_>) -> Result<u32> {
+pub fn read_u32(reader: &mut Reader<'_>) -> Result<u32> {
     u32::try_from(reader.uint()?).map_err(|_| malformed_node())
 }
 
-fn malformed_node() -> Error {
+pub fn malformed_node() -> Error {
     Error::new(Code::Argument, "a fragment has a malformed plan node")
 }

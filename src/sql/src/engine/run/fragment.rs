@@ -3,18 +3,21 @@
 use crate::cluster::{DataReader, FRAME_BYTES_MAX, FragmentFrames};
 use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
 use crate::engine::limits::function_memory;
+use crate::engine::limits::memory::SharedPools;
 use crate::engine::limits::value_size::rows_within_copy_limit;
 use crate::engine::run::cancellation;
 use crate::engine::run::codec::PlanCodec;
-use crate::engine::run::frames::{Encoder, RunFragmentRequest, decode_broadcast, error_frame};
+use crate::engine::run::frames::{Encoder, FragmentSummary, RunFragmentRequest, decode_broadcast, error_frame};
 use crate::engine::run::lookups;
 use crate::engine::run::read_views::SharedReadViews;
-use crate::engine::run::site::{ExecutionSite, context_with_site};
+use crate::engine::run::shuffle::{Producer, ShuffleExec, ShuffleOutputs, ShuffleReadExec};
+use crate::engine::run::site::{ExecutionSite, context_for_stage, context_with_site, query_pool};
 use crate::engine::run::spill::{self, SpillFolder};
 use crate::engine::run::split_batches;
 use crate::stop::StopFlag;
 use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
@@ -23,10 +26,11 @@ use datafusion_proto::bytes::{
     physical_plan_from_bytes_with_proto_converter, physical_plan_to_bytes_with_extension_codec,
 };
 use futures::StreamExt;
+use generics::Tree;
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Serialises a fragment's plan.
@@ -40,6 +44,7 @@ pub async fn execution_site_for(
     cluster: Arc<dyn DataReader>,
     request: &RunFragmentRequest,
     spill_folder: Option<Arc<SpillFolder>>,
+    shuffle_outputs: Arc<ShuffleOutputs>,
     stop: StopFlag,
 ) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
@@ -58,6 +63,7 @@ pub async fn execution_site_for(
         deadline,
         memory_bytes_max: usize::try_from(request.memory_bytes_max).unwrap_or(usize::MAX),
         spill_folder,
+        shuffle_outputs,
         buckets: request.buckets.clone(),
         broadcasts: shipped,
         analyze: request.analyze,
@@ -78,18 +84,67 @@ pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> D
     spill::enable_spilling(cancellation::make_joins_cancellable(plan, site)?, site)
 }
 
+/// Decodes a fragment's plan and starts it.
+///
+/// Errors: `Argument` or `SchemaChanged` if the plan cannot be decoded on this instance.
+pub fn start(
+    plan: &[u8],
+    context: Arc<TaskContext>,
+    site: &ExecutionSite,
+    pools: &SharedPools,
+) -> Result<Box<dyn FragmentFrames>> {
+    let start = || -> DfResult<Box<dyn FragmentFrames>> {
+        let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &PlanCodec, &PlanCodec)?;
+        let plan = prepare_fragment(plan, site)?;
+        let mut context = context_with_site(&context, site.with_read_view(&plan));
+        if let Some(shared) = &site.shared_read_views
+            && plan.exists(&mut |node| Ok(node.is::<ShuffleExec>() || node.is::<ShuffleReadExec>()))?
+        {
+            context = context_for_stage(&context, pools.get_or(&shared.key, query_pool(&context)?));
+        }
+        if plan.is::<ShuffleExec>() {
+            return Ok(Box::new(Producer::start(&plan, context)?));
+        }
+        let rows = function_memory::execute_tracked(plan.clone(), context.clone())?;
+        let encoder = Encoder::new(&plan.schema()).map_err(to_datafusion_error)?;
+        let running = Some(Box::new(RunningFragment { plan, context, rows, rest: None, encoder }));
+        Ok(Box::new(FrameStream { running, began: Instant::now(), deadline: site.deadline }))
+    };
+    start().map_err(from_datafusion_error)
+}
+
+/// Returns the statistics of a fragment that has ended in this process, without its rows and bytes.
+pub fn summarize(plan: &Arc<dyn ExecutionPlan>, context: &TaskContext, began: Instant) -> DfResult<FragmentSummary> {
+    let site = ExecutionSite::of(context)?;
+    let mut summary = FragmentSummary { rows_read: site.rows_read.load(Ordering::Relaxed), ..Default::default() };
+    if !site.analyze {
+        return Ok(summary);
+    }
+    summary.elapsed_us = began.elapsed().as_micros() as u64;
+    summary.plan = Some(DisplayableExecutionPlan::with_metrics(&**plan).indent(false).to_string());
+    summary.instance = site.schema.local_instance().to_string();
+    summary.memory_bytes = query_pool(context)?.peak_bytes() as u64;
+    plan.apply(&mut |node| {
+        for mut run in node.downcast_ref().map(ShuffleReadExec::take_producer_runs).unwrap_or_default() {
+            summary.producers.append(&mut run.summary.producers);
+            summary.producers.push(run);
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(summary)
+}
+
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.
-pub struct FrameStream {
+struct FrameStream {
     /// The running plan; None after the last frame.
     running: Option<Box<RunningFragment>>,
     began: Instant,
     deadline: Instant,
-    analyze: bool,
-    rows_read: Arc<AtomicU64>,
 }
 
 struct RunningFragment {
     plan: Arc<dyn ExecutionPlan>,
+    context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
     /// Rows that did not fit the last frame.
     rest: Option<RecordBatch>,
@@ -97,27 +152,10 @@ struct RunningFragment {
 }
 
 impl FrameStream {
-    /// Decodes a fragment's plan and starts it.
-    ///
-    /// Errors: `Argument` or `SchemaChanged` if the plan cannot be decoded on this instance.
-    pub fn start(plan: &[u8], context: Arc<TaskContext>, site: &ExecutionSite) -> Result<Self> {
-        let start = || -> DfResult<RunningFragment> {
-            let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &PlanCodec, &PlanCodec)?;
-            let plan = prepare_fragment(plan, site)?;
-            let context = context_with_site(&context, site.with_read_view(&plan));
-            let rows = function_memory::execute_tracked(plan.clone(), context)?;
-            let encoder = Encoder::new(&plan.schema()).map_err(to_datafusion_error)?;
-            Ok(RunningFragment { plan, rows, rest: None, encoder })
-        };
-        let running = Some(Box::new(start().map_err(from_datafusion_error)?));
-        let rows_read = Arc::clone(&site.rows_read);
-        Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze, rows_read })
-    }
-
     /// Produces the next frame. `next` turns its errors into error frames.
     async fn advance(&mut self) -> Result<Option<Vec<u8>>> {
         let Some(running) = &mut self.running else { return Ok(None) };
-        let RunningFragment { plan, rows, rest, encoder } = &mut **running;
+        let RunningFragment { plan, context, rows, rest, encoder } = &mut **running;
         let batch = match rest.take() {
             Some(batch) => Some(Ok(batch)),
             None => tokio::time::timeout_at(self.deadline.into(), rows.next())
@@ -133,10 +171,7 @@ impl FrameStream {
                 check_frame(frame.len()).map(|()| Some(frame))
             }
             None => {
-                let elapsed_us = self.began.elapsed().as_micros() as u64;
-                let shown = DisplayableExecutionPlan::with_metrics(&**plan);
-                let plan = self.analyze.then(|| shown.indent(false).to_string());
-                let end = encoder.end(elapsed_us, plan, self.rows_read.load(Ordering::Relaxed));
+                let end = encoder.end(summarize(plan, context, self.began).map_err(from_datafusion_error)?);
                 self.running = None;
                 Ok(Some(end))
             }
@@ -145,7 +180,7 @@ impl FrameStream {
 }
 
 /// Rejects an oversized frame. Only a single row can cause one: frames of several rows are much smaller.
-fn check_frame(bytes: usize) -> Result<()> {
+pub fn check_frame(bytes: usize) -> Result<()> {
     if bytes <= FRAME_BYTES_MAX {
         return Ok(());
     }

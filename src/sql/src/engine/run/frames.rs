@@ -7,7 +7,7 @@
 //! | kind  | header         | body                                                                |
 //! |-------|----------------|---------------------------------------------------------------------|
 //! | batch | number of rows | a piece of an Arrow IPC stream                                      |
-//! | end   |                | rows, bytes, microseconds and, if requested, the plan with metrics  |
+//! | end   |                | a `FragmentSummary`, followed by those of earlier stages            |
 //! | error |                | a picodata error                                                    |
 //!
 //! A batch whose columns hold no bytes has no body, because the IPC decoder never completes a message without one. A
@@ -24,7 +24,7 @@ use datafusion::arrow::ipc::reader::StreamDecoder;
 use datafusion::arrow::ipc::root_as_message;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_map_len, write_nil, write_str, write_uint};
-use model::{Code, Error, ErrorDetails, Result, TableId};
+use model::{Code, Error, ErrorDetails, ReplicasetName, Result, TableId};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -33,7 +33,9 @@ const HEADER_BYTES: usize = 16;
 const KIND_BATCH: u8 = 1;
 const KIND_END: u8 = 2;
 const KIND_ERROR: u8 = 3;
+/// The first number of a request to run a fragment, and of one to read a partition of a shuffle.
 const PROTOCOL: u64 = 2;
+const READ_PARTITION: u64 = 3;
 /// The limit on broadcast rows that have no data, only a count. They form one batch, and work on a batch cannot be
 /// interrupted.
 const DATALESS_ROWS_MAX: usize = 1 << 18;
@@ -71,6 +73,77 @@ pub struct FragmentSummary {
     pub plan: Option<String>,
     /// 0 if the storage has an older build.
     pub rows_read: u64,
+    /// The instance that ran it. Like the following fields, it is empty if the storage has an older build.
+    pub instance: String,
+    /// The most memory that its operators had reserved at once.
+    pub memory_bytes: u64,
+    /// The runs of earlier stages that have reported to this one, and to those.
+    pub producers: Vec<ProducerRun>,
+}
+
+/// Statistics of the stage below a shuffle, on one replicaset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProducerRun {
+    pub shuffle: u32,
+    pub replicaset: ReplicasetName,
+    pub summary: FragmentSummary,
+}
+
+impl FragmentSummary {
+    /// Writes all fields but `producers`.
+    fn write(&self, out: &mut Vec<u8>) {
+        [self.rows, self.bytes, self.elapsed_us].into_iter().for_each(|number| write_uint(out, number));
+        match &self.plan {
+            Some(plan) => write_str(out, plan),
+            None => write_nil(out),
+        }
+        write_uint(out, self.rows_read);
+        write_str(out, &self.instance);
+        write_uint(out, self.memory_bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self> {
+        let (rows, bytes, elapsed_us) = (reader.uint()?, reader.uint()?, reader.uint()?);
+        let plan = if reader.take_nil() { None } else { Some(reader.str()?.to_owned()) };
+        let rows_read = if reader.is_empty() { 0 } else { reader.uint()? };
+        let (instance, memory_bytes) = if reader.is_empty() { ("", 0) } else { (reader.str()?, reader.uint()?) };
+        let (instance, producers) = (instance.to_owned(), Vec::new());
+        Ok(Self { rows, bytes, elapsed_us, plan, rows_read, instance, memory_bytes, producers })
+    }
+}
+
+/// A consumer's request for its partition of a shuffle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadPartitionRequest {
+    pub execution: QueryKey,
+    pub source: ReplicasetName,
+    pub partition: u32,
+    /// Whether the end frame must have the producer's statistics. One consumer passes them on.
+    pub wants_summary: bool,
+}
+
+impl ReadPartitionRequest {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        write_uint(&mut out, READ_PARTITION);
+        write_key(&mut out, &self.execution);
+        write_str(&mut out, self.source.as_str());
+        write_uint(&mut out, self.partition.into());
+        write_bool(&mut out, self.wants_summary);
+        out
+    }
+
+    /// Returns None for a request of another kind.
+    ///
+    /// Errors: `Argument` for malformed bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>> {
+        let mut reader = Reader::new(bytes);
+        if reader.uint()? != READ_PARTITION {
+            return Ok(None);
+        }
+        let (execution, source) = (read_key(&mut reader)?, reader.str()?.into());
+        Ok(Some(Self { execution, source, partition: id(&mut reader)?, wants_summary: reader.bool()? }))
+    }
 }
 
 impl RunFragmentRequest {
@@ -131,8 +204,7 @@ impl RunFragmentRequest {
 
 fn write_query(out: &mut Vec<u8>, query: Option<&(QueryKey, Vec<TableId>)>) {
     let Some((key, tables)) = query else { return write_nil(out) };
-    write_str(out, key.router.as_str());
-    write_uint(out, key.number);
+    write_key(out, key);
     write_array_len(out, tables.len());
     tables.iter().for_each(|table| write_uint(out, (*table).into()));
 }
@@ -141,9 +213,18 @@ fn read_query(reader: &mut Reader<'_>) -> Result<Option<(QueryKey, Vec<TableId>)
     if reader.take_nil() {
         return Ok(None);
     }
-    let key = QueryKey { router: reader.str()?.into(), number: reader.uint()? };
+    let key = read_key(reader)?;
     let len = reader.array_len()?;
     Ok(Some((key, (0..len).map(|_| id(reader)).collect::<Result<_>>()?)))
+}
+
+pub fn write_key(out: &mut Vec<u8>, key: &QueryKey) {
+    write_str(out, key.router.as_str());
+    write_uint(out, key.number);
+}
+
+pub fn read_key(reader: &mut Reader<'_>) -> Result<QueryKey> {
+    Ok(QueryKey { router: reader.str()?.into(), number: reader.uint()? })
 }
 
 fn id(reader: &mut Reader<'_>) -> Result<u32> {
@@ -194,19 +275,37 @@ impl Encoder {
         Ok(frame)
     }
 
-    pub fn end(&self, elapsed_us: u64, plan: Option<String>, rows_read: u64) -> Vec<u8> {
-        let mut frame = vec![0; HEADER_BYTES];
-        frame[0] = KIND_END;
-        write_uint(&mut frame, self.rows);
-        write_uint(&mut frame, self.bytes);
-        write_uint(&mut frame, elapsed_us);
-        match plan {
-            Some(plan) => write_str(&mut frame, &plan),
-            None => write_nil(&mut frame),
-        }
-        write_uint(&mut frame, rows_read);
-        frame
+    pub fn rows(&self) -> u64 {
+        self.rows
     }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the end frame, with the rows and bytes of this encoder.
+    pub fn end(&self, summary: FragmentSummary) -> Vec<u8> {
+        end_frame(&FragmentSummary { rows: self.rows, bytes: self.bytes, ..summary })
+    }
+}
+
+pub fn end_frame(summary: &FragmentSummary) -> Vec<u8> {
+    let mut frame = vec![0; HEADER_BYTES];
+    frame[0] = KIND_END;
+    summary.write(&mut frame);
+    for run in &summary.producers {
+        write_uint(&mut frame, run.shuffle.into());
+        write_str(&mut frame, run.replicaset.as_str());
+        run.summary.write(&mut frame);
+    }
+    frame
+}
+
+/// Returns a batch of no rows, for any schema.
+pub fn empty_frame() -> Vec<u8> {
+    let mut frame = vec![0; HEADER_BYTES];
+    frame[0] = KIND_BATCH;
+    frame
 }
 
 /// Whether batches of this schema hold no data: it has no columns, or only columns of type NULL.
@@ -281,10 +380,13 @@ impl FrameDecoder {
             }
             KIND_END => {
                 let mut reader = Reader::new(&frame[HEADER_BYTES..]);
-                let (rows, bytes, elapsed_us) = (reader.uint()?, reader.uint()?, reader.uint()?);
-                let plan = if reader.take_nil() { None } else { Some(reader.str()?.to_owned()) };
-                let rows_read = if reader.is_empty() { 0 } else { reader.uint()? };
-                Ok(Frame::End(FragmentSummary { rows, bytes, elapsed_us, plan, rows_read }))
+                let mut summary = FragmentSummary::read(&mut reader)?;
+                while !reader.is_empty() {
+                    let (shuffle, replicaset) = (id(&mut reader)?, reader.str()?.into());
+                    let run = ProducerRun { shuffle, replicaset, summary: FragmentSummary::read(&mut reader)? };
+                    summary.producers.push(run);
+                }
+                Ok(Frame::End(summary))
             }
             KIND_ERROR => {
                 let mut reader = Reader::new(&frame[HEADER_BYTES..]);
@@ -400,9 +502,9 @@ mod tests {
                 let Frame::Batch(back) = decoder.decode(frame).unwrap() else { panic!("not a batch") };
                 assert_eq!(back, batch(rows, columns));
             }
-            let Frame::End(summary) = decoder.decode(encoder.end(7, Some("plan".into()), 3)).unwrap() else {
-                panic!("not an end")
-            };
+            let plan = Some("plan".into());
+            let summary = FragmentSummary { elapsed_us: 7, plan, rows_read: 3, ..FragmentSummary::default() };
+            let Frame::End(summary) = decoder.decode(encoder.end(summary)).unwrap() else { panic!("not an end") };
             assert_eq!((summary.rows, summary.elapsed_us, summary.plan.as_deref()), (9005, 7, Some("plan")));
             assert_eq!(summary.rows_read, 3);
             let (shipped_schema, shipped) =

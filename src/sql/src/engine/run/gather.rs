@@ -1,56 +1,41 @@
 //! The boundary between the router and the storages. The fragment below a gather runs on every replicaset that owns
 //! buckets it needs; the plan above it runs on the router.
 //!
-//! If this process is the master of a replicaset, that fragment runs here without being serialised. Every other
-//! replicaset gets one call, whose frames are decoded by a separate task, so that no storage waits for another.
-//! Dropping the stream stops the tasks, which cancels the calls.
+//! A gather first collects the rows to broadcast, then sets up the stages that feed the fragment's shuffles, and then
+//! runs the fragment. The frames of each replicaset are decoded by a separate task, so that no storage waits for
+//! another. Dropping the stream stops the tasks and the stages, which cancels the calls.
 
 use crate::cluster::BucketRange;
-use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
-use crate::engine::limits::value_size::text_bytes;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::physical::inputs::with_children;
-use crate::engine::run::fragment::{prepare_fragment, serialize_plan};
-use crate::engine::run::frames::{
-    FragmentSummary, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast,
-    has_too_many_dataless_rows,
-};
-use crate::engine::run::scan::ScanExec;
-use crate::engine::run::site::{ExecutionSite, context_with_site};
-use datafusion::arrow::compute::SortOptions;
-use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::arrow::record_batch::RecordBatch;
+use crate::engine::run::broadcast::collect_broadcast;
+use crate::engine::run::dispatch::{Broadcasts, Dispatcher};
+use crate::engine::run::frames::FragmentSummary;
+use crate::engine::run::shuffle::split_into_stages;
+use crate::engine::run::site::{ExecutionSite, query_pool};
+use crate::engine::run::spill::batches::data_bytes;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
-use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::limit::LimitStream;
-use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
-};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
-use generics::Tree;
-use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
-use model::{Code, Error, ReplicasetName, Result};
+use model::{Error, ReplicasetName};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
-use tokio::sync::mpsc::Sender;
 
-/// The number of batches that may be queued between a storage's task and the router's plan.
-const BATCHES_WAITING_MAX: usize = 2;
-/// The limit on the actual size of a broadcast input.
-const BROADCAST_BYTES_MAX: usize = 32 << 20;
+/// The number of batches that may be queued between a storage's task and the plan that reads them.
+pub const BATCHES_WAITING_MAX: usize = 2;
+/// The query's memory limit divided by the intended size of a merged batch.
+const MERGED_BATCHES_IN_MEMORY: usize = 64;
 
 /// Transforms, bottom-up, the nodes of a plan that run in this process. Skips the fragments of gathers.
 pub fn transform_local_nodes(
@@ -71,6 +56,12 @@ pub fn transform_local_nodes(
 pub struct GatherTarget {
     pub replicaset: ReplicasetName,
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
+}
+
+impl GatherTarget {
+    pub fn new(replicaset: ReplicasetName) -> Self {
+        Self { replicaset, buckets: BTreeMap::new() }
+    }
 }
 
 /// Statistics of one run of a fragment on a replicaset, for EXPLAIN ANALYZE.
@@ -144,48 +135,68 @@ impl GatherExec {
     }
 
     /// Runs the broadcast inputs concurrently and collects their rows.
-    async fn collect_broadcasts(&self, context: &Arc<TaskContext>) -> DfResult<BTreeMap<u32, BroadcastRows>> {
+    async fn collect_broadcasts(&self, context: &Arc<TaskContext>) -> DfResult<Broadcasts> {
         let all = self.broadcasts.iter().map(|(id, plan)| async move {
             Ok::<_, DataFusionError>((*id, collect_broadcast(plan.clone(), context).await?))
         });
-        Ok(futures::future::try_join_all(all).await?.into_iter().collect())
+        Ok(try_join_all(all).await?.into_iter().collect())
     }
 
-    /// Starts all targets; returns their rows.
+    /// Starts all stages on their targets; returns the rows of the last.
     async fn start(self, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = ExecutionSite::of(&context)?;
-        let shipped = self.collect_broadcasts(&context).await?;
-        let is_local = |target: &GatherTarget| site.cluster.is_master_of(&target.replicaset);
-        let mut remote = None;
-        if !self.targets.iter().all(is_local) {
-            remote = Some(self.request(&site, &shipped)?);
+        let broadcasts = self.collect_broadcasts(&context).await?;
+        let (fragment, shuffles) = split_into_stages(self.fragment.clone(), &*site.cluster)?;
+        let dispatcher = Dispatcher { site, context: context.clone(), broadcasts };
+        let mut producers = Vec::new();
+        for shuffle in shuffles {
+            let sources = shuffle.sources();
+            producers.extend(dispatcher.tasks(Arc::new(shuffle), &sources)?);
         }
+        // All of them exist before a consumer asks for rows, so a missing one has failed.
+        let producers = try_join_all(producers.into_iter().map(|task| task.start_producer())).await?;
+        let rows = self.read_targets(&dispatcher, fragment, &context).await?;
+        let rows = futures::stream::unfold((rows, producers), |(mut rows, producers)| async {
+            Some((rows.next().await?, (rows, producers)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.fuse())))
+    }
+
+    /// Runs the last stage on all targets, and combines their rows.
+    async fn read_targets(
+        &self,
+        dispatcher: &Dispatcher,
+        fragment: Arc<dyn ExecutionPlan>,
+        context: &TaskContext,
+    ) -> DfResult<SendableRecordBatchStream> {
         let schema = self.schema();
         let mut streams = Vec::new();
         let mut together = RecordBatchReceiverStream::builder(schema.clone(), BATCHES_WAITING_MAX);
-        for target in self.targets.iter() {
-            let work =
-                self.task_for(target, &site, &context, &shipped, remote.clone().filter(|_| !is_local(target)))?;
+        for task in dispatcher.tasks(fragment, &self.targets)? {
+            let (runs, shown) = (self.finished_fragment_runs.clone(), self.fragment.clone());
+            let run = |rows| async move {
+                let run = task.run(rows, &shown).await?;
+                runs.lock().unwrap_or_else(PoisonError::into_inner).extend(run);
+                Ok(())
+            };
             if self.order.is_some() {
                 let mut alone = RecordBatchReceiverStream::builder(schema.clone(), BATCHES_WAITING_MAX);
-                let rows = alone.tx();
-                alone.spawn(work.run(rows));
+                alone.spawn(run(alone.tx()));
                 streams.push(alone.build());
             } else {
-                let rows = together.tx();
-                together.spawn(work.run(rows));
+                together.spawn(run(together.tx()));
             }
         }
         let metrics = BaselineMetrics::new(&self.metrics, 0);
-        match self.order {
+        match &self.order {
             // A merge requires at least one stream.
             Some(_) if streams.is_empty() => Ok(together.build()),
             Some(order) => StreamingMergeBuilder::new()
+                .with_batch_size(merged_batch_rows(&mut streams, context).await?)
                 .with_streams(streams)
                 .with_schema(schema)
-                .with_expressions(&order)
+                .with_expressions(order)
                 .with_metrics(metrics)
-                .with_batch_size(context.session_config().batch_size())
                 .with_fetch(self.fetch)
                 .with_reservation(MemoryConsumer::new("merge of replicasets").register(context.memory_pool()))
                 .build(),
@@ -193,176 +204,22 @@ impl GatherExec {
             None => Ok(together.build()),
         }
     }
-
-    /// Builds the request that all remote targets get, without their buckets.
-    fn request(&self, site: &ExecutionSite, shipped: &BTreeMap<u32, BroadcastRows>) -> DfResult<RunFragmentRequest> {
-        let encoded = shipped.iter().map(|(id, rows)| {
-            let stream = encode_broadcast(&rows.schema, &rows.batches).map_err(to_datafusion_error)?;
-            Ok((*id, Arc::new(stream)))
-        });
-        let is_global = |scan: &ScanExec| scan.table.is_global();
-        let reads_global_tables = self.fragment.exists(&mut |node| Ok(node.downcast_ref().is_some_and(is_global)))?;
-        Ok(RunFragmentRequest {
-            catalog_version: site.schema.version(),
-            time_left_ms: 0,
-            memory_bytes_max: site.memory_bytes_max as u64,
-            analyze: site.analyze,
-            query: site.shared_read_views.as_ref().map(|shared| (shared.key.clone(), shared.tables.clone())),
-            buckets: BTreeMap::new(),
-            broadcasts: encoded.collect::<DfResult<_>>()?,
-            plan: serialize_plan(self.fragment.clone())?,
-            applied_index: if reads_global_tables { site.cluster.applied_index() } else { 0 },
-        })
-    }
-
-    fn task_for(
-        &self,
-        target: &GatherTarget,
-        site: &Arc<ExecutionSite>,
-        context: &Arc<TaskContext>,
-        shipped: &BTreeMap<u32, BroadcastRows>,
-        remote: Option<RunFragmentRequest>,
-    ) -> DfResult<FragmentTask> {
-        let shipped = shipped.iter().map(|(id, rows)| (*id, rows.batches.clone())).collect();
-        if let Some(shared) = &site.shared_read_views {
-            shared.add_replicaset(&target.replicaset);
-        }
-        let (context, fragment) = match remote {
-            Some(_) => (context.clone(), self.fragment.clone()),
-            None => {
-                let here = site.for_fragment(target.buckets.clone(), shipped);
-                let fragment = prepare_fragment(self.fragment.clone(), &here)?;
-                (context_with_site(context, here.with_read_view(&fragment)), fragment)
-            }
-        };
-        Ok(FragmentTask {
-            target: target.clone(),
-            is_prepared: !Arc::ptr_eq(&fragment, &self.fragment),
-            fragment,
-            site: site.clone(),
-            context,
-            remote,
-            runs: self.finished_fragment_runs.clone(),
-        })
-    }
 }
 
-/// The collected rows of a broadcast input.
-struct BroadcastRows {
-    schema: SchemaRef,
-    batches: Arc<Vec<RecordBatch>>,
-}
-
-/// Collects a broadcast input. If it is too large, flags the query to be planned again without broadcasting.
-async fn collect_broadcast(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<BroadcastRows> {
-    let schema = plan.schema();
-    let mut stream = execute_stream(plan, context.clone())?;
-    // The columns of a frame share one buffer, which must count once.
-    let mut buffers = RecordBatchMemoryCounter::new();
-    let (mut batches, mut bytes, mut rows) = (Vec::new(), 0, 0);
-    while let Some(batch) = stream.try_next().await? {
-        bytes += buffers.count_batch(&batch).max(text_bytes(&batch));
-        rows += batch.num_rows();
-        if bytes > BROADCAST_BYTES_MAX || has_too_many_dataless_rows(&schema, rows) {
-            ExecutionSite::of(context)?.broadcast_failed.store(true, Ordering::Relaxed);
-            return Err(to_datafusion_error(Error::new(
-                Code::LimitExceeded,
-                "too many rows to broadcast with a fragment",
-            )));
-        }
-        batches.push(batch);
-    }
-    Ok(BroadcastRows { schema, batches: Arc::new(batches) })
-}
-
-/// The task that runs one fragment on one replicaset.
-struct FragmentTask {
-    target: GatherTarget,
-    fragment: Arc<dyn ExecutionPlan>,
-    /// Whether this is a prepared copy of the gather's fragment, which has its own metrics.
-    is_prepared: bool,
-    site: Arc<ExecutionSite>,
-    context: Arc<TaskContext>,
-    /// The request for another instance; None runs the fragment in this process.
-    remote: Option<RunFragmentRequest>,
-    runs: Arc<Mutex<Vec<FragmentRunStats>>>,
-}
-
-type BatchSender = Sender<DfResult<RecordBatch>>;
-
-impl FragmentTask {
-    async fn run(mut self, rows: BatchSender) -> DfResult<()> {
-        let remote = self.remote.take();
-        let is_local = remote.is_none();
-        let summary = match remote {
-            Some(request) => self.run_remote(request, &rows).await.map_err(|error| self.with_tiering_rule(error))?,
-            None => self.run_local(&rows).await?,
-        };
-        if let Some(summary) = summary {
-            self.site.rows_read.fetch_add(summary.rows_read, Ordering::Relaxed);
-            let run = FragmentRunStats { replicaset: self.target.replicaset, is_local, summary };
-            self.runs.lock().unwrap_or_else(PoisonError::into_inner).push(run);
-        }
-        Ok(())
-    }
-
-    /// Adds to an error the tiering rule, if any, that keeps the scanned rows on this target.
-    fn with_tiering_rule(&self, error: DataFusionError) -> DataFusionError {
-        let mut ruled = None;
-        // The visitor cannot fail.
-        let _ = self.fragment.apply(&mut |node| {
-            let scan = node.downcast_ref::<ScanExec>().filter(|scan| scan.table.location.present.is_some());
-            ruled = scan.and_then(|scan| Some((scan.table.clone(), self.target.buckets.get(&scan.id)?.first()?.first)));
-            Ok(if ruled.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        });
-        match ruled {
-            Some((table, bucket)) => to_datafusion_error(table.add_tier_context(bucket, from_datafusion_error(error))),
-            None => error,
-        }
-    }
-
-    /// Runs the fragment in this process; None if the receiver was dropped.
-    async fn run_local(&self, rows: &BatchSender) -> DfResult<Option<FragmentSummary>> {
-        let began = Instant::now();
-        let mut stream = execute_stream(self.fragment.clone(), self.context.clone())?;
-        let mut summary = FragmentSummary::default();
-        while let Some(batch) = stream.try_next().await? {
-            summary.rows += batch.num_rows() as u64;
-            if rows.send(Ok(batch)).await.is_err() {
-                return Ok(None);
-            }
-        }
-        summary.elapsed_us = began.elapsed().as_micros() as u64;
-        let shown = || DisplayableExecutionPlan::with_metrics(&*self.fragment).indent(false).to_string();
-        summary.plan = (self.is_prepared && self.site.analyze).then(shown);
-        Ok(Some(summary))
-    }
-
-    async fn run_remote(
-        &self,
-        mut request: RunFragmentRequest,
-        rows: &BatchSender,
-    ) -> DfResult<Option<FragmentSummary>> {
-        let deadline = self.site.deadline;
-        request.buckets = self.target.buckets.clone();
-        request.time_left_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
-        let replicaset = &self.target.replicaset;
-        let mut frames =
-            self.site.cluster.fragment(replicaset, request.encode(), deadline).await.map_err(to_datafusion_error)?;
-        let mut decoder = FrameDecoder::new(self.fragment.schema());
-        while let Some(frame) = frames.next().await.map_err(to_datafusion_error)? {
-            match decoder.decode(frame).map_err(to_datafusion_error)? {
-                Frame::Batch(batch) => {
-                    if rows.send(Ok(batch)).await.is_err() {
-                        return Ok(None);
-                    }
-                }
-                Frame::End(summary) => return Ok(Some(summary)),
-            }
-        }
-        let message = format!("the response of replicaset \"{replicaset}\" ended unexpectedly");
-        Err(to_datafusion_error(Error::new(Code::Unreachable, message)))
-    }
+/// Chooses the size of merged batches by the width of each stream's first rows. A merge holds all batches that have a
+/// part in the one that it is building.
+async fn merged_batch_rows(streams: &mut Vec<SendableRecordBatchStream>, context: &TaskContext) -> DfResult<usize> {
+    let peek = async |mut rows: SendableRecordBatchStream| {
+        let first = rows.try_next().await?;
+        let row_bytes = first.as_ref().map_or(0, |batch| data_bytes(batch) / batch.num_rows().max(1));
+        let (schema, rows) = (rows.schema(), futures::stream::iter(first.map(Ok)).chain(rows.fuse()));
+        Ok::<_, DataFusionError>((Box::pin(RecordBatchStreamAdapter::new(schema, rows)) as _, row_bytes))
+    };
+    let widths: Vec<usize>;
+    (*streams, widths) = try_join_all(streams.drain(..).map(peek)).await?.into_iter().unzip();
+    let batch_bytes = query_pool(context)?.bytes_max() / MERGED_BATCHES_IN_MEMORY;
+    let rows = batch_bytes / widths.into_iter().fold(1, usize::max);
+    Ok(rows.clamp(1, context.session_config().batch_size()))
 }
 
 impl DisplayAs for GatherExec {
@@ -414,100 +271,5 @@ impl ExecutionPlan for GatherExec {
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let stream = futures::stream::once(self.clone().start(context)).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))
-    }
-}
-
-/// Reads the rows that were broadcast with the fragment.
-#[derive(Clone, Debug)]
-pub struct BroadcastExec {
-    pub id: u32,
-    properties: Arc<PlanProperties>,
-}
-
-impl BroadcastExec {
-    pub fn new(id: u32, schema: SchemaRef) -> Self {
-        let properties = PlanProperties::new(
-            EquivalenceProperties::new(schema),
-            Partitioning::UnknownPartitioning(1),
-            EmissionType::Incremental,
-            Boundedness::Bounded,
-        );
-        Self { id, properties: Arc::new(properties) }
-    }
-
-    /// Declares the order of the rows. Only instances of earlier builds send one, and their windows rely on it.
-    fn with_order(self, order: Option<LexOrdering>) -> Self {
-        let Some(order) = order else { return self };
-        let mut known = EquivalenceProperties::new(self.schema());
-        known.add_ordering(order);
-        Self { properties: Arc::new(PlanProperties::clone(&self.properties).with_eq_properties(known)), ..self }
-    }
-
-    pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
-        write_uint(out, self.id.into());
-        write_bin(out, &encode_broadcast(&self.schema(), &[]).map_err(to_datafusion_error)?);
-        // The encoding has a list of sort keys, which is now always empty.
-        write_array_len(out, 0);
-        Ok(())
-    }
-
-    pub fn decode(reader: &mut Reader<'_>) -> DfResult<Self> {
-        let decode = |reader: &mut Reader<'_>| -> Result<_> {
-            let id = u32::try_from(reader.uint()?)
-                .map_err(|_| Error::new(Code::Argument, "the id of a broadcast input is out of range"))?;
-            let schema = decode_broadcast(reader.bin()?)?.0;
-            let mut order = Vec::new();
-            for _ in 0..reader.array_len()? {
-                let at = usize::try_from(reader.uint()?).ok().filter(|at| *at < schema.fields().len());
-                let at = at.ok_or_else(|| {
-                    Error::new(Code::Argument, "broadcast rows are sorted by a column that does not exist")
-                })?;
-                let options = SortOptions { descending: reader.bool()?, nulls_first: reader.bool()? };
-                order.push(PhysicalSortExpr::new(Arc::new(Column::new(schema.field(at).name(), at)), options));
-            }
-            Ok((id, schema, LexOrdering::new(order)))
-        };
-        let (id, schema, order) = decode(reader).map_err(to_datafusion_error)?;
-        Ok(Self::new(id, schema).with_order(order))
-    }
-}
-
-impl DisplayAs for BroadcastExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Rows sent along, number {}", self.id)
-    }
-}
-
-impl ExecutionPlan for BroadcastExec {
-    fn name(&self) -> &str {
-        "ShippedExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
-    ) -> DfResult<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
-
-    fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let site = ExecutionSite::of(&context)?;
-        let batches = site.broadcasts.get(&self.id).cloned();
-        let batches = batches.ok_or_else(|| {
-            to_datafusion_error(Error::new(Code::Argument, "a fragment request lacks its broadcast rows"))
-        })?;
-        Ok(Box::pin(MemoryStream::try_new(batches.to_vec(), self.schema(), None)?))
     }
 }

@@ -1,13 +1,14 @@
 //! The read views (snapshots) of the storages that a query sees.
 //!
 //! All scans of a fragment use one read view of their storage. Most queries have one fragment per replicaset, and need
-//! nothing more. A query with several parts (subqueries that run first, several gathers, scans on the router) gets a
+//! nothing more. A query with several parts (subqueries that run first, several stages, scans on the router) gets a
 //! key. The first part to reach a storage opens a read view there for all tables of the query, and later parts reuse
 //! it.
 
 use crate::cluster::{DataReader, QueryKey, QueryReads, ReadView};
 use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
+use crate::engine::run::shuffle::ShuffleExec;
 use crate::engine::run::site::ExecutionSite;
 use datafusion::physical_plan::ExecutionPlan;
 use model::{ReplicasetName, TableId};
@@ -83,6 +84,8 @@ pub fn open_read_view(site: &ExecutionSite, plan: &Arc<dyn ExecutionPlan>) -> Op
 pub fn query_reads(plan: &Arc<dyn ExecutionPlan>, tables: Vec<TableId>, has_later_parts: bool) -> QueryReads {
     fn add_targets(plan: &Arc<dyn ExecutionPlan>, all: &mut Vec<ReplicasetName>) {
         all.extend(plan.downcast_ref::<GatherExec>().into_iter().flat_map(GatherExec::replicasets).cloned());
+        let sources = plan.downcast_ref::<ShuffleExec>().map(ShuffleExec::sources).unwrap_or_default();
+        all.extend(sources.iter().map(|source| source.replicaset.clone()));
         plan.children().into_iter().for_each(|child| add_targets(child, all));
     }
     let mut replicasets = Vec::new();
@@ -91,15 +94,14 @@ pub fn query_reads(plan: &Arc<dyn ExecutionPlan>, tables: Vec<TableId>, has_late
     QueryReads { tables, replicasets: (!has_later_parts).then_some(replicasets), has_local_scans }
 }
 
-/// Counts the parts of a distributed plan that read storages: its gathers, and its local scans as one.
+/// Counts the parts of a distributed plan that read storages: its gathers and shuffles, and its local scans as one.
 pub fn count_storage_readers(plan: &Arc<dyn ExecutionPlan>) -> usize {
-    let gathers = count_gathers(plan);
-    gathers + usize::from(!local_scans(plan).is_empty())
+    count_stages(plan) + usize::from(!local_scans(plan).is_empty())
 }
 
-fn count_gathers(plan: &Arc<dyn ExecutionPlan>) -> usize {
-    let below: usize = plan.children().into_iter().map(count_gathers).sum();
-    below + usize::from(plan.downcast_ref::<GatherExec>().is_some())
+fn count_stages(plan: &Arc<dyn ExecutionPlan>) -> usize {
+    let below: usize = plan.children().into_iter().map(count_stages).sum();
+    below + usize::from(plan.is::<GatherExec>() || plan.is::<ShuffleExec>())
 }
 
 /// Returns the table of each storage scan that runs in this process. Skips the fragments of gathers, but not their

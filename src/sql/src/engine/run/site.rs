@@ -2,7 +2,9 @@
 
 use crate::cluster::{BucketRange, DataReader, ReadView, Schema};
 use crate::engine::errors::to_datafusion_error;
+use crate::engine::limits::memory::QueryPool;
 use crate::engine::run::read_views::{self, SharedReadViews};
+use crate::engine::run::shuffle::ShuffleOutputs;
 use crate::engine::run::spill::SpillFolder;
 use crate::stop::StopFlag;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -11,7 +13,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
-use model::Error;
+use model::{Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -23,8 +25,10 @@ pub struct ExecutionSite {
     pub schema: Arc<dyn Schema>,
     pub deadline: Instant,
     pub memory_bytes_max: usize,
-    /// Where sorts and aggregates spill; None if this instance does not allow it.
+    /// Where operators spill; None if this instance does not allow it.
     pub spill_folder: Option<Arc<SpillFolder>>,
+    /// The rows that this instance has for the consumers of shuffles.
+    pub shuffle_outputs: Arc<ShuffleOutputs>,
     /// The buckets that each scan of a sharded table reads here, by scan id.
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
     /// The rows that the router broadcast, by id.
@@ -55,6 +59,11 @@ impl ExecutionSite {
         site.ok_or_else(|| to_datafusion_error(Error::internal("the query's session config has no ExecutionSite")))
     }
 
+    /// Returns the replicaset for which a fragment runs in this process.
+    pub fn replicaset(&self) -> Result<ReplicasetName> {
+        self.schema.local_replicaset().ok_or_else(|| Error::internal("a fragment runs outside any replicaset"))
+    }
+
     /// Creates the execution context for one fragment in this process.
     pub fn for_fragment(
         &self,
@@ -67,6 +76,7 @@ impl ExecutionSite {
             deadline: self.deadline,
             memory_bytes_max: self.memory_bytes_max,
             spill_folder: self.spill_folder.clone(),
+            shuffle_outputs: self.shuffle_outputs.clone(),
             buckets,
             broadcasts: shipped,
             analyze: self.analyze,
@@ -89,6 +99,19 @@ impl ExecutionSite {
 pub fn context_with_site(context: &TaskContext, site: ExecutionSite) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_extension(Arc::new(site));
     Arc::new(context_without_functions(config, context.runtime_env()))
+}
+
+/// Returns the memory pool of the query or fragment that runs in this context.
+pub fn query_pool(context: &TaskContext) -> DfResult<Arc<QueryPool>> {
+    let pool = context.session_config().get_extension::<QueryPool>();
+    pool.ok_or_else(|| to_datafusion_error(Error::internal("the query's session config has no QueryPool")))
+}
+
+/// Returns DataFusion's task context for a stage, whose memory is counted apart, within the pool of its query.
+pub fn context_for_stage(context: &TaskContext, query: Arc<QueryPool>) -> Arc<TaskContext> {
+    let pool = Arc::new(query.for_stage());
+    let runtime = RuntimeEnv { memory_pool: pool.clone(), ..RuntimeEnv::clone(&context.runtime_env()) };
+    Arc::new(context_without_functions(context.session_config().clone().with_extension(pool), Arc::new(runtime)))
 }
 
 /// Only the decoding of a plan finds functions by their names, and copying their lists takes longer than a short scan.

@@ -9,6 +9,7 @@ use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{GatherExec, transform_local_nodes};
 use crate::engine::run::lookups::CollectKeysExec;
 use crate::engine::run::scan::ScanExec;
+use crate::engine::run::shuffle::ShuffleReadExec;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -112,6 +113,7 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
         || node.is::<SortExec>()
         || node.is::<UnionExec>()
         || node.is::<GatherExec>()
+        || node.is::<ShuffleReadExec>()
         || node.is::<HidePropertiesExec>()
         || node.is::<CollectKeysExec>();
     let is_projection = node.is::<ProjectionExec>();

@@ -72,8 +72,8 @@ impl DataReader for Faulty {
         self.inner.schema()
     }
 
-    fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
-        self.inner.is_master_of(replicaset)
+    fn is_read_here(&self, replicaset: &ReplicasetName) -> bool {
+        self.inner.is_read_here(replicaset)
     }
 
     async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
@@ -212,7 +212,7 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
         fn schema(&self) -> Arc<dyn Schema> {
             self.0.schema()
         }
-        fn is_master_of(&self, _: &ReplicasetName) -> bool {
+        fn is_read_here(&self, _: &ReplicasetName) -> bool {
             false
         }
         async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {

@@ -3,13 +3,14 @@
 
 mod faults;
 mod functions;
+mod large_joins;
 mod plans;
 mod random;
 mod resource_limits;
 mod results;
 mod speed;
 
-use crate::cluster::{DataReader, FragmentFrames};
+use crate::cluster::DataReader;
 use crate::engine::encode::write_batch;
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, runtime};
 use crate::stop::StopFlag;
@@ -43,11 +44,7 @@ impl Fixture {
         let storage = engine.clone();
         let runner = move |cluster: Arc<dyn DataReader>, request: Vec<u8>| {
             let engine = storage.clone();
-            async move {
-                Ok(Box::new(engine.run_fragment(cluster, request, StopFlag::default()).await?)
-                    as Box<dyn FragmentFrames>)
-            }
-            .boxed()
+            async move { engine.run_fragment(cluster, request, StopFlag::default()).await }.boxed()
         };
         Self { cluster: MemoryCluster::new(replicasets).with_runner(Arc::new(runner)), engine }
     }

@@ -42,7 +42,7 @@ impl DataReader for Prepared {
         self.schema.clone()
     }
 
-    fn is_master_of(&self, _: &ReplicasetName) -> bool {
+    fn is_read_here(&self, _: &ReplicasetName) -> bool {
         true
     }
 

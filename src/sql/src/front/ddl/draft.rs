@@ -90,7 +90,7 @@ impl DataReader for DdlRecorder {
         Arc::clone(&self.recorded().schema)
     }
 
-    fn is_master_of(&self, _: &ReplicasetName) -> bool {
+    fn is_read_here(&self, _: &ReplicasetName) -> bool {
         true
     }
 

@@ -193,6 +193,7 @@ impl Executor {
         // The queries within a procedure do not return their rows to the client.
         let row_sink = context.row_sink.clone().filter(|_| matches!(parsed.statement, Statement::Query(_)));
         let context = &StatementContext { row_sink, ..context.clone() };
+        cluster.permit_replicas(parsed.statement.is_query_or_its_explain());
         let nesting = Nesting::default();
         let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
         let (mut attempt, mut has_caught_up) = (0, false);

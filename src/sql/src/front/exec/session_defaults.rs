@@ -5,7 +5,7 @@ use crate::front::statement::AccessStatement;
 use model::session_defaults::{Assignment, SessionDefaultsChange};
 use model::{Code, Error, Result, sqlstate};
 use postgres::session::DEFAULT_DATABASE;
-use postgres::variables::Variables;
+use postgres::variables::{TypedVariables, Variables};
 
 /// The first name in a statement under which its user could not connect to the database.
 pub(super) fn unknown_database<'s>(statement: &'s AccessStatement, schema: &dyn Schema) -> Option<&'s String> {
@@ -40,6 +40,6 @@ pub(super) fn complete(
     if let Some(spelled) = variables.names().into_iter().find(|known| known.eq_ignore_ascii_case(name)) {
         *name = spelled;
     }
-    let is_applied = schema.client_session().is_some() || name.as_str() == "statement_timeout";
+    let is_applied = schema.client_session().is_some() || TypedVariables::SHARED.contains(&name.as_str());
     Ok((!is_applied).then(|| format!("\"{name}\" applies only to sessions of the PostgreSQL port")))
 }

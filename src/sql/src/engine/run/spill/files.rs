@@ -37,6 +37,7 @@ pub struct SpillFolder {
     path: PathBuf,
     bytes_max: u64,
     free_disk_bytes: fn(&Path) -> io::Result<u64>,
+    join_bytes_max: usize,
     bytes: AtomicU64,
     next_file: AtomicU64,
 }
@@ -45,7 +46,17 @@ impl SpillFolder {
     /// The folder is created on first use, and must not contain files of an earlier process. `free_disk_bytes` returns
     /// the free space of the file system that has a path.
     pub fn new(path: PathBuf, bytes_max: u64, free_disk_bytes: fn(&Path) -> io::Result<u64>) -> Self {
-        Self { path, bytes_max, free_disk_bytes, bytes: AtomicU64::new(0), next_file: AtomicU64::new(0) }
+        let (bytes, next_file) = Default::default();
+        Self { path, bytes_max, free_disk_bytes, join_bytes_max: usize::MAX, bytes, next_file }
+    }
+
+    /// Makes joins spill above this size, whatever memory is free, so that small tables can test that.
+    pub fn with_join_bytes_max(self, join_bytes_max: usize) -> Self {
+        Self { join_bytes_max, ..self }
+    }
+
+    pub(super) fn join_bytes_max(&self) -> usize {
+        self.join_bytes_max
     }
 
     /// Accounts for bytes that are about to be written.
@@ -57,7 +68,7 @@ impl SpillFolder {
         self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within_limit).map(drop).map_err(|_| {
             let message = format!("the temporary files of queries exceed their limit of {} bytes", self.bytes_max);
             Error::new(Code::LimitExceeded, message)
-                .with_hint("sort or group fewer rows, or raise the instance's option sql_spill_max")
+                .with_hint("sort, group or join fewer rows, or raise the instance's option sql_spill_max")
         })
     }
 }
@@ -132,7 +143,7 @@ impl Drop for TemporaryFile {
     }
 }
 
-/// The encoded rows of a result that its reader has not fetched yet.
+/// Encoded rows that wait for their reader: of a result, a shuffle or a join.
 #[derive(Debug)]
 pub struct ResultFile(TemporaryFile);
 

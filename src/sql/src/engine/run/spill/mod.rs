@@ -1,31 +1,38 @@
-//! Lets sorts and grouped aggregates write to temporary files when they do not fit in memory.
+//! Lets sorts, grouped aggregates and joins write to temporary files when they do not fit in memory.
 //!
-//! DataFusion writes the sorted runs and merges them. Spilling is not enabled for a whole plan, because a nested loop
-//! join would spill too: it then executes its input twice and loses unmatched rows (DataFusion's issues 24676 and
-//! 24745). Instead, each operator that may spill runs between two `SpillExec` nodes, in a task context of its own:
+//! DataFusion writes the sorted runs of the first two and merges them. Spilling is not enabled for a whole plan, because
+//! a nested loop join would spill too: it then executes its input twice and loses unmatched rows (DataFusion's issues
+//! 24676 and 24745). Instead, each operator that may spill runs between `SpillExec` nodes, in a task context of its own:
 //!
-//! | module    | provides                                                                  |
-//! |-----------|---------------------------------------------------------------------------|
-//! | `memory`  | the operator's share of memory, which decides when it spills              |
-//! | `files`   | temporary files, within the instance's limit                              |
-//! | `batches` | batches of bounded size, whose memory DataFusion measures correctly       |
-//! | `lists`   | an `array_agg` that counts the strings which spilling would have to copy  |
+//! | module        | provides                                                                  |
+//! |---------------|---------------------------------------------------------------------------|
+//! | `memory`      | the operator's share of memory, which decides when it spills              |
+//! | `files`       | temporary files, within the instance's limit                              |
+//! | `batches`     | batches of bounded size, whose memory DataFusion measures correctly       |
+//! | `lists`       | an `array_agg` that counts the strings which spilling would have to copy  |
+//! | `join`        | the choice between a join in memory and one in parts                      |
+//! | `join_parts`  | the division of a join into parts that fit                                |
+//! | `join_node`   | DataFusion's joins, for running those parts                               |
+//! | `stored_rows` | their inputs                                                              |
 //!
 //! The branches of a UNION run one after another if several of them can spill. Otherwise one could take the memory that
 //! another needs to write or merge its runs.
 //!
 //! The nodes are added where a plan runs, so fragments do not contain them.
 
-mod batches;
+pub mod batches;
 mod files;
+mod join;
+mod join_node;
+mod join_parts;
 mod lists;
 mod memory;
+mod stored_rows;
 
 use crate::engine::errors::to_datafusion_error;
-use crate::engine::limits::memory::QueryPool;
 use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::run::gather::transform_local_nodes;
-use crate::engine::run::site::ExecutionSite;
+use crate::engine::run::site::{ExecutionSite, query_pool};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -35,6 +42,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, InputOrderMode, PlanProperties};
@@ -42,6 +50,8 @@ pub use files::{ResultFile, SpillFolder};
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use join::SpillingJoin;
+use join_node::JoinNode;
 use memory::OperatorPool;
 use model::Error;
 use std::collections::HashMap;
@@ -56,6 +66,8 @@ const STATE_BYTES: usize = 24;
 /// The number of groups in a batch if their size depends on the number of their rows, as with `array_agg`.
 const GROWING_GROUPS_MAX: usize = 128;
 
+type Batches = BoxStream<'static, DfResult<RecordBatch>>;
+
 /// Puts `SpillExec` nodes around the local operators that can spill. Does nothing if spilling is disabled.
 pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let Some(folder) = &site.spill_folder else { return Ok(plan) };
@@ -63,17 +75,25 @@ pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> Df
         if merges_spilling_branches(&node) {
             return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
         }
-        let Some(kind) = OperatorKind::of(&*node) else { return Ok(node) };
-        let input = Arc::new(SpillExec { child: node.children()[0].clone(), position: Position::Below });
-        let operator = with_children(&lists::with_array_agg_memory_accounting(node)?, vec![input])?;
-        Ok(Arc::new(SpillExec { child: operator, position: Position::Above(kind, folder.clone()) }))
+        let position = match OperatorKind::of(&*node) {
+            Some(kind) => Position::Above(kind, folder.clone()),
+            None if JoinNode::of(&node).is_some() => Position::AboveJoin(folder.clone(), Default::default()),
+            None => return Ok(node),
+        };
+        let below = |(at, input): (usize, &Arc<dyn ExecutionPlan>)| -> Arc<dyn ExecutionPlan> {
+            Arc::new(SpillExec { child: input.clone(), position: Position::Below(at) })
+        };
+        let inputs = node.children().into_iter().enumerate().map(below).collect();
+        let operator = with_children(&lists::with_array_agg_memory_accounting(node)?, inputs)?;
+        Ok(Arc::new(SpillExec { child: operator, position }))
     })
 }
 
-/// Whether the node merges the branches of a UNION, of which several have an operator that can spill.
+/// Whether the node merges the branches of a UNION, of which several have a sort or an aggregate that can spill.
 fn merges_spilling_branches(node: &Arc<dyn ExecutionPlan>) -> bool {
     fn can_spill(node: &Arc<dyn ExecutionPlan>) -> bool {
-        node.is::<SpillExec>() || node.children().into_iter().any(can_spill)
+        node.downcast_ref::<SpillExec>().is_some_and(|it| matches!(it.position, Position::Above(..)))
+            || node.children().into_iter().any(can_spill)
     }
     node.is::<CoalescePartitionsExec>()
         && node.fetch().is_none()
@@ -114,14 +134,28 @@ pub struct SpillExec {
 enum Position {
     /// Starts the operator's input in the query's context, and the operator in its own.
     Above(OperatorKind, Arc<SpillFolder>),
-    /// Returns the input that the node above has started.
-    Below,
+    /// The same for a join. The metrics describe its spilling.
+    AboveJoin(Arc<SpillFolder>, ExecutionPlanMetricsSet),
+    /// Returns this one of the inputs that the node above has started.
+    Below(usize),
     /// Reads the partitions in turn, instead of the node below, which would read them at once.
     AboveUnion,
 }
 
-/// The started input of an operator, as an extension of its context.
-struct StartedInput(Mutex<Option<BoxStream<'static, DfResult<RecordBatch>>>>);
+/// The started inputs of an operator, as an extension of its context.
+struct StartedInputs(Mutex<Vec<Option<Batches>>>);
+
+impl StartedInputs {
+    fn new(inputs: impl IntoIterator<Item = Batches>) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(inputs.into_iter().map(Some).collect())))
+    }
+
+    fn take(context: &TaskContext, at: usize) -> DfResult<Batches> {
+        let inputs = context.session_config().get_extension::<Self>();
+        let input = inputs.and_then(|it| it.0.lock().unwrap_or_else(PoisonError::into_inner).get_mut(at)?.take());
+        input.ok_or_else(|| to_datafusion_error(Error::internal("an operator executed its input twice")))
+    }
+}
 
 impl SpillExec {
     pub const NAME: &str = "SpillExec";
@@ -129,7 +163,7 @@ impl SpillExec {
 
 impl DisplayAs for SpillExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::NAME)
+        f.write_str(if self.metrics().is_some() { "Join in parts" } else { Self::NAME })
     }
 }
 
@@ -161,6 +195,12 @@ impl ExecutionPlan for SpillExec {
         Ok(Arc::new(Self { child, position: self.position.clone() }))
     }
 
+    /// Only a join that has spilled has metrics, and only that is shown in EXPLAIN ANALYZE.
+    fn metrics(&self) -> Option<MetricsSet> {
+        let Position::AboveJoin(_, metrics) = &self.position else { return None };
+        Some(metrics.clone_inner()).filter(|metrics| metrics.iter().next().is_some())
+    }
+
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let rows = match &self.position {
             Position::Above(kind, folder) => {
@@ -169,11 +209,15 @@ impl ExecutionPlan for SpillExec {
                 let operator = Operator { plan: self.child.clone(), kind: *kind, folder: folder.clone(), partition };
                 stream::once(operator.start(input, context)).try_flatten().boxed()
             }
-            Position::Below => {
-                let input = extension::<StartedInput>(&context)?;
-                let input = input.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-                input.ok_or_else(|| to_datafusion_error(Error::internal("an operator executed its input twice")))?
+            Position::AboveJoin(folder, metrics) => {
+                let node = JoinNode::of(&self.child);
+                let node = node.ok_or_else(|| to_datafusion_error(Error::internal("a join was replaced")))?;
+                let start = |side: usize| self.child.children()[side].children()[0].execute(0, context.clone());
+                let inputs = [start(0)?.boxed(), start(1)?.boxed()];
+                let (plan, folder, metrics) = (self.child.clone(), folder.clone(), metrics.clone());
+                stream::once(SpillingJoin { plan, node, folder, context, metrics }.start(inputs)).try_flatten().boxed()
             }
+            Position::Below(at) => StartedInputs::take(&context, *at)?,
             Position::AboveUnion => {
                 let union = self.child.children()[0].clone();
                 let branches = stream::iter(0..union.properties().partitioning.partition_count());
@@ -182,11 +226,6 @@ impl ExecutionPlan for SpillExec {
         };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
-}
-
-fn extension<T: Send + Sync + 'static>(context: &TaskContext) -> DfResult<Arc<T>> {
-    let missing = || Error::internal(format!("the query's session config has no {}", std::any::type_name::<T>()));
-    context.session_config().get_extension::<T>().ok_or_else(|| to_datafusion_error(missing()))
 }
 
 /// One execution of an operator that may spill.
@@ -199,16 +238,12 @@ struct Operator {
 
 impl Operator {
     /// Waits for the first input rows, whose width determines the size of batches, and then starts the operator.
-    async fn start(
-        self,
-        input: SendableRecordBatchStream,
-        query: Arc<TaskContext>,
-    ) -> DfResult<BoxStream<'static, DfResult<RecordBatch>>> {
+    async fn start(self, input: SendableRecordBatchStream, query: Arc<TaskContext>) -> DfResult<Batches> {
         let has_lists = input.schema().fields().iter().any(|field| field.data_type().is_nested());
         let mut input = input.try_filter(|batch| ready(batch.num_rows() > 0)).fuse();
         let first = input.try_next().await?;
 
-        let query_pool = extension::<QueryPool>(&query)?;
+        let query_pool = query_pool(&query)?;
         let (bytes_max, usual_rows) = (query_pool.bytes_max(), query.session_config().batch_size());
         let batch_bytes = bytes_max / BATCHES_IN_MEMORY;
         let batch_rows = self.batch_rows(first.as_ref(), batch_bytes)?.clamp(1, usual_rows);
@@ -258,10 +293,10 @@ impl Operator {
         &self,
         query: &TaskContext,
         pool: Arc<OperatorPool>,
-        input: BoxStream<'static, DfResult<RecordBatch>>,
+        input: Batches,
         batch_rows: usize,
     ) -> DfResult<TaskContext> {
-        let input = Arc::new(StartedInput(Mutex::new(Some(input))));
+        let input = StartedInputs::new([input]);
         // The pool leaves room for merging, in proportion to what the sort holds.
         let mut config = query.session_config().clone().with_extension(input).with_sort_spill_reservation_bytes(0);
         if batch_rows < config.batch_size() {

@@ -223,7 +223,7 @@ QUERIES ?= 200000
 SEED ?=
 DIFFERENTIAL ?=
 differential: deps-tests ## compare both executors and PostgreSQL on random statements; QUERIES=200000 SEED=...
-	$(CARGO) build --release --package picodata-sql --example memory_cluster
+	$(CARGO) build --release --workspace --lib --example memory_cluster
 	cd $(ROOT)/test/differential && $(PYTHON) run.py --memory $(RELEASE)/examples/memory_cluster \
 		--queries $(QUERIES) $(if $(SEED),--seed $(SEED)) $(DIFFERENTIAL)
 
@@ -262,6 +262,7 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.short | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.orm | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.planning | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.shuffles | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.transactions | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.routing | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tls | tee -a $(BUILD)/bench.md

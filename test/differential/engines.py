@@ -1,12 +1,15 @@
 """The sides of a comparison: clusters in memory, real clusters, PostgreSQL.
 
 Each side has its own data, and a method `run` that takes a `Statement` and returns an `Answer`. A cluster uses the
-executor that it was created with, unless `run` names another.
+executor that it was created with, unless `run` names another. The executor `shuffles` is DataFusion with
+`picodata.shuffle = always`.
 """
 
 import datetime
 import decimal
+import itertools
 import pathlib
+import re
 import select
 import struct
 import subprocess
@@ -24,7 +27,7 @@ from answers import Answer
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "test" / "cluster"))
 import harness  # noqa: E402
-from harness import light, postgres  # noqa: E402
+from harness import light, placement, postgres  # noqa: E402
 from harness.errors import CODES  # noqa: E402
 
 # Seconds after which a statement on a few rows counts as hung.
@@ -86,12 +89,16 @@ def _error(code, message, executor):
     return Refused(f"{code}: {message}")
 
 
+def _real_executor(name):
+    return "datafusion" if name == "shuffles" else name
+
+
 class Memory:
     """A cluster in a process of its own, without Tarantool: see `src/sql/examples/memory_cluster.rs`."""
 
     def __init__(self, program, replicasets, executor, statistics="true"):
         self.name, self.replicasets = f"memory-{replicasets}-{executor}-{statistics}", replicasets
-        self.executor, self.command = executor, [program, str(replicasets), executor, statistics]
+        self.executor, self.command = _real_executor(executor), [program, str(replicasets), executor, statistics]
         self.process = None
 
     def run(self, statement, executor=None):
@@ -123,9 +130,12 @@ class Cluster:
     """Real instances, which receive the statements in turn."""
 
     def __init__(self, folder, replicasets, executor="auto"):
-        self.name, self.replicasets, self.executor = f"cluster-{replicasets}-{executor}", replicasets, executor
+        self.name, self.replicasets = f"cluster-{replicasets}-{executor}", replicasets
+        self.executor = _real_executor(executor)
         self.cluster = harness.Cluster(folder, replicasets, replication_factor=1).start()
         self.cluster.wait_balanced()
+        if executor == "shuffles":
+            self.cluster[0].call("sql", "ALTER ROLE ALL SET picodata.shuffle = always")
         self.number = 0
 
     def run(self, statement, executor=None):
@@ -141,6 +151,28 @@ class Cluster:
 
     def stop(self):
         self.cluster.kill()
+
+
+class TieredCluster(Cluster):
+    """A cluster with a second tier. New sharded tables take turns: one stays, one moves there, and one gets a rule."""
+
+    def __init__(self, folder, replicasets, executor):
+        super().__init__(folder, replicasets, executor)
+        self.cluster[0].sql("CREATE TIER cold WITH (bucket_count = 70)")
+        for _ in range(2):
+            placement.join(self.cluster, tier="cold")
+        placement.wait_settled(self.cluster[0])
+        self.turns = itertools.cycle(["stay", "move", "rule"])
+
+    def run(self, statement, executor=None):
+        answer = super().run(statement, executor)
+        text = statement.text
+        if text.startswith("CREATE TABLE") and "GLOBALLY" not in text and (turn := next(self.turns)) != "stay":
+            key = re.search(r"DISTRIBUTED BY \((\w+)", text) or re.search(r"(\w+) \w+ PRIMARY KEY", text)
+            has_rule = turn == "rule" and key and re.search(rf"\b{key[1]} (SMALL|BIG)?INT", text)
+            change = f"ADD RULE low WHERE {key[1]} < 4 IN" if has_rule else "SET"
+            self.cluster[0].sql(f"ALTER TABLE {text.split()[2]} {change} TIER cold WAIT APPLIED GLOBALLY")
+        return answer
 
 
 class Postgres:

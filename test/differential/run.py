@@ -43,10 +43,15 @@ def arguments():
     words.add_argument("--replicasets", type=int, choices=(1, 3), help="only clusters of this size")
     words.add_argument("--wrong-statistics", action="store_true", help="also a cluster in memory that has them")
     words.add_argument("--scaled-statistics", action="store_true", help="also one whose statistics know all rows")
+    shuffles = "also DataFusion with forced shuffles, on clusters of these sizes; in memory its joins spill too"
+    words.add_argument("--shuffles", type=int, nargs="+", default=[], metavar="REPLICASETS", help=shuffles)
+    words.add_argument("--tiers", action="store_true", help="real clusters with shuffles keep rows in two tiers")
     words.add_argument("--echo", action="store_true", help="print each statement before it runs")
     given = words.parse_args()
     if (given.wrong_statistics or given.scaled_statistics) and not given.memory:
         words.error("--wrong-statistics and --scaled-statistics need --memory")
+    if given.tiers and not (given.cluster and given.shuffles):
+        words.error("--tiers needs --cluster and --shuffles")
     return given
 
 
@@ -57,12 +62,14 @@ def start_sides(given, stack):
         wanted.append((size, "datafusion"))
         if not given.replicasets and "analytical" in CYCLES[given.generator]:
             wanted.append((1, "datafusion"))
+    wanted += [(replicasets, "shuffles") for replicasets in given.shuffles]
     sides = []
     for replicasets, executor in wanted:
         if given.memory:
             side = engines.Memory(given.memory, replicasets, executor)
         else:
-            side = engines.Cluster(os.path.join(given.cluster, f"{replicasets}-{executor}"), replicasets, executor)
+            kind = engines.TieredCluster if given.tiers and executor == "shuffles" else engines.Cluster
+            side = kind(os.path.join(given.cluster, f"{replicasets}-{executor}"), replicasets, executor)
         stack.callback(side.stop)
         sides.append(side)
     for statistics, is_wanted in ("wrong", given.wrong_statistics), ("scaled", given.scaled_statistics):

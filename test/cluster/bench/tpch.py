@@ -26,15 +26,15 @@ TIMEOUT_S = 600
 
 
 @contextlib.contextmanager
-def picodata(folder, data, scale):
+def picodata(folder, data, scale, is_resharded=False, **config):
     memory = int((0.4 + 2.0 * scale) * (1 << 30))
-    cluster = Cluster(folder, 2, memtx_memory=memory).start().wait_balanced()
+    cluster = Cluster(folder, 2, memtx_memory=memory, **config).start().wait_balanced()
     try:
         cluster[0].call("set_setting", "sql_memory_max_mb", 4096)
         # With two instances on two CPUs, indexing millions of rows takes longer than the default timeout.
         cluster[0].call("set_setting", "schema_timeout_s", TIMEOUT_S)
         started = time.monotonic()
-        counts = tpch.load(cluster, data)
+        counts = tpch.load(cluster, data, is_resharded)
         print(f"loaded {sum(counts.values())} rows in {time.monotonic() - started:.0f} s", flush=True)
         connection = cluster[0].connect(timeout_s=TIMEOUT_S)
         yield lambda text: connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]["rows"]

@@ -24,6 +24,15 @@ ROWS_A_CALL = 4000
 INDEX_TIMEOUT_S = 600
 # Indexes for picodata and PostgreSQL. Without them PostgreSQL scans whole tables for each outer row of a subquery.
 FOREIGN_KEYS = ["lineitem (l_partkey, l_suppkey)", "orders (o_custkey)", "partsupp (ps_suppkey)"]
+# For each sharded table, a column with many values that no join uses.
+UNRELATED_KEYS = {
+    "supplier": "s_phone",
+    "part": "p_name",
+    "partsupp": "ps_supplycost",
+    "customer": "c_address",
+    "orders": "o_comment",
+    "lineitem": "l_extendedprice",
+}
 # The number of processes that load in parallel.
 PARTS = 2
 
@@ -106,11 +115,22 @@ def _row(converters, cells):
     return [cell if convert is None else convert(cell) for convert, cell in zip(converters, cells, strict=True)]
 
 
-def load(cluster, folder):
+def _resharded(table, statement):
+    """Returns a table that is sharded by its unrelated key, and an index that takes the place of its primary key."""
+    named = re.search(r",\s*PRIMARY KEY \((.*?)\)", statement)
+    key = named[1] if named else re.search(r"(\w+) \w+ PRIMARY KEY", statement)[1]
+    columns = statement[: named.start()] if named else statement.replace(" PRIMARY KEY", "").removesuffix(")")
+    unrelated = UNRELATED_KEYS[table]
+    definition = f"{columns}, PRIMARY KEY ({key}, {unrelated})) DISTRIBUTED BY ({unrelated})"
+    return [definition, f"CREATE INDEX {table}_by_id ON {table} ({key})"]
+
+
+def load(cluster, folder, is_resharded=False):
     """Creates the tables and loads them from the files in a folder. Returns the row count of each."""
     definitions, counts = statements(), dict.fromkeys(statements(), 0)
-    for statement in definitions.values():
-        cluster[0].sql(statement)
+    for table, statement in definitions.items():
+        for text in _resharded(table, statement) if is_resharded and table in UNRELATED_KEYS else [statement]:
+            cluster[0].sql(text)
     addresses = [(instance.host, instance.port) for instance in cluster]
     context = multiprocessing.get_context("fork")
     with concurrent.futures.ProcessPoolExecutor(PARTS, context) as pool:

@@ -96,7 +96,7 @@ def compare_sizes(folder, rows, sizes):
     lines, results = [], collections.defaultdict(set)
     for replicasets in sizes:
         with loaded(folder / str(replicasets), replicasets, rows) as cluster:
-            usages = {name: measure(cluster, text) for name, text in reversed(QUERIES.items())}
+            usages = {name: measure(cluster, text) for name, text in QUERIES.items()}
             tenth = max(round(usages["join"].reserved_mib / 10), 1)
             usages[f"join in {tenth} MiB"] = measure(cluster, QUERIES["join"], memory_max_mb=tenth)
         for name, (result, elapsed_s, cpu_s, share, reserved, resident) in usages.items():

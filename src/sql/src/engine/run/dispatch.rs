@@ -31,7 +31,7 @@ pub type Broadcasts = BTreeMap<u32, BroadcastRows>;
 
 type BatchSender = Sender<DfResult<RecordBatch>>;
 
-/// What all stages of a gather share.
+/// The context and the broadcast rows of all stages of a gather.
 pub struct Dispatcher {
     pub site: Arc<ExecutionSite>,
     pub context: Arc<TaskContext>,

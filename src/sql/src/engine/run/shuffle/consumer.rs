@@ -74,7 +74,7 @@ impl ShuffleReadExec {
     }
 }
 
-/// What the tasks that read the producers share.
+/// The shared state of the tasks that read the producers.
 struct Consumer {
     node: ShuffleReadExec,
     site: Arc<ExecutionSite>,

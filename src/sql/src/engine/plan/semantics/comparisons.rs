@@ -376,7 +376,8 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
         // REAL.
         let as_double = |arg: &Expr, ty| floats::as_float(arg.clone(), ty, &DataType::Float64);
         let common = floats::common_type([&l, &r]).filter(|_| are_numbers);
-        return Ok(common.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
+        let shown = common.map(|common| if l.is_floating() { l.clone() } else { common });
+        return Ok(shown.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
     }
     let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
     let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {

@@ -1,12 +1,14 @@
 """Large joins, groups and windows run on all replicasets, after an exchange of rows between them."""
 
 import concurrent.futures
+import contextlib
 import re
 
 import psycopg
 import pytest
 
 from harness import pg, wait_until
+from harness.errors import expect_error
 from harness.placement import join, wait_settled
 from harness.shuffles import (
     ENDLESS,
@@ -186,6 +188,32 @@ def test_everything_is_released_after_an_error_a_timeout_a_cancellation_and_a_li
     db.execute("SET statement_timeout = 200")
     with pytest.raises(psycopg.errors.QueryCanceled):
         db.execute(ENDLESS)
+    wait_until_released(loaded)
+
+
+@pytest.mark.parametrize(
+    ("call", "shuffles"),
+    [
+        ("string_agg(left(s, 0), '') OVER (PARTITION BY k / 200000 ORDER BY id / 200000 RANGE CURRENT ROW)", 1),
+        ("avg(DISTINCT id) OVER (PARTITION BY k / 200000 ORDER BY id / 200000)", 1),
+        ("string_agg(left(s, 0), '') FILTER (WHERE k > 0) OVER (ORDER BY id / 200000 RANGE CURRENT ROW)", 0),
+    ],
+    ids=["sliding", "running", "on-the-router"],
+)
+def test_a_timeout_stops_a_window_that_would_run_for_minutes(loaded, db, call, shuffles):
+    text = f"SELECT count(v) FROM (SELECT {call} AS v FROM a) w"
+    db.execute("SET picodata.shuffle = always")
+    assert shuffle_count(plan(db, text)) == shuffles
+    db.execute("SET statement_timeout = 700")
+    with pytest.raises(psycopg.errors.QueryCanceled):
+        db.execute(text)
+    wait_until_released(loaded)
+
+
+def test_a_cancellation_that_overtakes_its_fragment_keeps_it_from_starting(loaded):
+    with contextlib.closing(loaded[0].connect()) as router:
+        router.call("picodata.peer.fragment_cancel", ("a router", 1))
+        expect_error("CANCELLED", router.call, "picodata.peer.fragment", ("a router", 1, b"", 60))
     wait_until_released(loaded)
 
 

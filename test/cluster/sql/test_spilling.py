@@ -183,6 +183,13 @@ def test_what_cannot_spill_is_limited_by_memory(loaded, text):
     wait_until_released(loaded)
 
 
+@pytest.mark.parametrize("value", ["w", "ARRAY[w]"])
+def test_a_sort_with_a_limit_needs_memory_only_for_its_best_rows(loaded, value):
+    wide = f"SELECT k, repeat(s, 5) AS w FROM {ROWS} WHERE n < 100"
+    text = f"SELECT k, {value} FROM ({wide} LIMIT 200000) l ORDER BY k::BIGINT * 7919 % 200003, k LIMIT 100"
+    assert run(loaded[0], text, SMALL) == run(loaded[0], text, {})
+
+
 def test_files_are_deleted_when_a_query_fails_or_stops_early(loaded):
     ranked = f"SELECT row_number() OVER (ORDER BY s, k) AS a FROM {ROWS}"
     expect_error("DIVISION_BY_ZERO", run, loaded[0], f"SELECT sum(1 / (a - 50000)) FROM ({ranked}) w", SMALL)

@@ -42,6 +42,7 @@ use crate::engine::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::engine::plan::workarounds::window_keys;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
+use crate::engine::run::cancellation::{Cancellation, make_windows_cancellable};
 use crate::engine::run::provider::CatalogContext;
 use crate::engine::run::site::{ExecutionSite, context_without_functions};
 use crate::engine::run::yields::LimitYieldNesting;
@@ -301,7 +302,11 @@ impl Session {
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
-    pub async fn physical_plan(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+    pub async fn physical_plan(
+        &self,
+        plan: &LogicalPlan,
+        cancellation: &Cancellation,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let optimised = with_folding_budget(|| self.state.optimize(plan))
             .and_then(functional_dependencies::unwrap_hidden_expressions);
         let optimised =
@@ -309,6 +314,7 @@ impl Session {
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
+        let plan = make_windows_cancellable(plan, cancellation).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }

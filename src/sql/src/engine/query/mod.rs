@@ -20,12 +20,13 @@ use super::plan::semantics::materialize;
 use super::plan::server_calls::{is_interpreted, is_notify, is_server_call, plan_calls};
 use super::plan::{scalar_subqueries, unnest};
 use super::resolve::Output;
+use super::run::cancellation::{Cancellation, make_joins_cancellable};
 use super::run::frames::{ReadPartitionRequest, RunFragmentRequest};
 use super::run::read_views::SharedReadViews;
 use super::run::shuffle::ShuffleOutputs;
 use super::run::site::{ExecutionSite, query_pool};
 use super::run::spill::{ResultFile, SpillFolder};
-use super::run::{cancellation, fragment, lookups, provider, read_views, spill, split_batches};
+use super::run::{fragment, lookups, provider, read_views, spill, split_batches};
 use super::session::Session;
 use super::{distribution, explain, functions, lowering, types};
 use crate::cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
@@ -535,7 +536,7 @@ impl Engine {
         logical: &LogicalPlan,
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = self.session.physical_plan(logical).await?;
+        let plan = self.session.physical_plan(logical, &Cancellation::of(&running.site)).await?;
         self.session
             .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
     }
@@ -550,7 +551,7 @@ impl Engine {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
             .map_err(from_datafusion_error)?;
-        let plan = cancellation::make_joins_cancellable(plan, &running.site).map_err(from_datafusion_error)?;
+        let plan = make_joins_cancellable(plan, &Cancellation::of(&running.site)).map_err(from_datafusion_error)?;
         spill::enable_spilling(plan, &running.site).map_err(from_datafusion_error)
     }
 

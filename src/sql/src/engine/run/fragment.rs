@@ -5,7 +5,7 @@ use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
 use crate::engine::limits::function_memory;
 use crate::engine::limits::memory::SharedPools;
 use crate::engine::limits::value_size::rows_within_copy_limit;
-use crate::engine::run::cancellation;
+use crate::engine::run::cancellation::{Cancellation, make_decoded_windows_cancellable, make_joins_cancellable};
 use crate::engine::run::codec::PlanCodec;
 use crate::engine::run::frames::{Encoder, FragmentSummary, RunFragmentRequest, decode_broadcast, error_frame};
 use crate::engine::run::lookups;
@@ -81,7 +81,9 @@ pub async fn execution_site_for(
 /// Prepares a fragment for execution: adds index lookups to joins, batch splitting, cancellation checks and spilling.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let plan = split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?;
-    spill::enable_spilling(cancellation::make_joins_cancellable(plan, site)?, site)
+    let cancellation = Cancellation::of(site);
+    let plan = make_decoded_windows_cancellable(make_joins_cancellable(plan, &cancellation)?, &cancellation)?;
+    spill::enable_spilling(plan, site)
 }
 
 /// Decodes a fragment's plan and starts it.

@@ -4,8 +4,11 @@
 //! would spill after each slice. Conversely, a string that many rows share counts once, although spilling copies it for
 //! each row.
 
-use datafusion::arrow::array::{Array, ArrayData, ArrayRef, AsArray, BinaryViewArray, StringViewArray, make_array};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::array::{
+    Array, ArrayData, ArrayRef, AsArray, BinaryViewArray, GenericByteViewArray, GenericByteViewBuilder,
+    StringViewArray, make_array,
+};
+use datafusion::arrow::datatypes::{ByteViewType, DataType};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::scalar::copy_array_data;
 use datafusion::common::utils::memory::get_record_batch_memory_size;
@@ -82,20 +85,50 @@ fn is_much_larger(bytes: usize, other: usize) -> bool {
     bytes > 2 * other + SLACK_BYTES
 }
 
+/// Copies the strings of a batch into buffers of about `buffer_bytes`, so that one row keeps little else in memory.
+pub fn copy_into_small_buffers(batch: &RecordBatch, buffer_bytes: u32) -> DfResult<RecordBatch> {
+    copy_with_layout(batch, Layout::Buffers(buffer_bytes))
+}
+
 fn copy(batch: &RecordBatch) -> DfResult<RecordBatch> {
-    let columns = batch.columns().iter().map(|column| copy_strings(copy_array_data(&column.to_data())).map(make_array));
-    Ok(RecordBatch::try_new(batch.schema(), columns.collect::<DfResult<_>>()?)?)
+    copy_with_layout(batch, Layout::OneBuffer)
+}
+
+/// The storage of a column's copied strings.
+#[derive(Clone, Copy)]
+enum Layout {
+    OneBuffer,
+    /// Buffers of this many bytes, or of one longer string.
+    Buffers(u32),
+}
+
+fn copy_with_layout(batch: &RecordBatch, layout: Layout) -> DfResult<RecordBatch> {
+    let copy_column = |column: &ArrayRef| copy_strings(copy_array_data(&column.to_data()), layout).map(make_array);
+    Ok(RecordBatch::try_new(batch.schema(), batch.columns().iter().map(copy_column).collect::<DfResult<_>>()?)?)
 }
 
 /// Gives each view, at any depth, its own copy of its string.
-fn copy_strings(data: ArrayData) -> DfResult<ArrayData> {
+fn copy_strings(data: ArrayData, layout: Layout) -> DfResult<ArrayData> {
     match data.data_type() {
-        DataType::Utf8View => Ok(StringViewArray::from(data).gc().into_data()),
-        DataType::BinaryView => Ok(BinaryViewArray::from(data).gc().into_data()),
+        DataType::Utf8View => Ok(copy_views(StringViewArray::from(data), layout)),
+        DataType::BinaryView => Ok(copy_views(BinaryViewArray::from(data), layout)),
         _ if data.child_data().is_empty() => Ok(data),
         _ => {
-            let children = data.child_data().iter().cloned().map(copy_strings).collect::<DfResult<_>>()?;
+            let children = data.child_data().iter().map(|child| copy_strings(child.clone(), layout));
+            let children = children.collect::<DfResult<_>>()?;
             Ok(data.into_builder().child_data(children).build()?)
         }
     }
+}
+
+fn copy_views<T: ByteViewType>(views: GenericByteViewArray<T>, layout: Layout) -> ArrayData {
+    let Layout::Buffers(bytes) = layout else { return views.gc().into_data() };
+    // A long string that fills most of its buffer gains nothing from a copy, and many rows may share it.
+    let needed = views.lengths().fold(bytes, u32::max) as usize;
+    if views.data_buffers().iter().all(|buffer| buffer.capacity() <= 2 * needed) {
+        return views.into_data();
+    }
+    let mut copy = GenericByteViewBuilder::<T>::with_capacity(views.len()).with_fixed_block_size(bytes);
+    copy.extend(&views);
+    copy.finish().into_data()
 }

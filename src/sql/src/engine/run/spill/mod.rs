@@ -15,6 +15,8 @@
 //! | `join_node`   | DataFusion's joins, for running those parts                               |
 //! | `stored_rows` | their inputs                                                              |
 //!
+//! A sort with a limit does not spill. `limited_sorts` keeps its memory small instead.
+//!
 //! The branches of a UNION run one after another if several of them can spill. Otherwise one could take the memory that
 //! another needs to write or merge its runs.
 //!
@@ -25,6 +27,7 @@ mod files;
 mod join;
 mod join_node;
 mod join_parts;
+mod limited_sorts;
 mod lists;
 mod memory;
 mod stored_rows;
@@ -75,6 +78,10 @@ pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> Df
         if merges_spilling_branches(&node) {
             return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
         }
+        if let Some(limit) = node.fetch().filter(|_| node.is::<SortExec>()) {
+            let input = SpillExec { child: node.children()[0].clone(), position: Position::BelowLimitedSort(limit) };
+            return with_children(&node, vec![Arc::new(input)]);
+        }
         let position = match OperatorKind::of(&*node) {
             Some(kind) => Position::Above(kind, folder.clone()),
             None if JoinNode::of(&node).is_some() => Position::AboveJoin(folder.clone(), Default::default()),
@@ -111,9 +118,8 @@ enum OperatorKind {
 
 impl OperatorKind {
     fn of(node: &dyn ExecutionPlan) -> Option<Self> {
-        if let Some(sort) = node.downcast_ref::<SortExec>() {
-            // A sort with a limit does not spill: it keeps only the best rows, in a heap.
-            return sort.fetch().is_none().then_some(Self::Sort);
+        if node.is::<SortExec>() {
+            return Some(Self::Sort);
         }
         let aggregate = node.downcast_ref::<AggregateExec>()?;
         if aggregate.group_expr().is_empty() || *aggregate.input_order_mode() != InputOrderMode::Linear {
@@ -138,6 +144,8 @@ enum Position {
     AboveJoin(Arc<SpillFolder>, ExecutionPlanMetricsSet),
     /// Returns this one of the inputs that the node above has started.
     Below(usize),
+    /// Prepares the input of a sort that keeps this many rows.
+    BelowLimitedSort(usize),
     /// Reads the partitions in turn, instead of the node below, which would read them at once.
     AboveUnion,
 }
@@ -218,6 +226,10 @@ impl ExecutionPlan for SpillExec {
                 stream::once(SpillingJoin { plan, node, folder, context, metrics }.start(inputs)).try_flatten().boxed()
             }
             Position::Below(at) => StartedInputs::take(&context, *at)?,
+            &Position::BelowLimitedSort(limit) => {
+                let (pool, input) = (query_pool(&context)?, self.child.execute(partition, context)?);
+                input.map_ok(move |batch| limited_sorts::prepare_batch(batch, limit, &pool)).try_flatten().boxed()
+            }
             Position::AboveUnion => {
                 let union = self.child.children()[0].clone();
                 let branches = stream::iter(0..union.properties().partitioning.partition_count());

@@ -4,10 +4,8 @@
 //! true, or it returns each row at most once (a semi join), that poll can take unbounded time and block the thread. So
 //! the join condition is wrapped in a check for cancellation and timeout. A join without a condition gets TRUE.
 
-use crate::engine::errors::to_datafusion_error;
+use crate::engine::run::cancellation::Cancellation;
 use crate::engine::run::gather::transform_local_nodes;
-use crate::engine::run::site::ExecutionSite;
-use crate::stop::StopFlag;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -19,14 +17,15 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
-use model::{Code, Error};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use std::time::Instant;
 
 /// Adds cancellation checks to the joins that run in this process. Skips the fragments below gather nodes.
-pub fn make_joins_cancellable(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn make_joins_cancellable(
+    plan: Arc<dyn ExecutionPlan>,
+    cancellation: &Cancellation,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             // Such a join returns every matching pair, so it soon fills a batch.
@@ -35,14 +34,14 @@ pub fn make_joins_cancellable(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite
             }
             let anything = || JoinFilter::new(lit(true), Vec::new(), Arc::new(Schema::empty()));
             let filter = join.filter().cloned().unwrap_or_else(anything);
-            return join.builder().with_filter(Some(cancellable_filter(&filter, site))).build_exec();
+            return join.builder().with_filter(Some(cancellable_filter(&filter, cancellation))).build_exec();
         }
         if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>()
             && let Some(filter) = join.filter()
         {
             let builder = NestedLoopJoinExecBuilder::new(join.left().clone(), join.right().clone(), *join.join_type());
             let builder = builder.with_projection_ref(join.projection().clone());
-            return Ok(Arc::new(builder.with_filter(Some(cancellable_filter(filter, site))).build()?));
+            return Ok(Arc::new(builder.with_filter(Some(cancellable_filter(filter, cancellation))).build()?));
         }
         Ok(node)
     })
@@ -52,9 +51,9 @@ fn returns_pairs(kind: JoinType) -> bool {
     matches!(kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full)
 }
 
-fn cancellable_filter(filter: &JoinFilter, site: &ExecutionSite) -> JoinFilter {
+fn cancellable_filter(filter: &JoinFilter, cancellation: &Cancellation) -> JoinFilter {
     let condition = filter.expression().clone();
-    let watched = CancellableCondition { condition, stop: site.stop.clone(), deadline: site.deadline };
+    let watched = CancellableCondition { condition, cancellation: cancellation.clone() };
     JoinFilter::new(Arc::new(watched), filter.column_indices().to_vec(), filter.schema().clone())
 }
 
@@ -62,23 +61,7 @@ fn cancellable_filter(filter: &JoinFilter, site: &ExecutionSite) -> JoinFilter {
 #[derive(Debug)]
 struct CancellableCondition {
     condition: Arc<dyn PhysicalExpr>,
-    stop: StopFlag,
-    deadline: Instant,
-}
-
-impl CancellableCondition {
-    fn check_cancelled(&self) -> DfResult<()> {
-        if self.stop.is_set() {
-            return Err(to_datafusion_error(Error::new(
-                Code::Cancelled,
-                "the client is no longer waiting for the query",
-            )));
-        }
-        if Instant::now() >= self.deadline {
-            return Err(to_datafusion_error(Error::new(Code::Timeout, "the query timed out")));
-        }
-        Ok(())
-    }
+    cancellation: Cancellation,
 }
 
 impl fmt::Display for CancellableCondition {
@@ -107,12 +90,12 @@ impl PhysicalExpr for CancellableCondition {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
-        self.check_cancelled()?;
+        self.cancellation.check()?;
         self.condition.evaluate(batch)
     }
 
     fn evaluate_selection(&self, batch: &RecordBatch, selection: &BooleanArray) -> DfResult<ColumnarValue> {
-        self.check_cancelled()?;
+        self.cancellation.check()?;
         self.condition.evaluate_selection(batch, selection)
     }
 
@@ -122,7 +105,7 @@ impl PhysicalExpr for CancellableCondition {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> DfResult<Arc<dyn PhysicalExpr>> {
         let condition = children.pop().unwrap_or_else(|| self.condition.clone());
-        Ok(Arc::new(Self { condition, stop: self.stop.clone(), deadline: self.deadline }))
+        Ok(Arc::new(Self { condition, cancellation: self.cancellation.clone() }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -190,6 +190,12 @@ def test_a_sort_with_a_limit_needs_memory_only_for_its_best_rows(loaded, value):
     assert run(loaded[0], text, SMALL) == run(loaded[0], text, {})
 
 
+def test_a_sort_with_a_limit_does_not_copy_a_string_for_each_row_that_shares_it(loaded):
+    wide = "(SELECT id, repeat(name, 100) AS w FROM t WHERE id < 100 LIMIT 100) l"
+    best = f"SELECT i, w FROM generate_series(1, 60000) i JOIN {wide} ON i % 100 = id ORDER BY -i LIMIT 10000"
+    assert run(loaded[0], f"SELECT min(i), sum(length(w)) FROM ({best}) b", SMALL) == [[50001, 32_000_000]]
+
+
 def test_files_are_deleted_when_a_query_fails_or_stops_early(loaded):
     ranked = f"SELECT row_number() OVER (ORDER BY s, k) AS a FROM {ROWS}"
     expect_error("DIVISION_BY_ZERO", run, loaded[0], f"SELECT sum(1 / (a - 50000)) FROM ({ranked}) w", SMALL)

@@ -28,7 +28,7 @@ impl Cancellation {
     }
 
     /// Errors: `Cancelled`, `Timeout`.
-    fn check(&self) -> DfResult<()> {
+    pub fn check(&self) -> DfResult<()> {
         if self.stop.is_set() {
             let message = "the client is no longer waiting for the query";
             return Err(to_datafusion_error(Error::new(Code::Cancelled, message)));

@@ -85,13 +85,18 @@ fn is_much_larger(bytes: usize, other: usize) -> bool {
     bytes > 2 * other + SLACK_BYTES
 }
 
-/// Copies the strings of a batch into buffers of about `buffer_bytes`, so that one row keeps little else in memory.
-pub fn copy_into_small_buffers(batch: &RecordBatch, buffer_bytes: u32) -> DfResult<RecordBatch> {
-    copy_with_layout(batch, Layout::Buffers(buffer_bytes))
+/// Copies the strings of some columns into buffers of about `buffer_bytes`, so that a row keeps little else in memory.
+pub fn copy_into_small_buffers(batch: &RecordBatch, copied: &[usize], buffer_bytes: u32) -> DfResult<RecordBatch> {
+    let mut columns = batch.columns().to_vec();
+    for &at in copied {
+        columns[at] = copy_column(&columns[at], Layout::Buffers(buffer_bytes))?;
+    }
+    Ok(RecordBatch::try_new(batch.schema(), columns)?)
 }
 
 fn copy(batch: &RecordBatch) -> DfResult<RecordBatch> {
-    copy_with_layout(batch, Layout::OneBuffer)
+    let columns = batch.columns().iter().map(|column| copy_column(column, Layout::OneBuffer));
+    Ok(RecordBatch::try_new(batch.schema(), columns.collect::<DfResult<_>>()?)?)
 }
 
 /// The storage of a column's copied strings.
@@ -102,9 +107,8 @@ enum Layout {
     Buffers(u32),
 }
 
-fn copy_with_layout(batch: &RecordBatch, layout: Layout) -> DfResult<RecordBatch> {
-    let copy_column = |column: &ArrayRef| copy_strings(copy_array_data(&column.to_data()), layout).map(make_array);
-    Ok(RecordBatch::try_new(batch.schema(), batch.columns().iter().map(copy_column).collect::<DfResult<_>>()?)?)
+fn copy_column(column: &ArrayRef, layout: Layout) -> DfResult<ArrayRef> {
+    copy_strings(copy_array_data(&column.to_data()), layout).map(make_array)
 }
 
 /// Gives each view, at any depth, its own copy of its string.

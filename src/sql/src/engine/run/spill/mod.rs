@@ -34,6 +34,7 @@ mod stored_rows;
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::physical::inputs::with_children;
+use crate::engine::run::cancellation::Cancellation;
 use crate::engine::run::gather::transform_local_nodes;
 use crate::engine::run::site::{ExecutionSite, query_pool};
 use datafusion::arrow::datatypes::DataType;
@@ -55,6 +56,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use join::SpillingJoin;
 use join_node::JoinNode;
+use limited_sorts::LimitedSortInput;
 use memory::OperatorPool;
 use model::Error;
 use std::collections::HashMap;
@@ -79,7 +81,8 @@ pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> Df
             return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
         }
         if let Some(limit) = node.fetch().filter(|_| node.is::<SortExec>()) {
-            let input = SpillExec { child: node.children()[0].clone(), position: Position::BelowLimitedSort(limit) };
+            let position = Position::BelowLimitedSort(limit, Cancellation::of(site));
+            let input = SpillExec { child: node.children()[0].clone(), position };
             return with_children(&node, vec![Arc::new(input)]);
         }
         let position = match OperatorKind::of(&*node) {
@@ -145,7 +148,7 @@ enum Position {
     /// Returns this one of the inputs that the node above has started.
     Below(usize),
     /// Prepares the input of a sort that keeps this many rows.
-    BelowLimitedSort(usize),
+    BelowLimitedSort(usize, Cancellation),
     /// Reads the partitions in turn, instead of the node below, which would read them at once.
     AboveUnion,
 }
@@ -226,9 +229,9 @@ impl ExecutionPlan for SpillExec {
                 stream::once(SpillingJoin { plan, node, folder, context, metrics }.start(inputs)).try_flatten().boxed()
             }
             Position::Below(at) => StartedInputs::take(&context, *at)?,
-            &Position::BelowLimitedSort(limit) => {
-                let (pool, input) = (query_pool(&context)?, self.child.execute(partition, context)?);
-                input.map_ok(move |batch| limited_sorts::prepare_batch(batch, limit, &pool)).try_flatten().boxed()
+            Position::BelowLimitedSort(limit, cancellation) => {
+                let mut input = LimitedSortInput::new(*limit, query_pool(&context)?, cancellation.clone());
+                self.child.execute(partition, context)?.map_ok(move |batch| input.prepare(batch)).try_flatten().boxed()
             }
             Position::AboveUnion => {
                 let union = self.child.children()[0].clone();

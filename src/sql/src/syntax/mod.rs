@@ -18,6 +18,7 @@ pub mod operators;
 pub mod parameter;
 pub mod parts;
 pub mod position;
+pub mod printing;
 pub mod search_and_cycle;
 pub mod server_functions;
 pub mod set_functions;

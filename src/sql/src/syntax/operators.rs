@@ -17,8 +17,7 @@
 //! | `a member`                     | refused                           | a column named `member`            |
 //! | `a ? b`, `a ?\| b`, `a ?& b`   | refused: `?` is a parameter       | the operators of `jsonb`           |
 //!
-//! Views and constraints are stored as SQL printed from their trees, with only the parentheses that their authors
-//! wrote. So every tree built here must print as SQL that parses back to the same tree.
+//! Views and constraints are stored as SQL printed from their trees, so `printing` must know these precedences.
 
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::has_only_body;

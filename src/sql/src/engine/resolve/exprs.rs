@@ -8,7 +8,7 @@ use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::row_uses::last_of;
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
-use crate::engine::resolve::select::strip_primary_parentheses;
+use crate::engine::resolve::select::strip_parentheses;
 use crate::engine::resolve::whole_rows::{columns_of_row, row_as_value};
 use crate::engine::rewrite::{call, text};
 use crate::functions;
@@ -216,7 +216,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             }
             Expr::Function(function) => self.resolver.mark_row_arguments(function),
             Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
-                strip_primary_parentheses(inner);
+                strip_parentheses(inner);
                 self.takes_row = self.resolver.row_named(inner).is_some();
             }
             _ => {}

@@ -252,17 +252,6 @@ fn strip_column_parentheses(expr: &mut Expr) {
     }
 }
 
-/// Removes the parentheses around an operand that has no operator. Any other needs them in the stored text of a view.
-pub fn strip_primary_parentheses(expr: &mut Expr) {
-    use Expr::{CompoundIdentifier, Function, Identifier, QualifiedWildcard, Subquery, Tuple, Value};
-    if matches!(
-        in_parentheses(expr),
-        Identifier(_) | CompoundIdentifier(_) | QualifiedWildcard(..) | Value(_) | Function(_) | Tuple(_) | Subquery(_)
-    ) {
-        strip_parentheses(expr);
-    }
-}
-
 /// Returns the zero-based position in the select list that a plain number means. The number 0 gives `usize::MAX`.
 pub fn select_list_position(key: &Expr) -> Option<usize> {
     let Expr::Value(ValueWithSpan { value: Value::Number(digits, _), .. }) = key else { return None };

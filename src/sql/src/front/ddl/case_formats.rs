@@ -3,7 +3,7 @@
 //! differently. Nor can they plan a subscript of JSON that comes from CASE, `coalesce` and the like, or `||`.
 
 use crate::expression;
-use crate::front::program::to_sql;
+use crate::syntax::printing::to_sql;
 use generics::walk::ReadingVisitor;
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{BinaryOperator, Expr, Value};

@@ -176,6 +176,8 @@ impl Printer<'_> {
             "=" | "<>" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "~~" | "!~~" | "||" | DISTINCT => {
                 Precedence::Comparison
             }
+            // Its right operand is a key or an index, not another JSONB.
+            "-" if left.ty == Type::JSONB => return None,
             "+" | "-" => Precedence::Sum,
             "*" | "/" | "%" => Precedence::Product,
             _ => return None,

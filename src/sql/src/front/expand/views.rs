@@ -15,13 +15,12 @@ use crate::functions::is_callable_by_users;
 use crate::syntax::extension_calls::set_public_prefix;
 use crate::syntax::locks::reject_locks;
 use crate::syntax::parts::quoted;
+use crate::syntax::printing::to_sql;
 use crate::syntax::{Name, PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
-use sqlparser::ast::{
-    Expr, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, Value, ValueWithSpan, With,
-};
+use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, With};
 use std::collections::BTreeSet;
 
 /// The maximum number of view references in one statement, including nested ones.
@@ -247,23 +246,6 @@ fn parse_view_query(view: &View) -> Result<Box<Query>> {
     }
 }
 
-/// Prints a query as SQL that parses back to the same query. sqlparser treats a quote that follows another quote or a
-/// backslash as already escaped, so all quotes are doubled first.
-fn to_sql(query: &Query) -> Result<String> {
-    struct Quotes;
-    impl RewritingVisitor for Quotes {
-        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
-            if let Value::SingleQuotedString(text) = &mut value.value {
-                *text = text.replace('\'', "''");
-            }
-            Ok(())
-        }
-    }
-    let mut query = query.clone();
-    walk::change(&mut query, &mut Quotes)?;
-    Ok(query.to_string())
-}
-
 /// Returns the query of a view after `finish` has changed it. With `qualifies_names`, the names of its tables and
 /// functions first get their schema.
 pub(in crate::front) fn rewritten_text(
@@ -280,7 +262,7 @@ pub(in crate::front) fn rewritten_text(
         })?;
     }
     finish(&mut query)?;
-    to_sql(&query)
+    to_sql(query)
 }
 
 /// Builds a view definition from a query with resolved names. `found` has the internal and the user-visible name of
@@ -320,7 +302,7 @@ pub(in crate::front) fn define_view(
     }
     let uses = relations.into_iter().filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
-    let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
+    let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, version: 0 };
     view.validate()?;
     // A view whose stored SQL does not parse could never be used.
     parse_view_query(&view)?;

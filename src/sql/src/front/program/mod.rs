@@ -9,12 +9,11 @@ mod sql;
 pub(super) mod times;
 pub(super) mod user_calls;
 
-pub(super) use sql::to_sql;
-
 use crate::cluster::Schema;
 use crate::expression::reads_time_zone;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
+use crate::syntax::printing::to_sql;
 use crate::syntax::types::{column_type_among, data_type_of, time_rounding};
 use model::program::{STEPS_MAX, Step};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, Table};

@@ -11,6 +11,7 @@ use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use crate::syntax::extension_calls::{self, ExtensionCall, function_name_in_public_schema};
 use crate::syntax::fold_case;
 use crate::syntax::jsonb::needs_jsonb;
+use crate::syntax::printing::to_sql;
 use crate::syntax::types::column_type_among;
 use generics::walk::{self, RewritingVisitor};
 use model::expression::SqlExpression;
@@ -222,31 +223,4 @@ impl RewritingVisitor for Binder<'_> {
         self.inputs.extend(known.is_none().then_some(input));
         Ok(())
     }
-}
-
-/// Prints an expression as SQL that parses back to the same expression.
-pub(in crate::front) fn to_sql(mut expr: Expr) -> Result<String> {
-    struct Printing;
-    impl RewritingVisitor for Printing {
-        /// `- -1` would be printed as `--1`, which is a comment.
-        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let Expr::UnaryOp { op, expr: operand } = expr
-                && *op != ast::UnaryOperator::Not
-                && matches!(**operand, Expr::UnaryOp { .. })
-            {
-                **operand = Expr::Nested(operand.clone());
-            }
-            Ok(())
-        }
-
-        /// The parser does not escape a quote that follows another one or a backslash, so all are doubled beforehand.
-        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
-            if let ast::Value::SingleQuotedString(text) | ast::Value::NationalStringLiteral(text) = &value.value {
-                value.value = ast::Value::SingleQuotedString(text.replace('\'', "''"));
-            }
-            Ok(())
-        }
-    }
-    walk::change(&mut expr, &mut Printing)?;
-    Ok(expr.to_string())
 }

@@ -4,10 +4,11 @@
 //! inlined. The compiler has no catalog, so `ddl::function_calls` hands it both as `[inlined](written, inlined)`. The
 //! dialect has no names in brackets, so no SQL text can contain that call.
 
-use super::{Scope, parse_text, to_sql};
+use super::{Scope, parse_text};
 use crate::functions::is_callable_by_users;
 use crate::syntax::call::builtin_call;
 use crate::syntax::extension_calls::ExtensionCall;
+use crate::syntax::printing::to_sql;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, ReadingVisitor, RewritingVisitor};
 use model::program::Step;

@@ -375,16 +375,14 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
         // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
         // REAL.
         let as_double = |arg: &Expr, ty| floats::as_float(arg.clone(), ty, &DataType::Float64);
-        let common = floats::common_type([&l, &r]).filter(|_| are_numbers);
-        let shown = common.map(|common| if l.is_floating() { l.clone() } else { common });
-        return Ok(shown.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
+        let has_float = l.is_floating() || r.is_floating();
+        let shown = if l.is_floating() { l.clone() } else { DataType::Float64 };
+        return Ok(has_float.then(|| cast(nullif(as_double(value, &l), as_double(other, &r)), shown)));
     }
     let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
     let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {
         Some(decimal) => cast(value.clone(), decimal),
-        None if r.is_floating() && !l.is_floating() => {
-            floats::as_float(value.clone(), &l, floats::common_type([&l, &r]).as_ref().unwrap_or(&l))
-        }
+        None if r.is_floating() && !l.is_floating() => floats::as_float(value.clone(), &l, &DataType::Float64),
         None => value.clone(),
     };
     let null = lit(ScalarValue::try_new_null(&shown.get_type(schema)?)?);

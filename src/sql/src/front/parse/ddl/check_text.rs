@@ -7,6 +7,7 @@ use crate::front::program::user_calls::{postponed, written_form};
 use crate::front::program::{self, AllowedSteps, ExprContext, Scope, compile_condition};
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
+use crate::syntax::printing;
 use generics::walk;
 use model::{Check, ColumnType, CompiledExpression, Error, Result, Table};
 use sqlparser::ast::{Expr, Ident};
@@ -116,5 +117,5 @@ pub(in crate::front) fn to_sql(mut expr: Expr) -> Result<String> {
         }
     }
     walk::change(&mut expr, &mut Unqualifying)?;
-    program::to_sql(expr)
+    printing::to_sql(expr)
 }

@@ -6,12 +6,13 @@ use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
 use crate::front::program::times::with_now_for_clock;
 use crate::front::program::user_calls::{inlined_form, postponed, written_form};
-use crate::front::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable, to_sql};
+use crate::front::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
 use crate::front::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
 use crate::syntax::collation::check_collation;
 use crate::syntax::literal::{constant_value, default_value};
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
+use crate::syntax::printing::to_sql;
 
 use crate::syntax::{Name, fold_case};
 use model::program::EvalContext;

@@ -8,11 +8,12 @@ use crate::front::parse::ddl::routine_attributes::take_attribute;
 use crate::front::parse::ddl::signature::{ParameterClause, parse_parameter, parse_type, row_type_name, value_type};
 use crate::front::parse::ddl::standard_body::parse_standard_body;
 use crate::front::parse::name_scope::NameKind;
-use crate::front::program::{AllowedSteps, to_sql};
+use crate::front::program::AllowedSteps;
 use crate::front::statement::routines::{
     ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
 };
 use crate::front::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
+use crate::syntax::printing::to_sql;
 use generics::walk::{self, ReadingVisitor};
 use model::routine::{Language, OnTableClause, Parameter, ParameterMode, Returns, Routine, RoutineKind, Volatility};
 use model::{Code, ColumnType, Error, Result, sqlstate};

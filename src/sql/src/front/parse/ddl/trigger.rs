@@ -4,10 +4,10 @@
 use crate::front::parse::ddl::finish_statement;
 use crate::front::parse::name_scope::NameKind;
 use crate::front::parse::{StatementParser, clauses};
-use crate::front::program::to_sql;
 use crate::front::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
 use crate::syntax::balance::balance;
 use crate::syntax::position::{error_at, syntax_error};
+use crate::syntax::printing::to_sql;
 use crate::syntax::{Name, fold_case};
 use model::trigger::{Trigger, TriggerChange, TriggerEvent, TriggerLevel, TriggerSelection, TriggerTiming};
 use model::{Code, Result, sqlstate};

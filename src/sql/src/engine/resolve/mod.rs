@@ -178,9 +178,6 @@ impl Resolver<'_> {
                 let width = values.rows.first().map_or(0, |row| row.content.len());
                 Ok((0..width).map(|at| Output::with_same_planner_name(labels::values_column_name(at))).collect())
             }
-            SetExpr::Table(_) => {
-                Err(Error::new(Code::Unsupported, format!("{body} is not supported")).with_hint("write SELECT * FROM"))
-            }
             other => Err(Error::new(Code::Unsupported, format!("{other} within a query is not supported"))),
         }
     }

@@ -18,7 +18,7 @@ use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
     AccessExpr, CastKind, DataType, Expr, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind,
-    Query, Select, SelectFlavor, TableAlias, TableFactor, With,
+    Query, Select, SelectFlavor, SetExpr, TableAlias, TableFactor, With,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -105,12 +105,30 @@ fn unquote_count(count: &mut Expr) -> Result<()> {
     Ok(())
 }
 
+/// A valid `TABLE name` has become a SELECT before parsing. In any other, the parser skips the tokens after the name.
+///
+/// Errors: `Syntax`.
+fn reject_malformed_table_queries(body: &SetExpr) -> Result<()> {
+    let mut operands = vec![body];
+    while let Some(operand) = operands.pop() {
+        match operand {
+            SetExpr::SetOperation { left, right, .. } => operands.extend([&**left, &**right]),
+            SetExpr::Table(_) => {
+                let error = Error::new(Code::Syntax, format!("unexpected words around {operand}"));
+                return Err(error.with_hint("for an alias or a condition, write SELECT * FROM"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 impl walk::RewritingVisitor for Clauses<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         fetch_counts::restore_count(query);
         let Query {
             with,
-            body: _,
+            body,
             order_by,
             limit_clause,
             fetch,
@@ -123,6 +141,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
         if let Some(clause) = locks.first().filter(|_| !self.allows_locks) {
             return Err(misplaced_lock_error(clause));
         }
+        reject_malformed_table_queries(body)?;
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
         refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
         refuse(!pipe_operators.is_empty(), "the operator |>")?;

@@ -21,7 +21,7 @@ fn check_text(text: &str) {
     let parsed = parse(text).map(|parsed| parsed.statement);
     let scanned = scan(text, &TextLimits::default());
     // Skip texts that do not round-trip: VALUES in the parentheses of a join becomes an equivalent query, and the
-    // parser prints some quotes differently than they were written (`expand::views` handles that).
+    // parser prints some quotes differently than they were written (`syntax::printing` handles that).
     let is_changed = |part: &str| text.to_ascii_uppercase().contains(part);
     if ["VALUES", "''", "\\'", "\"\""].into_iter().any(is_changed) {
         return;

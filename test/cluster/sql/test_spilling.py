@@ -183,10 +183,12 @@ def test_what_cannot_spill_is_limited_by_memory(loaded, text):
     wait_until_released(loaded)
 
 
-@pytest.mark.parametrize("value", ["w", "ARRAY[w]"])
-def test_a_sort_with_a_limit_needs_memory_only_for_its_best_rows(loaded, value):
-    wide = f"SELECT k, repeat(s, 5) AS w FROM {ROWS} WHERE n < 100"
-    text = f"SELECT k, {value} FROM ({wide} LIMIT 200000) l ORDER BY k::BIGINT * 7919 % 200003, k LIMIT 100"
+@pytest.mark.parametrize(("table", "ty", "value"), [("texts", "TEXT", "{}"), ("lists", "TEXT[]", "ARRAY[{}]")])
+def test_a_sort_with_a_limit_needs_memory_only_for_its_best_rows(loaded, table, ty, value):
+    loaded[0].sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, w {ty})")
+    wide = value.format("repeat(md5(i::TEXT), 30)")
+    loaded[0].sql(f"INSERT INTO {table} SELECT i, {wide} FROM generate_series(1, 20000) i")
+    text = f"SELECT id, w FROM {table} ORDER BY id * 7919 % 20011 LIMIT 100"
     assert run(loaded[0], text, SMALL) == run(loaded[0], text, {})
 
 

@@ -25,7 +25,9 @@ _libc = ctypes.CDLL(None)
 
 
 def _programs():
-    """Returns the folder with initdb and postgres of the newest installed version."""
+    """Returns the folder with initdb and postgres of the newest installed version, or PICODATA_POSTGRES_BIN."""
+    if chosen := os.environ.get("PICODATA_POSTGRES_BIN"):
+        return pathlib.Path(chosen)
     folders = sorted(pathlib.Path("/usr/lib/postgresql").glob("*/bin"), key=lambda p: int(p.parent.name))
     if not folders:
         raise RuntimeError("PostgreSQL is not installed: run `make deps`")

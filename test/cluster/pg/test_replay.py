@@ -52,6 +52,31 @@ def execute(connection, oids, statement):
     return results
 
 
+def without_internal_options(result):
+    """Since 15.20, PostgreSQL keeps a position in its log among the options of each column."""
+
+    def cleaned(name, cell):
+        if name != "attoptions" or cell is None:
+            return cell
+        options = [option for option in cell.strip("{}").split(",") if not option.startswith("pg_attver=")]
+        return "{" + ",".join(options) + "}" if options else None
+
+    return dataclasses.replace(result, rows=[tuple(map(cleaned, result.names, row)) for row in result.rows])
+
+
+def differing_columns(names, row, others):
+    """Describes how a row differs from the most similar of the others."""
+    differences = (
+        [
+            f"{name} is {ours!r}, not {theirs!r}"
+            for name, ours, theirs in zip(names, row, other, strict=True)
+            if ours != theirs
+        ]
+        for other in others
+    )
+    return "; ".join(min(differences, key=len, default=["no other row is left to compare"]))
+
+
 class Comparison:
     """Compares results, and notes which of the known differences it has seen."""
 
@@ -79,8 +104,10 @@ class Comparison:
                 self.allow([each for each in known if name in each.values], "value", name)
         if own := [row for row in extra + missing if "public" in row or row[0] == recordings.USER]:
             yield f"rows of the sample schema or its user differ: {own[:4]}"
+            yield from (differing_columns(compared, row, missing) for row in own[:4] if row in extra)
         if extra and not self.allow([each for each in known if each.has_other_rows], "other rows"):
             yield f"{extra.total()} rows that PostgreSQL lacks, of {compared}: {list(extra)[:3]}"
+            yield from (differing_columns(compared, row, missing) for row in list(extra)[:3])
         if missing and not self.allow([each for each in known if each.lacks_rows], "fewer rows"):
             yield f"{missing.total()} rows are missing: {list(missing)[:3]}"
         if ENDS_WITH_ORDER_BY.search(text) and not any(re.search(pattern, text, re.DOTALL) for pattern in TIES):
@@ -109,6 +136,7 @@ def replayed(shared_factory, server):
     with pg.connect(instance) as ours, recordings.sample_database(server) as theirs:
         recordings.create_schema(ours)
         our_oids, their_oids, address = recordings.Oids(ours), recordings.Oids(theirs), theirs.info.dsn
+        version = theirs.info.parameter_status("server_version")
     comparison, faults = Comparison(), collections.defaultdict(list)
     for name in NAMES:
         with pg.connect(instance) as ours, psycopg.connect(address, autocommit=True) as theirs:
@@ -117,10 +145,11 @@ def replayed(shared_factory, server):
                 if ours.info.transaction_status == psycopg.pq.TransactionStatus.INERROR:
                     ours.execute("ROLLBACK; BEGIN")
                 # A result is missing only after an error, which is reported.
-                pairs = zip(found, expected, strict=False)
+                pairs = zip(found, map(without_internal_options, expected), strict=False)
                 wrong = [fault for pair in pairs for fault in comparison.faults(statement.text, *pair)]
                 if wrong:
-                    faults[name].append("\n  ".join([f"{statement.step}: {' '.join(statement.text.split())}", *wrong]))
+                    heading = f"{statement.step}, beside PostgreSQL {version}: {' '.join(statement.text.split())}"
+                    faults[name].append("\n  ".join([heading, *wrong]))
     return faults, comparison.seen
 
 
@@ -140,3 +169,12 @@ def test_known_differences_still_differ(replayed):
         listed += [(difference, "other rows")] * difference.has_other_rows
         listed += [(difference, "fewer rows")] * difference.lacks_rows
     assert [(entry[0].pattern, *entry[1:]) for entry in listed if entry not in seen] == []
+
+
+def test_a_fault_names_its_column_and_only_internal_options_are_ignored():
+    def attributes(*options):
+        return Result("SELECT", ["attname", "attoptions"], [19, 1009], list(zip("ab", options, strict=True)))
+
+    theirs = without_internal_options(attributes("{pg_attver=7}", "{n_distinct=3,pg_attver=7}"))
+    assert list(Comparison().faults("SELECT", attributes(None, "{n_distinct=3}"), theirs)) == []
+    assert "attoptions is None, not '{n_distinct=3}'" in Comparison().faults("SELECT", attributes(None, None), theirs)

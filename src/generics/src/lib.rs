@@ -1,12 +1,11 @@
-//! Non-generic wrappers around generic code of the SQL parser and DataFusion, to save compile time.
+//! Non-generic wrappers around generic code of DataFusion, to save compile time.
 //!
-//! Their tree traversals are generic over the visitor, so each closure in `sql` instantiated a whole traversal again: a
-//! third of that crate. Here they are compiled once, for trait objects, in a crate that rarely changes.
+//! Its tree traversals are generic over the visitor, so each closure would instantiate a whole traversal again. Here
+//! they are compiled once, for trait objects, in a crate that depends on no other of this workspace.
 
 mod planner;
 mod plans;
 mod values;
-pub mod walk;
 
 pub use planner::logical_plan;
 pub use plans::{Plan, Tree};

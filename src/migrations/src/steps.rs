@@ -10,9 +10,9 @@ use model::{Code, Error, Result};
 use postgres::excerpt::move_location;
 use postgres::joined::JoinedStatements;
 use postgres::words::Words;
-use sql::front::statement::{SchemaAction, TableAlterationDraft, Update};
-use sql::front::{Statement, parse};
-use sql::syntax::literal::constant_value;
+use sql_front::statement::{SchemaAction, TableAlterationDraft, Update};
+use sql_front::{Statement, parse};
+use sql_syntax::literal::constant_value;
 use std::fmt;
 
 /// The kind of thing that a statement changes.
@@ -129,11 +129,11 @@ fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
     let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
     let is_block = Words::new(text).take("do");
     let parsed = match parse(text) {
-        Err(error) if is_block && sql::front::parse::needs_user_types(&error) => {
+        Err(error) if is_block && sql_front::parse::needs_user_types(&error) => {
             return Ok((StatementKind::Rows, vec![Action::Unknown]));
         }
         // An earlier statement may create the unknown type, so assume a schema change with unknown effects.
-        Err(error) if sql::front::parse::needs_user_types(&error) => {
+        Err(error) if sql_front::parse::needs_user_types(&error) => {
             return Ok((StatementKind::Schema, vec![Action::Unknown]));
         }
         parsed => parsed?,

@@ -4,12 +4,13 @@
 //! Plans depend only on the text, the types of the inputs and the time zone, so one cache serves all tables and
 //! procedures of the process.
 
-use crate::engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
-use crate::engine::{STACK_BYTES, with_row_limits};
 use light::{Abort, Budget};
 use model::expression::Evaluator;
 use model::temporal::MICROS_PER_DAY;
 use model::{ColumnType, Error, Result, Value};
+use sql_cluster::expression::{ExpressionPlanner, PlannedExpression};
+use sql_engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
+use sql_engine::{STACK_BYTES, with_row_limits};
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +22,7 @@ const CACHE_BYTES_MAX: usize = 8 << 20;
 
 /// Plans and planning errors, by the time zone, the types of the inputs and the text.
 struct Cache {
-    plans: BTreeMap<String, Result<Arc<PlannedExpression>>>,
+    plans: BTreeMap<String, Result<Arc<LightExpression>>>,
     bytes: usize,
 }
 
@@ -29,31 +30,37 @@ impl Cache {
     const EMPTY: Self = Self { plans: BTreeMap::new(), bytes: 0 };
 }
 
-pub(crate) struct PlannedExpression {
+struct LightExpression {
     expr: light::Expr,
     inputs: Vec<ColumnType>,
     /// The type of the result; None for an untyped NULL.
-    pub ty: Option<ColumnType>,
+    ty: Option<ColumnType>,
 }
 
-/// Lets this process evaluate the expressions in the catalog. Call it before any row is written.
+/// Lets this process compile and evaluate stored expressions. Call it before any SQL is parsed or any row is written.
 pub fn register_planner() {
-    model::expression::register_planner(|text, inputs| Ok(plan(text, inputs)?));
+    sql_cluster::expression::register_planner(&Planner);
 }
 
-/// Plans the text of a `SqlExpression`. May be called on a fiber, because it runs on a stack of its own.
-///
-/// Errors: type errors; `Unsupported` for what cannot be evaluated for a single row on the tx thread.
-pub(crate) fn plan(text: &str, inputs: &[ColumnType]) -> Result<Arc<PlannedExpression>> {
-    plan_in_zone(text, inputs, TimeZone::UTC)
+struct Planner;
+
+impl ExpressionPlanner for Planner {
+    fn plan(&self, text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<dyn PlannedExpression>> {
+        Ok(plan_in_zone(text, inputs, zone)?)
+    }
+
+    /// An expression reads the time zone if two zones give it different plans.
+    fn reads_time_zone(&self, text: &str, inputs: &[ColumnType]) -> bool {
+        let [east, west] = [MICROS_PER_DAY / 2, -MICROS_PER_DAY / 2]
+            .map(|offset_us| plan_in_zone(text, inputs, TimeZone::Fixed(offset_us)));
+        !matches!((east, west), (Ok(east), Ok(west)) if east.expr == west.expr)
+    }
 }
 
-/// Like `plan`, for a session in a time zone.
-pub(crate) fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<PlannedExpression>> {
+/// Returns the cached plan, or else plans the text on a stack of its own.
+fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<LightExpression>> {
     static CACHE: Mutex<Cache> = Mutex::new(Cache::EMPTY);
     let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    // A process that compiles an expression may also evaluate it, which needs the planner to be registered.
-    register_planner();
     let key = format!("{zone} {inputs:?} {text}");
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
@@ -63,7 +70,7 @@ pub(crate) fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) ->
     let mut cache = lock();
     cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
     let planned = lowered
-        .map(|LoweredExpression { expr, ty, .. }| Arc::new(PlannedExpression { expr, inputs: inputs.to_vec(), ty }));
+        .map(|LoweredExpression { expr, ty, .. }| Arc::new(LightExpression { expr, inputs: inputs.to_vec(), ty }));
     cache.plans.insert(key, planned.clone());
     if cache.plans.len() > CACHED_PLANS_MAX || cache.bytes > CACHE_BYTES_MAX {
         let _evicted = std::mem::replace(&mut *cache, Cache::EMPTY);
@@ -73,22 +80,17 @@ pub(crate) fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) ->
     planned
 }
 
-/// Whether the value of an expression depends on the session's time zone, which is so if two zones give it different
-/// plans.
-pub(crate) fn reads_time_zone(text: &str, inputs: &[ColumnType]) -> bool {
-    let [east, west] = [MICROS_PER_DAY / 2, -MICROS_PER_DAY / 2]
-        .map(|offset_us| plan_in_zone(text, inputs, TimeZone::Fixed(offset_us)));
-    !matches!((east, west), (Ok(east), Ok(west)) if east.expr == west.expr)
-}
+impl PlannedExpression for LightExpression {
+    fn result_type(&self) -> Option<ColumnType> {
+        self.ty
+    }
 
-impl PlannedExpression {
-    /// Whether the expression reads the statement's time.
-    pub fn reads_time(&self) -> bool {
+    fn reads_time(&self) -> bool {
         !self.expr.reads_only(&|slot| slot != STATEMENT_TIME_SLOT)
     }
 }
 
-impl Evaluator for PlannedExpression {
+impl Evaluator for LightExpression {
     fn evaluate(&self, mut operands: Vec<Value>) -> Result<Value> {
         for (value, ty) in operands.iter_mut().skip(STATEMENT_TIME_SLOT + 1).zip(&self.inputs) {
             match ty {

@@ -5,7 +5,7 @@ use crate::{Finding, Source};
 use model::ColumnType;
 
 const TYPES: &str = "src/model/src/types.rs";
-const SUGGESTIONS: &str = "src/sql/src/syntax/types.rs";
+const SUGGESTIONS: &str = "src/sql-syntax/src/types.rs";
 const CRUD_FIELDS: &str = "lua/picodata/compat/crud_space.lua";
 const CONSOLE_NUMBERS: &str = "src/web/console/files.js";
 

@@ -1,25 +1,19 @@
-//! Checks that the folders of the module and of the crate `sql` import only from lower layers, so that they have no
+//! Checks that the folders of the module and of the SQL crates import only from lower layers, so that they have no
 //! import cycles. Test code may import anything.
 
 use crate::{Finding, Source};
 
-/// The folders and files directly below one module of a crate. That module's own file is above all of them.
+/// The folders and files at the top of a crate. Its `lib.rs` is above all of them.
 struct Layers {
     /// The crate's source folder.
     root: &'static str,
-    /// The module's path within the crate.
-    parent: &'static [&'static str],
     /// From top to bottom; the crate's `lib.rs` describes each.
     order: &'static [&'static str],
 }
 
-const MODULE: &str = "src/module/src/";
-const SQL: &str = "src/sql/src/";
-
-const LAYERS: [Layers; 4] = [
+const LAYERS: [Layers; 5] = [
     Layers {
-        root: MODULE,
-        parent: &[],
+        root: "src/module/src/",
         order: &[
             "functions",
             "start",
@@ -51,28 +45,11 @@ const LAYERS: [Layers; 4] = [
             "host",
         ],
     },
+    Layers { root: "src/sql/src/", order: &["testing", "bridge", "expression"] },
     Layers {
-        root: SQL,
-        parent: &[],
-        order: &[
-            "testing",
-            "front",
-            "expression",
-            "engine",
-            "cluster",
-            "result",
-            "columns",
-            "functions",
-            "syntax",
-            "stop",
-        ],
-    },
-    Layers {
-        root: SQL,
-        parent: &["front"],
+        root: "src/sql-front/src/",
         order: &[
             "definitions",
-            "bridge",
             "statistics",
             "exec",
             "describe",
@@ -100,8 +77,7 @@ const LAYERS: [Layers; 4] = [
         ],
     },
     Layers {
-        root: SQL,
-        parent: &["engine"],
+        root: "src/sql-engine/src/",
         order: &[
             "query",
             "expression",
@@ -114,12 +90,10 @@ const LAYERS: [Layers; 4] = [
             "resolve",
             "rewrite",
             "plan",
-            "functions",
-            "limits",
-            "types",
-            "errors",
+            "columns",
         ],
     },
+    Layers { root: "src/sql-functions/src/", order: &["functions", "limits", "types", "errors"] },
 ];
 
 pub fn check(source: &Source) -> Vec<Finding> {
@@ -127,15 +101,14 @@ pub fn check(source: &Source) -> Vec<Finding> {
 }
 
 /// Returns each layered folder, with a final slash, and its layers from top to bottom.
-pub fn orders() -> impl Iterator<Item = (String, &'static [&'static str])> {
-    let folder = |layers: &Layers| layers.parent.iter().fold(layers.root.to_owned(), |path, name| path + name + "/");
-    LAYERS.iter().map(move |layers| (folder(layers), layers.order))
+pub fn orders() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
+    LAYERS.iter().map(|layers| (layers.root, layers.order))
 }
 
 impl Layers {
     fn check(&self, source: &Source) -> Vec<Finding> {
         let Some(module) = source.path.strip_prefix(self.root).and_then(module_of) else { return Vec::new() };
-        let Some(own) = self.layer_of(&module).filter(|_| !module.contains(&"tests")) else { return Vec::new() };
+        let Some(own) = module.first().filter(|_| !module.contains(&"tests")) else { return Vec::new() };
         let Some(own_rank) = self.rank(own) else {
             return vec![Finding::new(
                 source,
@@ -146,7 +119,7 @@ impl Layers {
         let code = production_code(&source.text);
         let mut findings = Vec::new();
         for (start, path) in imports(&code, &module) {
-            let Some(other) = self.layer_of(&path) else { continue };
+            let Some(other) = path.first() else { continue };
             let message = match self.rank(other) {
                 Some(rank) if rank >= own_rank => continue,
                 Some(_) => format!("{own} imports {other}, which is a higher layer"),
@@ -155,12 +128,6 @@ impl Layers {
             findings.push(Finding::new(source, code[..start].matches('\n').count() + 1, message));
         }
         findings
-    }
-
-    /// The segment of a path that follows the parent module; None for a path outside of it.
-    fn layer_of<'a>(&self, path: &[&'a str]) -> Option<&'a str> {
-        let (parent, rest) = path.split_at_checked(self.parent.len())?;
-        rest.first().copied().filter(|_| parent == self.parent)
     }
 
     fn rank(&self, layer: &str) -> Option<usize> {
@@ -237,31 +204,31 @@ mod tests {
             ["4: storage imports router, which is a higher layer"]
         );
         assert_eq!(findings("src/module/src/lib.rs", "use crate::{host, net};"), [""; 0]);
-        assert_eq!(findings("src/sql/src/cluster/mod.rs", "use crate::front::Statement;").len(), 1);
-        assert_eq!(findings("src/sql/src/engine/types.rs", "use crate::engine::functions::convert;").len(), 1);
-        assert_eq!(findings("src/sql/src/front/dml/mod.rs", "pub(in crate::front) fn f() {}"), [""; 0]);
+        assert_eq!(findings("src/sql/src/expression.rs", "use crate::bridge::QueryLimits;").len(), 1);
+        assert_eq!(findings("src/sql-functions/src/types.rs", "use crate::functions::convert;").len(), 1);
+        assert_eq!(findings("src/sql-front/src/dml/mod.rs", "pub(in crate::dml) fn f() {}"), [""; 0]);
     }
 
     #[test]
     fn finds_every_form_of_import() {
         for text in [
-            "crate::front::exec::run()",
-            "use crate::front::{names::{A as B, C}, exec as e};",
-            "use crate::{\n    front::exec,\n    stop,\n};",
+            "crate::exec::run()",
+            "use crate::{names::{A as B, C}, exec as e};",
+            "use crate::{\n    exec::slots,\n    cache,\n};",
             "use super::super::exec::Execution;",
             "use super::{super::exec, select};",
         ] {
             let expected = ["1: dml imports exec, which is a higher layer"];
-            assert_eq!(findings("src/sql/src/front/dml/insert.rs", text), expected, "{text}");
+            assert_eq!(findings("src/sql-front/src/dml/insert.rs", text), expected, "{text}");
         }
-        assert_eq!(findings("src/sql/src/front/dml/mod.rs", "use super::exec;").len(), 1);
-        assert_eq!(findings("src/sql/src/front/dml/insert.rs", "use super::exec;"), [""; 0]);
+        assert_eq!(findings("src/sql-front/src/dml/mod.rs", "use super::exec;").len(), 1);
+        assert_eq!(findings("src/sql-front/src/dml/insert.rs", "use super::exec;"), [""; 0]);
     }
 
     #[test]
     fn reports_imports_from_the_parent_and_unlisted_layers() {
         assert_eq!(
-            findings("src/sql/src/engine/encode.rs", "use crate::engine::QueryOutput;"),
+            findings("src/sql-engine/src/encode.rs", "use crate::QueryOutput;"),
             ["1: encode imports QueryOutput from its parent module, which is above all its layers"]
         );
         assert_eq!(
@@ -272,7 +239,7 @@ mod tests {
 
     #[test]
     fn test_code_may_import_anything() {
-        assert_eq!(findings("src/sql/src/engine/tests/mod.rs", "use crate::front;"), [""; 0]);
-        assert_eq!(findings("src/sql/src/stop.rs", "#[cfg(test)]\nmod tests {\n    use crate::front;\n}"), [""; 0]);
+        assert_eq!(findings("src/sql-engine/src/tests/mod.rs", "use crate::query;"), [""; 0]);
+        assert_eq!(findings("src/sql/src/bridge.rs", "#[cfg(test)]\nmod tests {\n    use crate::testing;\n}"), [""; 0]);
     }
 }

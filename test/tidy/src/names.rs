@@ -35,6 +35,7 @@ struct FileWords<'a> {
 impl<'a> FileWords<'a> {
     fn read(source: &'a Source) -> Self {
         let mut owners: HashSet<&str> = words(&source.path).collect();
+        owners.extend(source.path.split('/').nth(1));
         let mut all = owners.clone();
         for line in source.text.lines().map(str::trim_start).filter(|l| !l.starts_with("//") && !l.starts_with("--")) {
             let mut is_declaration = false;
@@ -98,7 +99,11 @@ impl<'a> KnownNames<'a> {
             return true;
         }
         let segments: Vec<&str> = text.split("::").filter(|segment| !segment.is_empty()).collect();
-        let has_item = |pair: &[&str]| self.files.iter().any(|f| f.owners.contains(pair[0]) && f.all.contains(pair[1]));
+        // A crate's folder has hyphens where its name has underscores.
+        let owns = |file: &FileWords<'_>, name: &str| {
+            file.owners.contains(name) || file.owners.contains(&*name.replace('_', "-"))
+        };
+        let has_item = |pair: &[&str]| self.files.iter().any(|f| f.all.contains(pair[1]) && owns(f, pair[0]));
         words(text).all(|word| self.files.iter().any(|file| file.all.contains(word)))
             && segments.windows(2).all(has_item)
     }

@@ -87,13 +87,9 @@ fn check_layers(sources: &[Source]) -> Checked {
         let list = file(sources, "test/tidy/src/layers.rs")?;
         let gone = order.iter().filter(|layer| !exists(layer));
         findings.extend(gone.map(|layer| Finding::new(list, 1, format!("{folder} has no {layer}"))));
-        let pages: &[&str] = if folder.starts_with("src/module/") {
-            &["src/module/src/lib.rs", "docs/architecture/module.md"]
-        } else {
-            &["src/sql/src/lib.rs"]
-        };
-        for path in pages {
-            findings.extend(check_order(file(sources, path)?, order));
+        findings.extend(check_order(file(sources, &format!("{folder}lib.rs"))?, order));
+        if folder.starts_with("src/module/") {
+            findings.extend(check_order(file(sources, "docs/architecture/module.md")?, order));
         }
     }
     Ok(findings)

@@ -11,5 +11,6 @@ use crate::statements::split;
 use crate::steps::{MigrationStep, SchemaChanges, parse_steps};
 
 fn steps_of(script: &str) -> Vec<MigrationStep> {
+    sql::expression::register_planner();
     parse_steps(split(script, 1), SchemaChanges::Joined).unwrap()
 }

@@ -6,9 +6,9 @@ use crate::undo::{CreatedObjects, select_partial_down_steps};
 use catalog::{Shared, State};
 use model::schema::View;
 use model::{ColumnType, Table};
-use sql::front::statement::{SchemaAction, TableAlterationDraft};
-use sql::front::{Statement, parse};
 use sql::testing::TableBuilder;
+use sql_front::statement::{SchemaAction, TableAlterationDraft};
+use sql_front::{Statement, parse};
 
 /// A catalog with these tables, numbered in order, and a view `report` that reads the table `new`.
 fn state_with(tables: &[&str]) -> State {

@@ -23,6 +23,7 @@ use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
 use postgres::session::ClientSession;
 use postgres::variables::{TypedVariables, split_names};
+use sql::bridge::planning_engine;
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::HashMap;
@@ -251,7 +252,8 @@ impl Schema for CatalogSchema {
         static CACHE: Cache = Cache::new();
         // All callers share the descriptions of views, so these must not depend on the role or the protocol.
         let path = self.search_path();
-        let definitions = Definitions::new(Arc::new(self.visible_to(None, None))).with_search_path(path.clone());
+        let definitions =
+            Definitions::new(planning_engine(), Arc::new(self.visible_to(None, None))).with_search_path(path.clone());
         let catalog = Catalog::new(&CACHE, &self.state, &self.rows, self.caller(), Box::new(definitions));
         Some(catalog.with_search_path(path))
     }
@@ -392,7 +394,7 @@ impl Schema for CatalogSchema {
     }
 
     fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
-        Some(Box::new(Definitions::new(Arc::new(self.clone()))))
+        Some(Box::new(Definitions::new(planning_engine(), Arc::new(self.clone()))))
     }
 
     fn has_routines(&self) -> bool {

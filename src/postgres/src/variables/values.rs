@@ -98,7 +98,7 @@ impl TypedVariables {
         }
     }
 
-    /// Sets one parameter from the text that `syntax::canonical_value` returns.
+    /// Sets one parameter from the text that `sql_syntax::canonical_value` returns.
     pub(super) fn update(&mut self, name: &str, text: &str) {
         let limit = text.parse::<usize>().ok().filter(|limit| *limit > 0);
         let timeout = limit.map(|ms| Duration::from_millis(ms as u64));

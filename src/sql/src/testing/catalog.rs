@@ -83,7 +83,7 @@ impl Catalog {
             let Some(SequenceState { sequence, next, .. }) = self.state.sequences.running.get(&sequence.id) else {
                 return Err(Error::new(Code::SchemaChanged, "the sequence was dropped"));
             };
-            let from = next.ok_or_else(|| crate::cluster::sequence_exhausted(sequence))?;
+            let from = next.ok_or_else(|| sql_cluster::sequence_exhausted(sequence))?;
             let (taken, _) = sequence.available_values(from, (count - numbers.len()) as u32);
             numbers.extend((0..i64::from(taken)).map(|n| from + n * sequence.increment));
             self.apply(Op::SequenceLease { id: sequence.id, from, count: taken })?;

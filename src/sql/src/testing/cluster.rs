@@ -7,14 +7,6 @@ use super::schema::MemorySchema;
 use super::statistics::{StatisticsByTable, StatisticsQuality};
 use super::store::{Store, check_global_unique};
 use super::transactions::Journal;
-use crate::cluster::{
-    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LightQuery, LightResult,
-    LockRequest, Operation, OwnedRange, PathOverrides, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner,
-    RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup,
-    require_sequence,
-};
-use crate::front::routine::Procedure;
-use crate::result::StatementResult;
 use ::catalog::{ExistingRowsAction, PendingTableWork};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -22,6 +14,14 @@ use model::{
     AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, ShuffleChoice, Table,
     TransactionModes, Value,
 };
+use sql_cluster::result::StatementResult;
+use sql_cluster::{
+    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, GroupWriter, LightQuery, LightResult,
+    LockRequest, Operation, OwnedRange, PathOverrides, PlacementStatement, ReadView, ReferentialWrite, RoutineRunner,
+    RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup,
+    require_sequence,
+};
+use sql_front::routine::Procedure;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -73,6 +73,7 @@ impl MemoryCluster {
     /// Replicasets `r1` to `rN` that share the buckets evenly.
     pub fn new(replicasets: usize) -> Self {
         assert!(replicasets > 0);
+        crate::expression::register_planner();
         let names: Vec<ReplicasetName> = (1..=replicasets).map(|n| ReplicasetName(format!("r{n}"))).collect();
         let share = |n: usize| BUCKET_COUNT * n as u32 / replicasets as u32;
         let placement = names.iter().enumerate().map(|(n, name)| OwnedRange {

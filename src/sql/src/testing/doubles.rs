@@ -3,7 +3,7 @@
 /// Implements `Authorizer` for a type by allowing everything.
 macro_rules! serves_admin {
     ($cluster:ty) => {
-        impl $crate::cluster::Authorizer for $cluster {
+        impl sql_cluster::Authorizer for $cluster {
             fn user(&self) -> String {
                 "admin".into()
             }
@@ -16,7 +16,7 @@ macro_rules! serves_admin {
                 true
             }
 
-            fn admit(&self, _: $crate::cluster::RequiredPrivilegesFn<'_>) -> model::Result<()> {
+            fn admit(&self, _: sql_cluster::RequiredPrivilegesFn<'_>) -> model::Result<()> {
                 Ok(())
             }
 
@@ -28,7 +28,7 @@ macro_rules! serves_admin {
                 Ok(())
             }
 
-            fn as_role(&self, _: &str) -> model::Result<Option<std::sync::Arc<dyn $crate::cluster::Cluster>>> {
+            fn as_role(&self, _: &str) -> model::Result<Option<std::sync::Arc<dyn sql_cluster::Cluster>>> {
                 Ok(None)
             }
         }
@@ -42,18 +42,18 @@ macro_rules! scans_in_one_step {
             &self,
             tables: Vec<model::TableId>,
             scans: usize,
-            _: Option<($crate::cluster::QueryKey, std::time::Instant)>,
-        ) -> std::sync::Arc<$crate::cluster::ReadView> {
-            std::sync::Arc::new($crate::cluster::ReadView::new(0, tables, scans, |_| ()))
+            _: Option<(sql_cluster::QueryKey, std::time::Instant)>,
+        ) -> std::sync::Arc<sql_cluster::ReadView> {
+            std::sync::Arc::new(sql_cluster::ReadView::new(0, tables, scans, |_| ()))
         }
 
-        fn query_key(&self) -> $crate::cluster::QueryKey {
+        fn query_key(&self) -> sql_cluster::QueryKey {
             static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
             let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            $crate::cluster::QueryKey { router: self.schema().local_instance(), number }
+            sql_cluster::QueryKey { router: self.schema().local_instance(), number }
         }
 
-        fn end_query(&self, _: &$crate::cluster::QueryKey, _: Vec<model::ReplicasetName>) {}
+        fn end_query(&self, _: &sql_cluster::QueryKey, _: Vec<model::ReplicasetName>) {}
     };
 }
 

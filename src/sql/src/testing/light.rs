@@ -2,9 +2,6 @@
 
 use super::cluster::{BUCKET_COUNT, Shared, lock};
 use super::store::Store;
-use crate::cluster::RowChange;
-use crate::engine::decode_light_fragment;
-use crate::front::prepared::Host;
 use crud::Layout;
 use crud::scan::Direction;
 use light::executor::{changes_from_rows, run_request};
@@ -13,6 +10,9 @@ use light::{Budget, Cursor, FragmentTarget, Outcome, Storage, Transport};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Error, Result, Sequence, Table, TableId, Value};
 use sharding::BucketRange;
+use sql_cluster::RowChange;
+use sql_engine::decode_light_fragment;
+use sql_front::prepared::Host;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

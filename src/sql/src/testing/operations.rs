@@ -3,11 +3,11 @@
 
 use super::cluster::Shared;
 use super::store::encode;
-use crate::cluster::RowChange;
-use crate::front::routine::ScriptStorage;
 use crud::wire::{self, Op, OpKind};
 use model::msgpack::{Reader, write_array_len};
 use model::{BucketId, Code, ColumnType, Error, Result, Table, Value};
+use sql_cluster::RowChange;
+use sql_front::routine::ScriptStorage;
 
 impl Shared {
     /// Runs an operation, and appends its response.

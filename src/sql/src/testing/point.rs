@@ -2,14 +2,14 @@
 
 use super::MemoryCluster;
 use super::operations::{change_of, values_of};
-use crate::cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
-use crate::front::parse;
-use crate::front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
-use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
 use crud::wire::{Op, OpKind};
 use model::msgpack::Reader;
 use model::{BucketId, Result, Table, Value};
+use sql_cluster::result::{RowSet, StatementResult};
+use sql_cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
+use sql_front::parse;
+use sql_front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
 use std::sync::Arc;
 use std::time::Instant;
 

@@ -1,6 +1,6 @@
 //! The schema of an in-memory cluster, and a builder of table definitions for tests.
 
-use crate::cluster::{OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
+use crate::bridge::planning_engine;
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
 use model::domain::Domain;
@@ -11,6 +11,8 @@ use model::{
     PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, ShuffleChoice, Table,
     TableId, TableState, TierName, Value, View,
 };
+use sql_cluster::{OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
+use sql_front::definitions::Definitions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -137,7 +139,7 @@ impl Schema for MemorySchema {
     }
 
     fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
-        Some(Box::new(crate::front::definitions::Definitions::new(Arc::new(self.clone()))))
+        Some(Box::new(Definitions::new(planning_engine(), Arc::new(self.clone()))))
     }
 
     fn has_routines(&self) -> bool {
@@ -155,7 +157,7 @@ impl Schema for MemorySchema {
 
     fn catalog(&self) -> Option<pgcatalog::Catalog> {
         let (cache, sql) =
-            (pgcatalog::Cache::new(), Box::new(crate::front::definitions::Definitions::new(Arc::new(self.clone()))));
+            (pgcatalog::Cache::new(), Box::new(Definitions::new(planning_engine(), Arc::new(self.clone()))));
         Some(pgcatalog::Catalog::new(&cache, &self.state, &Arc::default(), Identity::admin(), sql))
     }
 

@@ -1,6 +1,6 @@
 //! A folder for the temporary files of a cluster in memory.
 
-use crate::engine::SpillFolder;
+use sql_engine::SpillFolder;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

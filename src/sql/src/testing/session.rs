@@ -3,17 +3,15 @@
 use super::cluster::lock;
 use super::scratch::ScratchFolder;
 use super::{FragmentRunner, MemoryCluster, StatisticsQuality, point};
-use crate::cluster::Cluster;
-use crate::engine::Engine;
-use crate::front::bridge::{EngineWithLimits, QueryLimits};
-use crate::front::prepared::{
-    Lookup, NormalizedText, PlanCache, is_dml_or_query, light_refusal_error, work_limit_error,
-};
-use crate::front::{Executor, Limits, StatementContext};
-use crate::result::StatementResult;
-use crate::stop::StopFlag;
+use crate::bridge::{EngineWithLimits, QueryLimits};
 use light::{Abort, Outcome};
 use model::{ExecutorChoice, Result, ShuffleChoice, Value};
+use sql_cluster::Cluster;
+use sql_cluster::result::StatementResult;
+use sql_cluster::stop::StopFlag;
+use sql_engine::Engine;
+use sql_front::prepared::{Lookup, NormalizedText, PlanCache, is_dml_or_query, light_refusal_error, work_limit_error};
+use sql_front::{Executor, Limits, StatementContext};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

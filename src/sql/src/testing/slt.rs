@@ -4,9 +4,9 @@
 //! (The crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built
 //! twice.)
 
-use crate::result::{RowSet, StatementResult};
 use model::msgpack::Reader;
 use model::{Result, Value};
+use sql_cluster::result::{RowSet, StatementResult};
 
 /// One statement of a file and its expected result.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! The rows of one replicaset: real stored tuples, ordered by their keys.
 
-use crate::cluster::{Bound, ScanRequest, TupleBatch};
 use ::catalog::{ExistingRowsAction, PendingTableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::program::EvalContext;
 use model::{BucketId, Code, ColumnType, Error, Index, Result, Table, TableId, Value};
+use sql_cluster::{Bound, ScanRequest, TupleBatch};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 

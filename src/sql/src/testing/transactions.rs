@@ -3,10 +3,10 @@
 
 use super::cluster::{MemoryNode, Shared, lock};
 use super::store::Store;
-use crate::cluster::{BodyOptions, Cluster, NestedExecution, TransactionBoundary, UndoPoint};
 use async_trait::async_trait;
 use model::{Error, Result, TableId};
 use postgres::session::Severity;
+use sql_cluster::{BodyOptions, Cluster, NestedExecution, TransactionBoundary, UndoPoint};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;

@@ -5,9 +5,8 @@ use model::{Error, Table, Value};
 use sql::cluster::TupleBatch;
 use sql::engine::decoders::{
     Decoder, Encoder, FragmentSummary, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast,
-    error_frame,
+    error_frame, table_schema,
 };
-use sql::engine::types::table_schema;
 use sql::testing::encode_tuple;
 use std::sync::Arc;
 

@@ -9,6 +9,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 const FIBER_STACK_BYTES: usize = 256 << 10;
 
 pub fn run(data: &[u8]) {
+    sql::expression::register_planner();
     let Ok(text) = std::str::from_utf8(data) else { return };
     let stack_bytes = if can_parse_on_small_stack(text) { FIBER_STACK_BYTES } else { STACK_BYTES };
     std::thread::scope(|scope| {

@@ -1,0 +1,256 @@
+//! Makes the calls that `plan::server_calls` takes out of a plan, from its leaves up.
+//!
+//! A node that reads columns of an outer query keeps its calls at first. They are made when the outer node is reached,
+//! which turns the subquery into a join.
+
+use super::interpreted_calls::call_functions;
+use super::{CollectedRows, Engine, RunningQuery};
+use crate::plan::scalar_subqueries::replace_with_values;
+use crate::plan::semantics::materialize::is_self_contained;
+use crate::plan::server_calls::constants::{constants_as_subqueries, without_calls_in_cells};
+use crate::plan::server_calls::placement::place_calls;
+use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, next_round, passes_input_on};
+use crate::plan::server_calls::subqueries::{
+    NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
+};
+use crate::plan::server_calls::{
+    LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, may_write, node_has_calls, plan_calls,
+    visible_columns, with_columns, with_inputs,
+};
+use crate::plan::unnest::lateral_subquery_of;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::logical_expr::{Join, LogicalPlan};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use model::{Error, Result};
+use sql_cluster::FunctionCaller;
+use sql_functions::errors::from_datafusion_error;
+use sql_functions::functions::interpreted::subject;
+use sql_functions::functions::server::{misplaced_call_error, result_field};
+use sql_syntax::server_functions::{Effect, SequenceFunction};
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+
+/// The calls that a query has made so far.
+#[derive(Default)]
+pub(super) struct MadeCalls {
+    /// The number of times that rows have been stored.
+    stored_count: usize,
+    /// The subplans with volatile calls, and their replacements. The copies that planning has made of a subplan must
+    /// not repeat its calls.
+    subplans: Vec<(LogicalPlan, LogicalPlan)>,
+    /// The sites of the volatile calls in these subplans.
+    sites: HashSet<usize>,
+}
+
+impl Engine {
+    /// Makes all calls with effects, and returns the plan that reads their results.
+    pub(super) async fn make_server_calls(
+        &self,
+        running: &mut RunningQuery,
+        plan: LogicalPlan,
+        caller: Option<&dyn FunctionCaller>,
+    ) -> Result<LogicalPlan> {
+        if !plan_calls(&plan, is_server_call) {
+            return Ok(plan);
+        }
+        let mut maker = CallMaker { engine: self, running, caller };
+        maker.make_all(plan).await
+    }
+
+    /// Like `run_first_parts`, for EXPLAIN of a plan with interpreted functions or `pg_notify`. Their calls stay in the plan.
+    pub(super) async fn keep_calls(&self, running: &RunningQuery, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let plan = running.prepare_server_calls(plan).await?;
+        let plan = self.inline_scalar_subqueries(running, plan).await?;
+        without_calls_in_cells(plan).and_then(place_calls).map_err(from_datafusion_error)
+    }
+}
+
+struct CallMaker<'a> {
+    engine: &'a Engine,
+    running: &'a mut RunningQuery,
+    caller: Option<&'a dyn FunctionCaller>,
+}
+
+impl CallMaker<'_> {
+    /// Makes the calls of a query or a subquery, except those for which it needs an outer row.
+    fn make_all(&mut self, mut plan: LogicalPlan) -> BoxFuture<'_, Result<LogicalPlan>> {
+        async move {
+            if plan_calls(&plan, is_interpreted) {
+                plan = self.inline_constants(plan).await?;
+            }
+            // The numbers of `nextval` follow ORDER BY.
+            if plan_calls(&plan, |call| {
+                is_interpreted(call) || is_notify(call) || call.name() == SequenceFunction::Next.name()
+            }) {
+                plan = place_calls(plan).map_err(from_datafusion_error)?;
+            }
+            self.make_below(plan, LimitAbove::default()).await
+        }
+        .boxed()
+    }
+
+    async fn inline_constants(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let (plan, constants) = constants_as_subqueries(plan).map_err(from_datafusion_error)?;
+        if constants.is_empty() {
+            return Ok(plan);
+        }
+        self.running.has_subquery_values.store(true, Ordering::Relaxed);
+        let mut values = Vec::with_capacity(constants.len());
+        for constant in constants {
+            let inner = self.make_all(constant.subquery.as_ref().clone()).await?;
+            self.running.share_read_views();
+            values.push((constant, self.engine.run_scalar_subquery(self.running, &inner).await?));
+        }
+        replace_with_values(plan, &values).map_err(from_datafusion_error)
+    }
+
+    /// Makes the calls of a node's inputs, and then its own.
+    fn make_below(&mut self, plan: LogicalPlan, limit: LimitAbove) -> BoxFuture<'_, Result<LogicalPlan>> {
+        async move {
+            if !plan_calls(&plan, is_server_call) {
+                return Ok(plan);
+            }
+            if let Some((_, replacement)) = self.running.calls.subplans.iter().find(|(known, _)| *known == plan) {
+                return Ok(replacement.clone());
+            }
+            let (limit, mut inputs) = (limit.within(&plan), Vec::new());
+            for input in plan.inputs() {
+                inputs.push(self.make_below(input.clone(), limit).await?);
+            }
+            let node = with_inputs(plan.clone(), inputs).map_err(from_datafusion_error)?;
+            check_not_recursive(&node).map_err(from_datafusion_error)?;
+            if !is_self_contained(&node).map_err(from_datafusion_error)? {
+                limit.check_correlated(&node).map_err(from_datafusion_error)?;
+                return self.make_in_subqueries(node).await;
+            }
+            let is_volatile = plan_calls(&node, may_write);
+            let has_calls = plan_calls(&node, is_server_call);
+            let replacement = match node {
+                LogicalPlan::Join(join) if has_calls && lateral_subquery_of(&join).is_some() => {
+                    self.make_in_lateral(join, limit).await?
+                }
+                node => self.make_in_node(node, limit).await?,
+            };
+            if is_volatile {
+                self.running.calls.subplans.push((plan, replacement.clone()));
+            }
+            Ok(replacement)
+        }
+        .boxed()
+    }
+
+    /// Makes the calls in the subqueries of a node that need no outer row.
+    async fn make_in_subqueries(&mut self, node: LogicalPlan) -> Result<LogicalPlan> {
+        let subqueries = subqueries_with_calls(&node).map_err(from_datafusion_error)?;
+        if subqueries.is_empty() {
+            return Ok(node);
+        }
+        let mut plans = Vec::with_capacity(subqueries.len());
+        for subquery in subqueries {
+            let plan = self.make_all(subquery.subquery.as_ref().clone()).await?;
+            plans.push((subquery, plan));
+        }
+        let node = replace_subqueries(node, &plans).map_err(from_datafusion_error)?;
+        self.engine.inline_scalar_subqueries(self.running, node).await
+    }
+
+    /// Makes the calls in the expressions of a node, round by round.
+    async fn make_in_node(&mut self, mut node: LogicalPlan, limit: LimitAbove) -> Result<LogicalPlan> {
+        if is_unconditional_filter(&node) {
+            node = self.make_in_subqueries(node).await?;
+        }
+        if !node_has_calls(&node) {
+            return Ok(node);
+        }
+        let (columns, mut sites) = (visible_columns(&node), Vec::new());
+        while let Some(round) = next_round(&node, self.new_name()).map_err(from_datafusion_error)? {
+            for callee in round.calls.iter().filter_map(Call::callee) {
+                if callee.site.is_some_and(|site| self.running.calls.sites.contains(&site)) {
+                    let error = misplaced_call_error(&subject(callee), "where the plan would repeat its calls");
+                    return Err(from_datafusion_error(error));
+                }
+                sites.extend(callee.site);
+            }
+            let input = self.make_round(&round, limit).await?;
+            node = round.finish(input).map_err(from_datafusion_error)?;
+        }
+        self.running.calls.sites.extend(sites);
+        if passes_input_on(&node) { with_columns(node, columns).map_err(from_datafusion_error) } else { Ok(node) }
+    }
+
+    /// Returns the input that has the results of a round.
+    async fn make_round(&mut self, round: &Round, limit: LimitAbove) -> Result<LogicalPlan> {
+        let CollectedRows { batches, reservation } = self.collect(&round.rows).await?;
+        for call in &round.calls {
+            limit.check_call(&call.expr, call.reached_count(&batches)).map_err(from_datafusion_error)?;
+        }
+        let first = round.calls.first().ok_or_else(|| Error::internal("a round has no call"))?;
+        let input = if let Some(effect) = first.effect() {
+            if effect == Effect::Notify && first.reached_count(&batches) > 0 {
+                self.caller.inspect(|caller| caller.before_notification());
+            }
+            let mut arrays = Vec::with_capacity(batches.len());
+            for batch in &batches {
+                arrays.push(self.running.call_for_rows(effect, first.arguments(batch), first.reached(batch)).await?);
+            }
+            let results = [AddedColumn { field: result_field(effect).with_name(&first.result), arrays }];
+            round.input_with(&batches, &results).map_err(from_datafusion_error)?
+        } else if first.callee().is_some() {
+            let caller = self.caller.ok_or_else(|| Error::internal("this query cannot call functions"))?;
+            let results = call_functions(caller, &round.calls, &batches, &reservation).await?;
+            round.input_with(&batches, &results).map_err(from_datafusion_error)?
+        } else {
+            self.run_subquery(round, first, &batches, limit).await?
+        };
+        self.running.reservations.push(reservation);
+        Ok(input)
+    }
+
+    /// Returns the rows of a round with the result of its subquery.
+    async fn run_subquery(
+        &mut self,
+        round: &Round,
+        subquery: &Call,
+        batches: &[RecordBatch],
+        limit: LimitAbove,
+    ) -> Result<LogicalPlan> {
+        let count = subquery.reached_count(batches);
+        let rows = NumberedRows::new(&round.name, round.rows.schema(), batches).map_err(from_datafusion_error)?;
+        let plan = rows.with_result(subquery, count).map_err(from_datafusion_error)?;
+        let mut plan = self.make_in_subqueries(plan).await?;
+        if node_has_calls(&plan) {
+            limit.check_subqueries(&plan, count).map_err(from_datafusion_error)?;
+            let correlated = rows.for_each_row(plan).map_err(from_datafusion_error)?;
+            plan = self.make_in_joins(correlated).await?;
+        }
+        Ok(rows.in_order(plan))
+    }
+
+    async fn make_in_lateral(&mut self, join: Join, limit: LimitAbove) -> Result<LogicalPlan> {
+        let CollectedRows { batches, reservation } = self.collect(&join.left).await?;
+        self.running.reservations.push(reservation);
+        let count = batches.iter().map(RecordBatch::num_rows).sum();
+        let rows = NumberedRows::new(&self.new_name(), join.left.schema(), &batches).map_err(from_datafusion_error)?;
+        let plan = rows.joined(join).map_err(from_datafusion_error)?;
+        limit.check_subqueries(&plan, count).map_err(from_datafusion_error)?;
+        self.make_in_joins(plan).await
+    }
+
+    /// Turns the correlated subqueries of a plan into joins, and makes the calls in them.
+    async fn make_in_joins(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let (plan, domains) = self.engine.decorrelate(self.running, &plan).await?;
+        self.running.reservations.extend(domains);
+        self.make_all(plan).await
+    }
+
+    async fn collect(&self, plan: &LogicalPlan) -> Result<CollectedRows> {
+        self.running.share_read_views();
+        Ok(self.engine.execute(self.running, plan, usize::MAX).await?.0)
+    }
+
+    fn new_name(&mut self) -> String {
+        self.running.calls.stored_count += 1;
+        format!("call:{}", self.running.calls.stored_count)
+    }
+}

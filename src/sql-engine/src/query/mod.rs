@@ -1,0 +1,631 @@
+//! Takes a query through its steps: the logical plan, the parts that must run first, the physical plan and the rows.
+//!
+//! `streaming` passes the rows on instead of collecting them, `calls` makes the calls that have effects, and
+//! `light_rows` lets the light executor find the rows of a part.
+
+mod calls;
+mod interpreted_calls;
+mod light_rows;
+mod sequence_calls;
+mod server_calls;
+mod short_subplans;
+mod streaming;
+
+use crate::distribution::DistributionOptions;
+use crate::plan::semantics::materialize;
+use crate::plan::server_calls::{is_interpreted, is_notify, is_server_call, plan_calls};
+use crate::plan::{scalar_subqueries, unnest};
+use crate::resolve::Output;
+use crate::run::cancellation::{Cancellation, make_joins_cancellable};
+use crate::run::frames::{ReadPartitionRequest, RunFragmentRequest};
+use crate::run::read_views::SharedReadViews;
+use crate::run::shuffle::ShuffleOutputs;
+use crate::run::site::{ExecutionSite, query_pool};
+use crate::run::spill::{ResultFile, SpillFolder};
+use crate::run::{fragment, lookups, provider, read_views, spill, split_batches};
+use crate::session::Session;
+use crate::{distribution, explain, lowering};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::scalar::ScalarValue;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
+use model::{Code, Error, Result, Table, TableId, Value};
+use postgres::types::Field;
+use sql_cluster::result::ResultColumn;
+use sql_cluster::stop::StopFlag;
+use sql_cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
+use sql_functions::errors::{from_datafusion_error, is_memory_limit};
+use sql_functions::functions;
+use sql_functions::limits::memory::SharedPools;
+use sql_functions::limits::value_size::size_of_scalar;
+use sql_functions::limits::{depth, function_memory};
+use sql_functions::types;
+use sql_syntax::parameter::Parameters;
+use sqlparser::ast::Query;
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+/// The limit on the total size of a query's scalar subquery results, which become literals of the plan.
+const SUBQUERY_BYTES_MAX: usize = 64 << 20;
+
+/// Plans and runs queries and fragments. There is one per instance, shared behind an `Arc`.
+pub struct Engine {
+    session: Session,
+    pool: Arc<dyn MemoryPool>,
+    spill_folder: Option<Arc<SpillFolder>>,
+    shuffle_outputs: Arc<ShuffleOutputs>,
+    shared_pools: SharedPools,
+}
+
+/// The resource limits of one query.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub rows_max: usize,
+    pub memory_bytes_max: usize,
+    pub deadline: Instant,
+}
+
+/// A query to run.
+#[derive(Clone)]
+pub struct QueryInput<'a> {
+    pub query: Query,
+    /// Values for the placeholders (`$1` and so on) that are still in the query.
+    pub params: Vec<Value>,
+    pub limits: Limits,
+    /// Cancels the query, even in the middle of a poll.
+    pub stop: StopFlag,
+    /// Whether the light executor may find some of the rows.
+    pub may_use_light: bool,
+    /// Runs the interpreted functions that the query calls.
+    pub caller: Option<&'a dyn FunctionCaller>,
+}
+
+/// The rows of a result, with the column names and types that users see.
+#[derive(Clone, Debug)]
+pub struct QueryOutput {
+    pub columns: Vec<ResultColumn>,
+    pub schema: SchemaRef,
+    pub batches: Vec<RecordBatch>,
+    /// The memory reservation of the batches; None if the engine did not produce them.
+    pub(super) _reservation: Option<Arc<MemoryReservation>>,
+}
+
+impl QueryOutput {
+    pub fn row_count(&self) -> usize {
+        self.batches.iter().map(RecordBatch::num_rows).sum()
+    }
+}
+
+/// Collected rows and their memory reservation.
+struct CollectedRows {
+    batches: Vec<RecordBatch>,
+    reservation: MemoryReservation,
+}
+
+/// The state of a running query, shared by all its steps.
+struct RunningQuery {
+    site: Arc<ExecutionSite>,
+    limits: Limits,
+    /// All tables of the query, including those of subqueries.
+    tables: Vec<Arc<Table>>,
+    may_use_light: bool,
+    /// The plan and the counts of the part that the light executor has run.
+    light_rows: Option<(Arc<light::Plan>, light::RowCounts)>,
+    /// The read views that the query's parts share; created once the query turns out to have several parts.
+    read_views: OnceLock<Arc<SharedReadViews>>,
+    /// Whether the cluster's snapshot covers the parts that are not planned yet.
+    has_snapshot_for_all_parts: AtomicBool,
+    /// The memory reservations of materialized rows that are embedded in the plan.
+    reservations: Vec<MemoryReservation>,
+    /// Whether the values of scalar subqueries have become literals of the plan.
+    has_subquery_values: AtomicBool,
+    calls: calls::MadeCalls,
+    /// The most memory that one of its parts has reserved on this instance.
+    peak_memory_bytes: AtomicUsize,
+}
+
+impl RunningQuery {
+    /// Whether the plan may contain a value from a table that the user can read only through a view or a function.
+    fn has_hidden_values(&self) -> bool {
+        self.has_subquery_values.load(Ordering::Relaxed) && self.has_hidden_tables()
+    }
+
+    fn has_hidden_tables(&self) -> bool {
+        !self.site.cluster.is_admin() && !self.site.schema.may_read_all(&self.tables)
+    }
+
+    fn table_ids(&self) -> Vec<TableId> {
+        self.tables.iter().map(|table| table.id).collect()
+    }
+
+    /// Decides whether a failed plan may have relied on a wrong estimate. If so, returns the options for a more
+    /// cautious one; otherwise the error.
+    fn fall_back(
+        &self,
+        error: Error,
+        logical: &LogicalPlan,
+        options: DistributionOptions,
+    ) -> Result<DistributionOptions> {
+        if self.site.broadcast_failed.swap(false, Ordering::Relaxed) && options.allow_broadcast {
+            return Ok(DistributionOptions { allow_broadcast: false });
+        }
+        // After an outdated sample, a join may hold its larger side in memory.
+        if is_memory_limit(&error) && provider::ignore_statistics(logical).map_err(from_datafusion_error)? {
+            return Ok(options);
+        }
+        Err(error)
+    }
+
+    /// Makes all later parts of the query use one read view on each replicaset.
+    fn share_read_views(&self) {
+        self.read_views.get_or_init(|| Arc::new(SharedReadViews::new(self.site.cluster.clone(), self.table_ids())));
+    }
+
+    /// Returns the context in which a plan of this query runs on this instance, with its read view.
+    async fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Arc<ExecutionSite>> {
+        let has_later_parts = self.read_views.get().is_some();
+        if !self.tables.is_empty() && !self.has_snapshot_for_all_parts.swap(has_later_parts, Ordering::Relaxed) {
+            let reads = read_views::query_reads(plan, self.table_ids(), has_later_parts);
+            self.site.cluster.begin_query(reads, self.site.deadline).await?;
+        }
+        if read_views::count_storage_readers(plan) > 1 {
+            self.share_read_views();
+        }
+        let site = self.site.for_fragment(BTreeMap::new(), BTreeMap::new());
+        Ok(Arc::new(ExecutionSite { shared_read_views: self.read_views.get().cloned(), ..site }.with_read_view(plan)))
+    }
+}
+
+impl Drop for RunningQuery {
+    fn drop(&mut self) {
+        self.site.stop.set();
+        self.site.cluster.count_rows_read(self.site.rows_read.load(Ordering::Relaxed));
+    }
+}
+
+impl Engine {
+    /// `memory_bytes_max` limits the memory of all queries of this instance together.
+    pub fn new(memory_bytes_max: usize) -> Self {
+        function_memory::propagate_to_spawned_tasks();
+        let pool = Arc::new(GreedyMemoryPool::new(memory_bytes_max));
+        Self {
+            session: Session::new(),
+            pool,
+            spill_folder: None,
+            shuffle_outputs: Arc::default(),
+            shared_pools: SharedPools::default(),
+        }
+    }
+
+    /// Lets sorts, aggregates, joins and shuffles spill to a folder. Without one, they fail when they exceed their memory.
+    pub fn with_spill_folder(self, folder: Option<SpillFolder>) -> Self {
+        Self { spill_folder: folder.map(Arc::new), ..self }
+    }
+
+    /// Creates a temporary file for rows that wait for their reader. Must be called on a worker thread.
+    ///
+    /// Errors: `LimitExceeded` if this instance has no temporary files; `Storage`.
+    pub fn create_result_file(&self) -> Result<ResultFile> {
+        let folder = self.spill_folder.clone().ok_or_else(|| {
+            Error::new(Code::LimitExceeded, "the unread rows of a query need a temporary file, but sql_spill_max is 0")
+                .with_hint("fetch all rows or close the cursor before the next statement")
+        })?;
+        ResultFile::create(folder)
+    }
+
+    /// Returns the memory that all queries currently reserve.
+    pub fn memory_bytes(&self) -> usize {
+        self.pool.reserved()
+    }
+
+    /// Runs a query. Dropping the future cancels it everywhere.
+    pub async fn query(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<QueryOutput> {
+        let limits = input.limits;
+        let query = async {
+            let mut running = self.start(cluster, &input, false);
+            Ok(self.run(&mut running, &input).await?.0)
+        };
+        with_deadline(limits.deadline, query).await
+    }
+
+    /// Resolves the names of a query in place, and returns the columns of its result.
+    ///
+    /// Errors: see `resolve`.
+    pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
+        self.session.resolve(schema, query)
+    }
+
+    /// Plans a query without running it, and returns its columns with PostgreSQL's names for their types.
+    ///
+    /// Errors: name and type errors.
+    pub fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {
+        depth::check_depth(query)?;
+        let (plan, outputs) = self.session.logical_plan(schema, query, &[], None)?;
+        let plan = self.session.coerce_types(plan)?;
+        let columns = outputs.into_iter().zip(plan.schema().fields());
+        Ok(columns.map(|(output, field)| Field::new(output.name, types::postgres_type(field))).collect())
+    }
+
+    /// Plans a query for the light executor, and returns it with its columns.
+    ///
+    /// Errors: name and type errors; `Unsupported` for what the light executor lacks.
+    pub fn lower_query(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
+        let (plan, columns) = self.typed_plan(schema, query, parameters)?;
+        Ok((lowering::lower_query(&plan, parameters)?, columns))
+    }
+
+    /// Like `lower_query`, for the select list and the WHERE clause alone.
+    pub fn lower_projection(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)> {
+        let (plan, columns) = self.typed_plan(schema, query, parameters)?;
+        Ok((lowering::lower_projection(&plan, parameters)?, columns))
+    }
+
+    /// Builds a logical plan with typed placeholders and all its casts.
+    fn typed_plan(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(LogicalPlan, Vec<ResultColumn>)> {
+        depth::check_depth(query)?;
+        let (plan, outputs) = self.session.logical_plan(schema, query, &[], Some(parameters))?;
+        if materialize::next_subplan(&plan).map_err(from_datafusion_error)?.is_some() {
+            return Err(light::planner::unsupported("a part of it must be computed once and read several times"));
+        }
+        let plan = self.session.coerce_types(plan)?;
+        let columns = result_columns(outputs, plan.schema().as_arrow());
+        Ok((plan, columns))
+    }
+
+    /// Whether a query may return different rows when it runs again on the same tables.
+    pub fn is_nondeterministic(&self, query: &Query) -> Result<bool> {
+        materialize::is_nondeterministic(query)
+    }
+
+    /// Whether the function with this lower-case name is an aggregate.
+    pub fn is_aggregate(&self, name: &str) -> bool {
+        self.session.is_aggregate(name)
+    }
+
+    /// Describes the plan of a query. Its scalar subqueries do run, since the plan depends on their values.
+    pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
+        let limits = input.limits;
+        let explain = async {
+            let mut running = self.start(cluster, &input, false);
+            let (logical, _) = self.logical_plan(&mut running, &input)?;
+            server_calls::check_explainable(&logical)?;
+            let logical = match plan_calls(&logical, |call| is_interpreted(call) || is_notify(call)) {
+                true => self.keep_calls(&running, logical).await?,
+                false => self.run_first_parts(&mut running, logical, None).await?,
+            };
+            let (logical, _domains) = self.decorrelate(&running, &logical).await?;
+            let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
+            let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
+            let lines =
+                if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) };
+            Ok([lines, running.describe_light_rows()].concat())
+        };
+        with_deadline(limits.deadline, explain).await
+    }
+
+    /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
+    pub async fn explain_analyze(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
+        let (limits, began) = (input.limits, Instant::now());
+        let analyze = async {
+            let mut running = self.start(cluster, &input, true);
+            let (output, plan) = self.run(&mut running, &input).await?;
+            let memory_bytes = running.peak_memory_bytes.load(Ordering::Relaxed);
+            let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed(), memory_bytes)];
+            let analyzed = explain::analyzed_lines(&plan);
+            let is_redacted =
+                running.has_hidden_values() || explain::may_quote_rows(&analyzed) && running.has_hidden_tables();
+            lines.extend(if is_redacted { explain::redacted_lines(&plan) } else { analyzed });
+            lines.extend(running.describe_light_rows());
+            Ok(lines)
+        };
+        with_deadline(limits.deadline, analyze).await
+    }
+
+    /// Starts a fragment on its storage, or the reading of a shuffle's partition. Errors during execution are returned
+    /// as frames of the stream.
+    pub async fn run_fragment(
+        &self,
+        cluster: Arc<dyn DataReader>,
+        request: Vec<u8>,
+        stop: StopFlag,
+    ) -> Result<Box<dyn FragmentFrames>> {
+        if let Some(request) = ReadPartitionRequest::decode(&request)? {
+            return self.shuffle_outputs.open(request, cluster);
+        }
+        let request = RunFragmentRequest::decode(&request)?;
+        let (folder, outputs) = (self.spill_folder.clone(), self.shuffle_outputs.clone());
+        let site = Arc::new(fragment::execution_site_for(cluster, &request, folder, outputs, stop).await?);
+        fragment::start(
+            &request.plan,
+            self.session.fragment_context(site.clone(), &self.pool),
+            &site,
+            &self.shared_pools,
+        )
+    }
+
+    fn start(&self, cluster: Arc<dyn DataReader>, input: &QueryInput<'_>, analyze: bool) -> RunningQuery {
+        let limits = input.limits;
+        let site = ExecutionSite {
+            schema: cluster.schema(),
+            cluster,
+            deadline: limits.deadline,
+            memory_bytes_max: limits.memory_bytes_max,
+            spill_folder: self.spill_folder.clone(),
+            shuffle_outputs: self.shuffle_outputs.clone(),
+            buckets: Default::default(),
+            broadcasts: Default::default(),
+            analyze,
+            read_view: None,
+            shared_read_views: None,
+            broadcast_failed: Arc::default(),
+            rows_read: Arc::default(),
+            stop: input.stop.child(),
+        };
+        RunningQuery {
+            site: Arc::new(site),
+            limits,
+            tables: Vec::new(),
+            may_use_light: input.may_use_light,
+            light_rows: None,
+            read_views: OnceLock::new(),
+            has_snapshot_for_all_parts: AtomicBool::new(false),
+            reservations: Vec::new(),
+            has_subquery_values: AtomicBool::new(false),
+            calls: calls::MadeCalls::default(),
+            peak_memory_bytes: AtomicUsize::new(0),
+        }
+    }
+
+    /// Runs a query once. If buckets or tables changed meanwhile, the caller may retry: no row has been returned yet.
+    async fn run(
+        &self,
+        running: &mut RunningQuery,
+        input: &QueryInput<'_>,
+    ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
+        let (logical, outputs) = self.logical_plan(running, input)?;
+        let declared = Arc::clone(logical.schema().inner());
+        let logical = self.run_first_parts(running, logical, input.caller).await?;
+        let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
+        let schema = types::with_type_marks_of(&declared, &plan.schema());
+        let columns = result_columns(outputs, &schema);
+        Ok((
+            QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
+            plan,
+        ))
+    }
+
+    /// Builds the logical plan, with parameters replaced by literals.
+    fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput<'_>) -> Result<(LogicalPlan, Vec<Output>)> {
+        depth::check_depth(&input.query)?;
+        let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
+        running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
+        running.site.cluster.check_scans(&running.table_ids())?;
+        if plan_calls(&plan, is_server_call) {
+            // The calls could store values that the query has read.
+            running.site.cluster.permit_replicas(false);
+        }
+        Ok((plan, outputs))
+    }
+
+    /// Runs shared subplans and uncorrelated scalar subqueries, and puts their results into the plan.
+    async fn run_first_parts(
+        &self,
+        running: &mut RunningQuery,
+        plan: LogicalPlan,
+        caller: Option<&dyn FunctionCaller>,
+    ) -> Result<LogicalPlan> {
+        let plan = self.with_light_rows(running, plan).await?;
+        let plan = running.prepare_server_calls(plan).await?;
+        let plan = self.materialize_shared_subplans(running, plan, caller).await?;
+        let plan = self.inline_scalar_subqueries(running, plan).await?;
+        self.make_server_calls(running, plan, caller).await
+    }
+
+    /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.
+    async fn materialize_shared_subplans(
+        &self,
+        running: &mut RunningQuery,
+        mut plan: LogicalPlan,
+        caller: Option<&dyn FunctionCaller>,
+    ) -> Result<LogicalPlan> {
+        while let Some(part) = materialize::next_subplan(&plan).map_err(from_datafusion_error)? {
+            running.share_read_views();
+            let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
+            let inner = self.make_server_calls(running, inner, caller).await?;
+            let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
+            running.reservations.push(held);
+            plan = part
+                .with_rows(&batches)
+                .and_then(|rows| materialize::replace_with_scans(plan, &[rows]))
+                .map_err(from_datafusion_error)?;
+        }
+        Ok(plan)
+    }
+
+    fn inline_scalar_subqueries<'a>(
+        &'a self,
+        running: &'a RunningQuery,
+        plan: LogicalPlan,
+    ) -> BoxFuture<'a, Result<LogicalPlan>> {
+        async move {
+            let subqueries = scalar_subqueries::find_uncorrelated(&plan).map_err(from_datafusion_error)?;
+            if subqueries.is_empty() {
+                return Ok(plan);
+            }
+            running.share_read_views();
+            running.has_subquery_values.store(true, Ordering::Relaxed);
+            let mut values = Vec::with_capacity(subqueries.len());
+            let mut bytes = 0_usize;
+            for subquery in subqueries {
+                let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
+                let value = self.run_scalar_subquery(running, &inner).await?;
+                bytes = bytes.saturating_add(size_of_scalar(&value).map_err(from_datafusion_error)?.total());
+                if bytes > SUBQUERY_BYTES_MAX {
+                    let max_mib = SUBQUERY_BYTES_MAX >> 20;
+                    let message = format!("the results of scalar subqueries take more than {max_mib} MiB together");
+                    return Err(
+                        Error::new(Code::LimitExceeded, message).with_hint("use joins instead of scalar subqueries")
+                    );
+                }
+                values.push((subquery, value));
+            }
+            scalar_subqueries::replace_with_values(plan, &values).map_err(from_datafusion_error)
+        }
+        .boxed()
+    }
+
+    /// Runs a scalar subquery and returns its value, or NULL if it has no row.
+    async fn run_scalar_subquery(&self, running: &RunningQuery, plan: &LogicalPlan) -> Result<ScalarValue> {
+        let (CollectedRows { batches, .. }, _) = self.execute(running, plan, running.limits.rows_max).await?;
+        let mut rows = batches.iter().filter(|batch| batch.num_rows() > 0);
+        let (first, second) = (rows.next(), rows.next());
+        if second.is_some() || first.is_some_and(|batch| batch.num_rows() > 1) {
+            return Err(functions::too_many_rows());
+        }
+        match first {
+            Some(batch) => ScalarValue::try_from_array(batch.column(0), 0).map_err(from_datafusion_error),
+            None => ScalarValue::try_new_null(plan.schema().field(0).data_type()).map_err(from_datafusion_error),
+        }
+    }
+
+    /// Turns correlated subqueries into joins, and materializes the domains (distinct outer values) whose subplans are
+    /// too large to inline. Returns the plan and the memory reservations of those rows.
+    async fn decorrelate(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+    ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
+        let (plan, domains) =
+            unnest::unnest(logical.clone(), running.light_rows.is_some()).map_err(from_datafusion_error)?;
+        let (mut computed, mut reservations) = (Vec::new(), Vec::new());
+        for domain in domains {
+            running.share_read_views();
+            let inner =
+                materialize::replace_with_scans(domain.plan.clone(), &computed).map_err(from_datafusion_error)?;
+            let (rows, _) = self.execute_decorrelated(running, &inner, usize::MAX).await?;
+            computed.push(domain.with_rows(&rows.batches).map_err(from_datafusion_error)?);
+            reservations.push(rows.reservation);
+        }
+        Ok((materialize::replace_with_scans(plan, &computed).map_err(from_datafusion_error)?, reservations))
+    }
+
+    async fn physical_plan(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+        options: DistributionOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = self.session.physical_plan(logical, &Cancellation::of(&running.site)).await?;
+        self.session
+            .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
+    }
+
+    /// Builds the plan to execute: joins can be cancelled, nodes that copy values get small batches, and sorts and
+    /// aggregates can spill.
+    async fn executable_plan(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+        options: DistributionOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
+            .map_err(from_datafusion_error)?;
+        let plan = make_joins_cancellable(plan, &Cancellation::of(&running.site)).map_err(from_datafusion_error)?;
+        spill::enable_spilling(plan, &running.site).map_err(from_datafusion_error)
+    }
+
+    async fn execute(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+        rows_max: usize,
+    ) -> Result<(CollectedRows, Arc<dyn ExecutionPlan>)> {
+        let (logical, _domains) = self.decorrelate(running, logical).await?;
+        self.execute_decorrelated(running, &logical, rows_max).await
+    }
+
+    /// Runs a plan. If it fails by a wrong estimate, plans and runs it again.
+    async fn execute_decorrelated(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+        rows_max: usize,
+    ) -> Result<(CollectedRows, Arc<dyn ExecutionPlan>)> {
+        let mut options = DistributionOptions { allow_broadcast: true };
+        loop {
+            let plan = self.executable_plan(running, logical, options).await?;
+            match self.collect(running, plan.clone(), rows_max).await {
+                Ok(rows) => return Ok((rows, plan)),
+                Err(error) => options = running.fall_back(error, logical, options)?,
+            }
+        }
+    }
+
+    async fn collect(
+        &self,
+        running: &RunningQuery,
+        plan: Arc<dyn ExecutionPlan>,
+        rows_max: usize,
+    ) -> Result<CollectedRows> {
+        let context = self.session.task_context(running.site_for(&plan).await?, &self.pool);
+        let pool = query_pool(&context).map_err(from_datafusion_error)?;
+        let held = MemoryConsumer::new("result").register(context.memory_pool());
+        let mut bytes = RecordBatchMemoryCounter::new();
+        let mut stream = function_memory::execute_tracked(plan, context).map_err(from_datafusion_error)?;
+        let (mut batches, mut rows) = (Vec::new(), 0);
+        while let Some(batch) = stream.next().await {
+            let batch = batch.map_err(from_datafusion_error)?;
+            rows += batch.num_rows();
+            if rows > rows_max {
+                return Err(too_many_result_rows(rows_max));
+            }
+            held.try_grow(bytes.count_batch(&batch)).map_err(from_datafusion_error)?;
+            batches.push(batch);
+        }
+        running.peak_memory_bytes.fetch_max(pool.peak_bytes(), Ordering::Relaxed);
+        Ok(CollectedRows { batches, reservation: held })
+    }
+}
+
+/// The error for a result above the limit on rows.
+pub fn too_many_result_rows(rows_max: usize) -> Error {
+    Error::new(Code::LimitExceeded, format!("the result has more than {rows_max} rows"))
+        .with_hint("add LIMIT, or raise the limit on rows")
+}
+
+fn result_columns(outputs: Vec<Output>, schema: &datafusion::arrow::datatypes::Schema) -> Vec<ResultColumn> {
+    let columns = outputs.into_iter().zip(schema.fields());
+    columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect()
+}
+
+/// Stops `work` at the deadline, and turns a panic into an error.
+async fn with_deadline<T>(deadline: Instant, work: impl Future<Output = Result<T>>) -> Result<T> {
+    match tokio::time::timeout_at(deadline.into(), AssertUnwindSafe(work).catch_unwind()).await {
+        Err(_) => Err(Error::new(Code::Timeout, "the query timed out")),
+        Ok(Err(_)) => Err(Error::internal("the query engine panicked")),
+        Ok(Ok(result)) => result,
+    }
+}

@@ -1,0 +1,345 @@
+//! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
+
+use crate::distribution::{ChooseBuildSides, ReorderJoins};
+use crate::plan::large_constants::guard_constants;
+use crate::plan::physical::early_stop::StopAtLimits;
+use crate::plan::physical::partitions::CoalesceToOnePartition;
+use crate::plan::physical::sorts::PlaceSorts;
+use crate::plan::semantics::array_rules;
+use crate::plan::semantics::catalog_types;
+use crate::plan::semantics::dialect;
+use crate::plan::semantics::evaluation_order;
+use crate::plan::semantics::expressions;
+use crate::plan::semantics::json_values;
+use crate::plan::semantics::marked_types;
+use crate::plan::semantics::recursive_types::WidenedColumns;
+use crate::plan::semantics::shared_values;
+use crate::plan::semantics::time_zones;
+use crate::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
+use crate::plan::workarounds::date_comparisons;
+use crate::plan::workarounds::filter_pushdown::GuardedFilterPushdown;
+use crate::plan::workarounds::functional_dependencies::{self, HideFalseDependencies};
+use crate::plan::workarounds::grouping_arguments;
+use crate::plan::workarounds::join_keys;
+use crate::plan::workarounds::join_order::GuardedJoinReorder;
+use crate::plan::workarounds::ordered_aggregates;
+use crate::plan::workarounds::outer_columns;
+use crate::plan::workarounds::simplify::GuardedSimplify;
+use crate::plan::workarounds::sort_keys::KeepSortKeys;
+use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
+use crate::plan::workarounds::window_keys;
+use crate::resolve::{Output, resolve};
+use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
+use crate::run::cancellation::{Cancellation, make_windows_cancellable};
+use crate::run::provider::CatalogContext;
+use crate::run::site::{ExecutionSite, context_without_functions};
+use crate::run::yields::LimitYieldNesting;
+use datafusion::common::ParamValues;
+use datafusion::error::Result as DfResult;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
+use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionConfig;
+use datafusion::sql::planner::{NullOrdering, ParserOptions};
+use model::{Code, Error, Result, Value};
+use sql_cluster::Schema;
+use sql_functions::errors::from_datafusion_error;
+use sql_functions::functions::arithmetic::OperatorPlanner;
+use sql_functions::functions::catalog::QueryCatalog;
+use sql_functions::functions::name_subscripts;
+use sql_functions::functions::ranks::with_signed_result;
+use sql_functions::functions::{aggregate_functions, scalar_functions};
+use sql_functions::limits::function_memory::FunctionMemory;
+use sql_functions::limits::memory::QueryPool;
+use sql_functions::limits::value_size::{
+    check_column_count, with_folding_budget, with_planning_budget, with_size_limit,
+};
+use sql_functions::types::{parameter_field, scalar_of};
+use sql_syntax::parameter::Parameters;
+use sqlparser::ast::{Query, Statement};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+/// The number of rows in a batch.
+const BATCH_ROWS: usize = 8192;
+
+/// DataFusion's functions, rules and settings, shared by all queries.
+pub struct Session {
+    state: SessionState,
+    runtime: RuntimeEnv,
+}
+
+/// Plans have one partition and no RepartitionExec: parallelism comes from the cluster, and other threads serve other
+/// queries. Dynamic filters of joins and sorts are off because they cannot be sent to storages.
+fn config() -> SessionConfig {
+    let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH_ROWS);
+    let options = config.options_mut();
+    options.optimizer.enable_dynamic_filter_pushdown = false;
+    options.optimizer.enable_join_dynamic_filter_pushdown = false;
+    options.optimizer.enable_topk_dynamic_filter_pushdown = false;
+    options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
+    options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
+    // The logical plan can prove a CASE non-nullable where the physical plan cannot. This mismatch is harmless.
+    options.execution.skip_physical_aggregate_schema_check = true;
+    options.sql_parser.parse_float_as_decimal = true;
+    config
+}
+
+/// DataFusion functions that are removed. They build arrays of any requested length in untracked memory, or constants
+/// of types that are copied for each row. PostgreSQL lacks them, or has them only as table functions.
+const REMOVED_FUNCTIONS: [&str; 8] = [
+    "array_repeat",
+    "array_resize",
+    "arrow_cast",
+    "arrow_try_cast",
+    "cast_to_type",
+    "generate_series",
+    "range",
+    "try_cast_to_type",
+];
+
+/// Returns DataFusion's logical rules, with our wrappers around those that give wrong results.
+fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
+    for rule in Optimizer::new().rules {
+        if ["replace_distinct_aggregate", "eliminate_join", "optimize_projections"].contains(&rule.name()) {
+            rules.push(Arc::new(HideFalseDependencies));
+        }
+        rules.push(match rule.name() {
+            "push_down_filter" => Arc::new(GuardedFilterPushdown(rule)),
+            "simplify_expressions" => Arc::new(GuardedSimplify(rule)),
+            "eliminate_join" => Arc::new(GuardedJoinElimination(rule)),
+            "eliminate_cross_join" => Arc::new(GuardedJoinReorder(rule)),
+            "eliminate_duplicated_expr" => Arc::new(KeepSortKeys(rule)),
+            _ => rule,
+        });
+    }
+    rules
+}
+
+/// Returns only the physical rules that a plan needs; the logical plan already has its filters and limits in place.
+/// DataFusion's other rules gave wrong results, or serve partitioned and sorted files. Projections are pushed down only
+/// once: a second pass confuses the columns of a filter that the first pass has narrowed.
+fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+    vec![
+        Arc::new(ReorderJoins),
+        Arc::new(ChooseBuildSides),
+        Arc::new(CombinePartialFinalAggregate::new()),
+        Arc::new(PlaceSorts),
+        Arc::new(GuardedProjectionPushdown(Arc::new(ProjectionPushdown::new()))),
+        Arc::new(CoalesceToOnePartition),
+        Arc::new(StopAtLimits),
+        Arc::new(EnsureCooperative::new()),
+        Arc::new(LimitYieldNesting),
+    ]
+}
+
+fn parser_options() -> ParserOptions {
+    ParserOptions {
+        parse_float_as_decimal: true,
+        enable_ident_normalization: true,
+        support_varchar_with_length: true,
+        enable_options_value_normalization: false,
+        collect_spans: false,
+        map_string_types_to_utf8view: true,
+        default_null_ordering: NullOrdering::NullsMax,
+    }
+}
+
+impl Session {
+    pub fn new() -> Self {
+        // Only the operators that `run::spill` selects may spill. Each gets a disk manager of its own.
+        let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
+        let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build().unwrap_or_default();
+        let mut builder = SessionStateBuilder::new().with_config(config()).with_default_features();
+        builder = builder.with_optimizer_rules(logical_rules()).with_physical_optimizer_rules(physical_rules());
+        let functions = builder.scalar_functions().get_or_insert_default();
+        functions.retain(|function| !REMOVED_FUNCTIONS.contains(&function.name()));
+        functions.iter_mut().for_each(|function| *function = with_size_limit(function));
+        functions.extend(scalar_functions());
+        let windows = builder.window_functions().get_or_insert_default();
+        windows.iter_mut().for_each(|function| *function = with_signed_result(function));
+        builder.aggregate_functions().get_or_insert_default().extend(aggregate_functions());
+        // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
+        builder.expr_planners().get_or_insert_default().insert(0, Arc::new(OperatorPlanner));
+        Self { state: builder.build(), runtime }
+    }
+
+    /// Returns the names of the scalar, aggregate and window functions, in this order.
+    pub fn function_names(&self) -> [Vec<&String>; 3] {
+        let state = &self.state;
+        [
+            state.scalar_functions().keys().collect(),
+            state.aggregate_functions().keys().collect(),
+            state.window_functions().keys().collect(),
+        ]
+    }
+
+    /// Resolves the names of a query in place. The calls of users' aggregates need not be expanded yet.
+    pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
+        let is_of_user = |name: &str| schema.routines_named(name).iter().any(|routine| routine.aggregate.is_some());
+        resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), false)
+    }
+
+    pub fn is_aggregate(&self, name: &str) -> bool {
+        self.state.aggregate_functions().contains_key(name) || is_rewritten_aggregate(name)
+    }
+
+    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result. The
+    /// placeholders get the values of `params`, unless `placeholders` gives them types.
+    pub fn logical_plan(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        params: &[Value],
+        placeholders: Option<&Parameters>,
+    ) -> Result<(LogicalPlan, Vec<Output>)> {
+        let fields = placeholders.map_or_else(Vec::new, |parameters| {
+            let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
+            std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
+        });
+        let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
+        let planners = &name_subscripts::planners(&catalog, self.state.expr_planners());
+        let (plan, outputs) = loop {
+            let mut query = Box::new(query.clone());
+            let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
+            if has_calls && placeholders.is_some() {
+                return Err(light::planner::unsupported("it calls a function that is interpreted"));
+            }
+            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), true)?;
+            let functions = if has_calls { interpreted::lower_calls(&mut query)? } else { Vec::new() };
+            let scans = Arc::new(AtomicU32::new(0));
+            let names = CatalogContext {
+                state: &self.state,
+                schema: schema.clone(),
+                catalog: &catalog,
+                planners,
+                scans,
+                interpreted: &functions,
+                params,
+                apply_rules: &|plan| self.apply_value_rules(plan, &**schema),
+            };
+            volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
+            rewrite_query(&mut query, &**schema, placeholders, &|constant| {
+                self.constant_text(schema, constant, params)
+            })?;
+            untyped::mark_literals(&mut query, placeholders)?;
+            widened.apply(&mut query)?;
+            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
+                .map_err(from_datafusion_error)?;
+            if !widened.record_narrow_columns(&plan)? {
+                break (plan, outputs);
+            }
+        };
+        let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
+        let plan = match placeholders {
+            Some(_) => plan,
+            None => plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?,
+        };
+        let plan = catalog_types::infer_catalog_types(plan, &catalog)
+            .and_then(outer_columns::expose_outer_columns)
+            .and_then(grouping_arguments::arguments_to_columns)
+            .and_then(shared_values::compute_once_per_row)
+            .map_err(from_datafusion_error)?;
+        check_column_count(&plan).map_err(from_datafusion_error)?;
+        Ok((self.apply_value_rules(plan, &**schema).map_err(from_datafusion_error)?, outputs))
+    }
+
+    /// Runs the passes that decide what expressions compute.
+    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+        let plan = marked_types::rewrite_marked_types(plan, schema)?;
+        let plan = array_rules::apply_array_rules(plan, schema)?;
+        self.apply_semantics(plan, schema)
+    }
+
+    /// Computes the only column of a query without tables, which has the type text.
+    ///
+    /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
+    fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
+        let (plan, _) = self.logical_plan(schema, query, params, None)?;
+        let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
+        let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
+        let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());
+        text.map(|text| text.map(str::to_owned))
+            .ok_or_else(|| Error::new(Code::Unsupported, "the offset of a window frame must be a constant"))
+    }
+
+    /// Applies our type rules, and those of a PostgreSQL client's dialect.
+    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+        let apply_type_rules = |plan: LogicalPlan| match schema.is_for_stored_expression() {
+            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?),
+            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan)?),
+        };
+        let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
+        let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
+        if client.time_zone.is_utc() {
+            return Ok(plan);
+        }
+        time_zones::apply_time_zone(plan, client.time_zone, &|plan| {
+            TypeCoercion::new().analyze(plan, self.state.config_options())
+        })
+    }
+
+    /// Adds the casts that make the operands of each function and operator fit. `physical_plan` does this by itself.
+    pub fn coerce_types(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        TypeCoercion::new().analyze(plan, self.state.config_options()).map_err(from_datafusion_error)
+    }
+
+    /// Returns a context in which DataFusion finds functions by their names.
+    pub fn function_registry(&self) -> TaskContext {
+        TaskContext::from(&self.state)
+    }
+
+    /// Optimises a logical plan and builds its physical plan, not yet distributed.
+    pub async fn physical_plan(
+        &self,
+        plan: &LogicalPlan,
+        cancellation: &Cancellation,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let optimised = with_folding_budget(|| self.state.optimize(plan))
+            .and_then(functional_dependencies::unwrap_hidden_expressions);
+        let optimised =
+            optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
+        let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
+        let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
+        let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
+        let plan = make_windows_cancellable(plan, cancellation).map_err(from_datafusion_error)?;
+        let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
+        with_planning_budget(planned).await.map_err(from_datafusion_error)
+    }
+
+    /// Checks that every node gets its input in the order and partitioning that it requires, and returns the plan.
+    pub fn check_plan(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+        SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(from_datafusion_error)
+    }
+
+    /// Creates DataFusion's task context for running a plan in this process, with the query's share of the instance's
+    /// memory.
+    pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
+        let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
+        let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
+        let runtime = RuntimeEnv { memory_pool: pool.clone(), ..self.runtime.clone() };
+        let config = self.state.config().clone().with_extension(site).with_extension(Arc::new(account));
+        Arc::new(context_without_functions(config.with_extension(pool), Arc::new(runtime)))
+    }
+
+    /// Like `task_context`, for a plan that must first be decoded.
+    pub fn fragment_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
+        let context = self.task_context(site, pool);
+        Arc::new(
+            self.function_registry()
+                .with_session_config(context.session_config().clone())
+                .with_runtime(context.runtime_env()),
+        )
+    }
+}

@@ -1,0 +1,117 @@
+//! Translates ALTER COLUMN TYPE into catalog changes.
+
+use crate::ddl::function_calls;
+use crate::parse::ddl::check_text;
+use crate::program::{AllowedSteps, ExprContext, Scope, columns_of, compile_with_cast, is_assignable, type_class_of};
+use crate::statement::DeclaredType;
+use model::conversion::convert;
+use model::precision::{DIGITS_MAX, fit, rounded_digits};
+use model::program::Step;
+use model::types::TypeSpelling;
+use model::{Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Result, Table};
+use sql_cluster::Schema;
+use sql_syntax::parts::quoted;
+use sqlparser::ast::Expr;
+
+/// Returns the alterations that change the type of the column at `at`: `SetType` if all values stay as they are,
+/// otherwise a conversion that also recreates the column's default. Constraints that depend on the type are recreated
+/// too. `original` is the table before the statement, whose values `using` reads.
+///
+/// Errors: `WrongType` when the values, the default or a constraint do not fit the type; those of `using`.
+pub(crate) fn type_change_alterations(
+    table: &Table,
+    original: &Table,
+    at: usize,
+    &DeclaredType { ty, spelling, ref domain }: &DeclaredType,
+    using: Option<&Expr>,
+    schema: &dyn Schema,
+) -> Result<Vec<Alteration>> {
+    let (column, form) = (&table.columns[at], AllowedSteps::of(schema));
+    let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
+    let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
+    let mut using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let digits = |spelling| rounded_digits(spelling).unwrap_or(DIGITS_MAX);
+    let is_copy = column.ty == ty && using.steps == [Step::Column(at), Step::Convert { from: Some(ty), to: ty }];
+    if !is_copy || digits(spelling) < digits(column.spelling) {
+        using.steps.extend(rounded_digits(spelling).map(Step::RoundTime));
+    }
+    let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
+    let is_widened = column.ty.widens_to(ty) && using.steps.iter().all(only_casts);
+    let change = match is_widened {
+        true => Alteration::SetType { column: column.name.clone(), ty, spelling },
+        false => Alteration::Convert { column: column.name.clone(), ty, spelling, using },
+    };
+    // Basic steps do not depend on the width of a column, but an expression of the engine is planned for its types.
+    let is_affected = |check: &&Check| {
+        check.program.columns().any(|read| read == at) && (!is_widened || check.program.needs_format_8())
+    };
+    let mut after = table.clone();
+    change.apply(&mut after)?;
+    let mut alterations = vec![change];
+    if !is_widened && column.has_own_default() {
+        alterations.extend(default(column, ty, spelling)?);
+    }
+    if domain.is_some() || column.domain.is_some() {
+        alterations.push(Alteration::SetDomain { column: column.name.clone(), domain: domain.clone() });
+    }
+    for check in table.checks.iter().filter(is_affected) {
+        let Some(expr) = condition_of(check, table)? else { continue };
+        let program = compile_check(check, &function_calls::inline(&expr, Some(&after), schema)?, &after, form)?;
+        if program.steps != check.program.steps {
+            alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
+            alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
+        }
+    }
+    Ok(alterations)
+}
+
+/// Returns the condition of a constraint. Returns None if its text compiles to other basic steps than the stored ones:
+/// the constraint then stays, and the catalog rejects the change.
+fn condition_of(check: &Check, table: &Table) -> Result<Option<Expr>> {
+    let expr = check_text::parse_condition(check, table);
+    if check.program.needs_format_8() {
+        let unreadable = || Error::internal(format!("the text of constraint \"{}\" cannot be parsed", check.name));
+        return expr.map(Some).ok_or_else(unreadable);
+    }
+    let is_same = |again: CompiledExpression| again.steps == check.program.steps;
+    Ok(expr.filter(|expr| compile_check(check, expr, table, AllowedSteps::Basic).is_ok_and(is_same)))
+}
+
+/// Returns the table's columns with the positions and types that they had in `original`, before this statement's type
+/// conversions. Rows keep the old values there until the schema change is committed.
+fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
+    let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
+        // A new column with a volatile default is derived too, but not from an earlier column.
+        while at >= original.columns.len()
+            && table.rewrites.derived.contains_key(&at)
+            && table.rewrites.source_column(at) < at
+        {
+            at = table.rewrites.source_column(at);
+        }
+        (name, at, table.columns[at].ty)
+    };
+    columns_of(table).into_iter().map(unconverted).collect()
+}
+
+/// The column's default for the new type, if it has one.
+fn default(column: &Column, ty: ColumnType, spelling: Option<TypeSpelling>) -> Result<Option<Alteration>> {
+    let unfit = || {
+        let message = format!("the default of column \"{}\" cannot be converted to {ty}", column.name);
+        Error::new(Code::WrongType, message).with_hint("DROP DEFAULT first, and SET DEFAULT afterwards")
+    };
+    let default = column.default.clone().map(|value| fit(convert(value, Some(column.ty), ty)?, spelling));
+    let (default, generated) = (default.transpose().map_err(|_| unfit())?, column.generated.clone());
+    if generated.is_some() && !is_assignable(type_class_of(column.ty), ty) {
+        return Err(unfit());
+    }
+    let has_one = default.is_some() || generated.is_some();
+    Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated, text: None }))
+}
+
+/// Compiles the condition of a constraint against a table definition.
+fn compile_check(check: &Check, expr: &Expr, table: &Table, form: AllowedSteps) -> Result<CompiledExpression> {
+    check_text::compile(expr, &table.name, &columns_of(table), form).map_err(|error| {
+        let message = format!("constraint \"{}\": {}", check.name, error.message);
+        Error::new(error.code, message).with_hint("drop the constraint first")
+    })
+}

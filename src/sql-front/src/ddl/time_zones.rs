@@ -1,0 +1,140 @@
+//! Refuses the definitions of tables whose meaning would depend on a time zone. Storages evaluate them in UTC.
+//!
+//! Every instance evaluates the constraints and conversions of a global table for itself. The rules of a named time
+//! zone come from the instance's operating system, so such expressions may use only fixed offsets.
+
+use crate::names::NameResolver;
+use crate::parse::scan::{TextLimits, scan};
+use crate::statement::{SchemaAction, TableAlterationDraft};
+use model::program::Step;
+use model::user_type::{TypeAlteration, TypeChange, UserType};
+use model::{
+    Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Result, SchemaChange, Table, Value,
+};
+use postgres::local_time::read_instant;
+use sql_syntax::time_zone::AT_TIME_ZONE;
+use sql_syntax::walk::{self, ReadingVisitor};
+use sql_syntax::{fold_case, literal};
+use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart};
+use sqlparser::tokenizer::Token;
+use zones::TimeZone;
+
+/// Errors: `Unsupported` if the table is global and the expression may look up a time zone by its name.
+pub(super) fn check_no_named_zones(table: &Table, expr: &Expr) -> Result<()> {
+    if table.is_global() { walk::read(expr, &mut OnlyFixedZones) } else { Ok(()) }
+}
+
+struct OnlyFixedZones;
+
+impl ReadingVisitor for OnlyFixedZones {
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        let zone = match expr {
+            Expr::AtTimeZone { time_zone, .. } => Some(&**time_zone),
+            Expr::Function(function) => zone_argument(function),
+            _ => None,
+        };
+        if zone.is_none_or(is_fixed) {
+            return Ok(());
+        }
+        let message = "a constraint or a conversion of a global table cannot use a named time zone, whose rules may \
+                       differ between instances";
+        Err(Error::new(Code::Unsupported, message).with_hint("use 'UTC', or an offset such as INTERVAL '2 hours'"))
+    }
+}
+
+/// Returns the zone in a call of `timezone`.
+fn zone_argument(function: &Function) -> Option<&Expr> {
+    let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) = (&function.name.0[..], &function.args)
+    else {
+        return None;
+    };
+    match list.args.first()? {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(zone)) if fold_case(name).text == AT_TIME_ZONE => Some(zone),
+        _ => None,
+    }
+}
+
+fn is_fixed(zone: &Expr) -> bool {
+    match (zone, literal::constant_value(zone)) {
+        (Expr::Interval(_), _) => true,
+        (_, Some(Ok(Value::Text(name)))) => {
+            matches!(TimeZone::parse_with_abbreviations(&name), Some(TimeZone::Fixed(_)))
+        }
+        _ => false,
+    }
+}
+
+/// Errors: `Unsupported` if the session's time zone is not UTC, and should affect a default, a constraint or the
+/// conversion of a column.
+pub(super) fn check_session_zone(action: &SchemaAction, change: &SchemaChange, names: NameResolver<'_>) -> Result<()> {
+    let zone = names.schema.time_zone();
+    if zone.is_utc() {
+        return Ok(());
+    }
+    let refuse = |what: &str, hint: &str| {
+        let message = format!("{what} is supported only if the session's time zone is UTC");
+        Err(Error::new(Code::Unsupported, message).with_hint(hint))
+    };
+    let is_instant = |column: &Column| column.ty.scalar() == ColumnType::TimestampTz;
+    let reads_instant = |program: &CompiledExpression, table: &Table| {
+        program.columns().any(|at| table.columns.get(at).is_some_and(is_instant))
+    };
+    let has_instant_default = |column: &Column| column.default.as_ref().is_some_and(has_instant);
+    let has_instants = match change {
+        SchemaChange::Batch { changes, .. } => {
+            return changes.iter().try_for_each(|one| check_session_zone(action, one, names));
+        }
+        SchemaChange::Type(
+            TypeChange::Create(UserType::Domain(domain))
+            | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
+        ) => domain.ty.scalar() == ColumnType::TimestampTz,
+        SchemaChange::CreateTable { table } => {
+            let is_on_instants = |check: &Check| reads_instant(&check.program, table);
+            table.columns.iter().any(has_instant_default) || table.checks.iter().any(is_on_instants)
+        }
+        SchemaChange::AlterTable { table, alteration } => match (alteration, names.schema.table(table)) {
+            (Alteration::AddColumn { column }, _) => has_instant_default(column),
+            (Alteration::SetDefault { default, .. }, _) => default.as_ref().is_some_and(has_instant),
+            (Alteration::AddCheck { check }, Some(table)) => reads_instant(&check.program, &table),
+            (Alteration::Convert { using, .. }, Some(table)) if converts_in_zone(using, &table, action) => {
+                return refuse("this conversion to or from TIMESTAMPTZ", "write USING column AT TIME ZONE 'zone'");
+            }
+            _ => false,
+        },
+        _ => false,
+    };
+    // The literals have been read by now, so look for one that the zone would have changed.
+    let differs = |text: &str| read_instant(text, zone).ok() != read_instant(text, TimeZone::UTC).ok();
+    let is_local = |token: &Token| {
+        let Token::SingleQuotedString(text) = token else { return false };
+        let elements = model::array::parse_strings(text).unwrap_or_default();
+        differs(text) || elements.iter().any(|element| matches!(element, Value::Text(text) if differs(text)))
+    };
+    if has_instants && scan(names.text, &TextLimits::default())?.tokens.iter().any(|token| is_local(&token.token)) {
+        return refuse("a TIMESTAMPTZ without an offset in a table's definition", "write it as '2024-01-01 00:00+01'");
+    }
+    Ok(())
+}
+
+/// Whether the conversion of a column may change instants to other values, or others to instants.
+fn converts_in_zone(using: &CompiledExpression, table: &Table, action: &SchemaAction) -> bool {
+    let read = || using.columns().filter_map(|at| Some(table.columns.get(at)?.ty));
+    let is_instant = |ty: ColumnType| ty.scalar() == ColumnType::TimestampTz;
+    let has_own_zone = matches!(action, SchemaAction::AlterTable { alteration, .. }
+        if matches!(&**alteration, TableAlterationDraft::SetType { using: Some(Expr::AtTimeZone { timestamp, .. }), .. }
+            if matches!(**timestamp, Expr::Identifier(_))))
+        && read().all(|ty| is_instant(ty) || ty == ColumnType::Timestamp);
+    let computes = using.steps.iter().any(|step| matches!(step, Step::Sql(_))) && !has_own_zone;
+    using.steps.iter().any(|step| match step {
+        Step::Convert { to, .. } if computes => is_instant(*to) || read().any(is_instant),
+        Step::Convert { from: Some(from), to } => is_instant(*from) != is_instant(*to),
+        _ => false,
+    })
+}
+
+fn has_instant(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_instant),
+        other => matches!(other, Value::TimestampTz(_)),
+    }
+}

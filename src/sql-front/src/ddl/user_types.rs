@@ -1,0 +1,70 @@
+//! Turns a change of an enum or a domain into a schema change.
+//!
+//! The catalog knows the definitions that have a copy of a type. Those that name it in a cast are found here, from
+//! their SQL text.
+
+use crate::ddl::extensions::{programs_of_domain, programs_of_table};
+use crate::parse::parse_stored;
+use crate::parse::tokens::current_user::CURRENT_USER;
+use crate::program::parse_text;
+use crate::program::user_calls::parse_inlined;
+use crate::statement::Statement;
+use model::user_type::{TypeAlteration, TypeChange};
+use model::{Code, Error, Result, SchemaChange};
+use sql_cluster::Schema;
+use sql_syntax::types::user_type_name;
+use sql_syntax::walk;
+use sqlparser::ast::Expr;
+
+/// Builds the schema change for an enum or a domain.
+///
+/// Errors: `InUse` if a stored cast names a type that is dropped, renamed or has a label renamed.
+pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: String) -> Result<SchemaChange> {
+    use TypeAlteration::{Rename, RenameLabel};
+    let mut change = change.clone();
+    match &mut change {
+        TypeChange::SetOwner { to, .. } if to == CURRENT_USER => *to = user,
+        TypeChange::Drop { name, .. } | TypeChange::Alter { name, alteration: Rename { .. } | RenameLabel { .. } } => {
+            check_not_in_casts(name, schema)?
+        }
+        _ => {}
+    }
+    Ok(SchemaChange::Type(change))
+}
+
+pub(super) fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {
+    for view in schema.views() {
+        if let Ok(Statement::Query(query)) = parse_stored(&view.text) {
+            walk::read(&query, &mut NoCastTo { name, relation: &view.name })?;
+        }
+    }
+    for domain in schema.domains() {
+        for program in programs_of_domain(&domain) {
+            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &domain.name })?;
+        }
+    }
+    for table in schema.table_names().into_iter().filter_map(|name| schema.table(&name)) {
+        for program in programs_of_table(&table) {
+            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &table.name })?;
+            walk::read(&parse_inlined(program), &mut NoCastTo { name, relation: &table.name })?;
+        }
+    }
+    Ok(())
+}
+
+struct NoCastTo<'a> {
+    name: &'a str,
+    relation: &'a str,
+}
+
+impl walk::ReadingVisitor for NoCastTo<'_> {
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        match expr {
+            Expr::Cast { data_type, .. } if user_type_name(data_type).as_deref() == Some(self.name) => {
+                let message = format!("the definition of \"{}\" has a cast to type \"{}\"", self.relation, self.name);
+                Err(Error::new(Code::InUse, message).with_hint("drop the view, the constraint or the default first"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

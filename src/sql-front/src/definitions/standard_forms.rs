@@ -1,0 +1,241 @@
+//! Writes the internal calls in a view's stored query as the SQL that they stand for, so that a dump can be loaded.
+//!
+//! A view is stored after name resolution, which has rewritten these forms:
+//!
+//! | as stored                                      | as printed                                 |
+//! |------------------------------------------------|--------------------------------------------|
+//! | the fields of `unnest(numbered_rows(...))`     | a function in FROM, or WITH ORDINALITY     |
+//! | `json_field` of each object                    | `json_to_record` or its kin in FROM        |
+//! | `unnest(series_as_array(...))` and the like    | `generate_series(...)`                     |
+//! | `array_or_empty` of a subquery                 | `ARRAY(query)`                             |
+//! | the text of `struct(...)`                      | the text of `ROW(...)`                     |
+//! | the columns that SEARCH and CYCLE have added   | the same with `ARRAY[...]` and `ROW(...)`  |
+
+use model::{Result, Value};
+use sql_syntax::array_rows::{ARRAY_OR_EMPTY, NUMBERED_ROWS, numbered_field};
+use sql_syntax::call::builtin_call;
+use sql_syntax::functions::is_callable_by_users;
+use sql_syntax::json_rows::{ELEMENT_TEXTS, ELEMENTS, JSON_FIELD, JSON_ROWS, KEYS, VALUE_TEXTS, VALUES};
+use sql_syntax::jsonpath::{PATH_QUERY, PATH_QUERY_ARRAY};
+use sql_syntax::literal;
+use sql_syntax::parts::{column, quoted};
+use sql_syntax::search_and_cycle::{ADDED_PREFIX, NEXT_PREFIX};
+use sql_syntax::set_functions::{EXPAND_ARRAY, UNNEST, set_function_of_array_function};
+use sql_syntax::walk::{self, RewritingVisitor};
+use sqlparser::ast::{
+    Array, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, TableFactor,
+    TableWithJoins,
+};
+
+pub fn restore(query: &mut Query) -> Result<()> {
+    walk::change(query, &mut StandardForms)
+}
+
+struct StandardForms;
+
+impl RewritingVisitor for StandardForms {
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        if let Some(call) = numbered_call(factor) {
+            *factor = call;
+        }
+        Ok(())
+    }
+
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        if let Some(records) = records_select(select) {
+            *select = records;
+        }
+        for item in &mut select.projection {
+            if let SelectItem::ExprWithAlias { expr, alias } = item
+                && [ADDED_PREFIX, NEXT_PREFIX].iter().any(|prefix| alias.value.starts_with(prefix))
+            {
+                walk::change(expr, &mut TraversalColumn)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Cast { expr: row, .. } = expr
+            && let Some(("struct", fields)) = call_of(row)
+        {
+            **row = builtin_call("ROW", fields);
+        }
+        let restored = match call_of(expr) {
+            Some((ARRAY_OR_EMPTY, arguments)) => array_query(&arguments),
+            Some((UNNEST, arrays)) => set_call(&arrays).map(|(name, arguments)| builtin_call(&name, arguments)),
+            _ => None,
+        };
+        if let Some(restored) = restored {
+            *expr = restored;
+        }
+        Ok(())
+    }
+}
+
+/// Rewrites the value of a column that `resolve::search_and_cycle` has added.
+struct TraversalColumn;
+
+impl RewritingVisitor for TraversalColumn {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Some((name, arguments)) = call_of(expr) else { return Ok(()) };
+        let (text, number) =
+            (|it: &str| literal::expression(&Value::Text(it.into())), |it| literal::expression(&Value::Integer(it)));
+        *expr = match (name, &arguments[..]) {
+            ("struct", _) => builtin_call("ROW", arguments),
+            ("make_array", _) => Expr::Array(Array { elem: arguments, named: true }),
+            ("array_concat", _) => builtin_call("array_cat", arguments),
+            ("array_has", [path, row]) => {
+                let (left, right) = (Box::new(row.clone()), Box::new(path.clone()));
+                Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, is_some: false }
+            }
+            // The depth is the first field. PostgreSQL cannot select it from a row without a type, but can print that.
+            ("get_field", [row, _]) => {
+                let fields = builtin_call("substr", [cast(row.clone(), DataType::Text), number(2)]);
+                cast(builtin_call("split_part", [fields, text(","), number(1)]), DataType::Int(None))
+            }
+            _ => return Ok(()),
+        };
+        Ok(())
+    }
+}
+
+/// Returns the call whose rows `resolve::table_functions` has built from `numbered_rows`.
+fn numbered_call(factor: &TableFactor) -> Option<TableFactor> {
+    let TableFactor::Derived { subquery, alias: Some(alias), .. } = factor else { return None };
+    let select = subquery.body.as_select()?;
+    let (UNNEST, rows) = call_of(only_value(only_subquery(select)?.0)?)? else { return None };
+    let (NUMBERED_ROWS, arrays) = call_of(rows.first()?)? else { return None };
+    let items = select.projection.iter().map(named_value).collect::<Option<Vec<_>>>()?;
+    let (name, arguments) = match call_of(items.first()?.1) {
+        Some(("split_part", _)) => ("pg_options_to_table".to_owned(), arrays.clone()),
+        _ => json_call(&arrays).or_else(|| set_call(&arrays)).unwrap_or_else(|| (UNNEST.to_owned(), arrays.clone())),
+    };
+    let last_field = call_of(items.last()?.1).and_then(|(_, arguments)| string(arguments.last()?));
+    let has_ordinality = last_field == Some(numbered_field(arrays.len()));
+    let columns = items.iter().map(|(name, _)| TableAliasColumnDef { name: (*name).clone(), data_type: None });
+    Some(table_function(&name, arguments, has_ordinality, TableAlias { columns: columns.collect(), ..alias.clone() }))
+}
+
+/// Returns the name and the arguments of the function whose columns are these calls of `json_rows`.
+fn json_call(arrays: &[Expr]) -> Option<(String, Vec<Expr>)> {
+    let (JSON_ROWS, arguments) = call_of(arrays.last()?)? else { return None };
+    let [json, part] = &arguments[..] else { return None };
+    if let Some((PATH_QUERY_ARRAY, arguments)) = call_of(json) {
+        return Some((PATH_QUERY.to_owned(), arguments));
+    }
+    let suffix = match string(part)?.as_str() {
+        ELEMENTS => "array_elements",
+        ELEMENT_TEXTS => "array_elements_text",
+        KEYS => "object_keys",
+        VALUES => "each",
+        VALUE_TEXTS => "each_text",
+        _ => return None,
+    };
+    Some(of_json_family(suffix, json))
+}
+
+/// Returns the `json_` or `jsonb_` function for an argument, which resolution has cast to JSONB for the latter.
+fn of_json_family(suffix: &str, json: &Expr) -> (String, Vec<Expr>) {
+    let family = if matches!(json, Expr::Cast { data_type: DataType::JSONB, .. }) { "jsonb" } else { "json" };
+    // Without this, each dump and restore would add a cast.
+    let once = match json {
+        Expr::Cast { expr, data_type, .. } if matches!(&**expr, Expr::Cast { data_type: own, .. } if own == data_type) => {
+            &**expr
+        }
+        _ => json,
+    };
+    (format!("{family}_{suffix}"), vec![once.clone()])
+}
+
+/// Returns the name and the arguments of the function whose rows an internal function returns as this array.
+fn set_call(arrays: &[Expr]) -> Option<(String, Vec<Expr>)> {
+    let [array] = arrays else { return None };
+    let (name, arguments) = call_of(array).filter(|(name, _)| !is_callable_by_users(name))?;
+    let name = set_function_of_array_function(name)?;
+    Some((if name == EXPAND_ARRAY { format!("information_schema.{name}") } else { name.to_owned() }, arguments))
+}
+
+/// Rewrites a SELECT of `resolve::json_records`, so that it reads the function.
+fn records_select(select: &Select) -> Option<Select> {
+    let (objects, alias) = only_subquery(select)?;
+    let (mut columns, mut projection) = (Vec::new(), Vec::new());
+    for item in &select.projection {
+        let (name, Expr::Cast { expr: field, data_type, .. }) = named_value(item)? else { return None };
+        let (JSON_FIELD, arguments) = call_of(field)? else { return None };
+        let key = string(arguments.get(1)?)?;
+        projection.push(SelectItem::ExprWithAlias { expr: column(&alias.name.value, &key), alias: name.clone() });
+        columns.push(TableAliasColumnDef { name: quoted(&key), data_type: Some(data_type.clone()) });
+    }
+    if columns.is_empty() {
+        return None;
+    }
+    let objects = only_value(objects)?;
+    let (name, arguments) = match call_of(objects) {
+        Some((UNNEST, arrays)) => of_json_family("to_recordset", call_of(arrays.first()?)?.1.first()?),
+        _ => of_json_family("to_record", objects),
+    };
+    let relation = table_function(&name, arguments, false, TableAlias { columns, ..alias.clone() });
+    Some(Select { projection, from: vec![TableWithJoins { relation, joins: Vec::new() }], ..select.clone() })
+}
+
+/// Returns `ARRAY(query)` for the argument that `resolve::array_query` has built.
+fn array_query(arguments: &[Expr]) -> Option<Expr> {
+    let [Expr::Subquery(collected)] = arguments else { return None };
+    let mut query = only_subquery(collected.body.as_select()?)?.0.clone();
+    // Any further columns are copies of its sort keys.
+    if let SetExpr::Select(select) = &mut *query.body {
+        select.projection.truncate(1);
+    }
+    let mut array = builtin_call("ARRAY", []);
+    if let Expr::Function(function) = &mut array {
+        function.args = FunctionArguments::Subquery(Box::new(query));
+    }
+    Some(array)
+}
+
+/// Returns the name and the positional arguments of a call without a schema.
+fn call_of(expr: &Expr) -> Option<(&str, Vec<Expr>)> {
+    let Expr::Function(function) = expr else { return None };
+    let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) = (&function.name.0[..], &function.args)
+    else {
+        return None;
+    };
+    let value = |argument: &FunctionArg| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value.clone()),
+        _ => None,
+    };
+    Some((name.value.as_str(), list.args.iter().map(value).collect::<Option<_>>()?))
+}
+
+/// Returns the subquery that is the whole FROM of a SELECT, and its alias.
+fn only_subquery(select: &Select) -> Option<(&Query, &TableAlias)> {
+    let [TableWithJoins { relation: TableFactor::Derived { subquery, alias, .. }, joins }] = &select.from[..] else {
+        return None;
+    };
+    Some((&**subquery, alias.as_ref().filter(|_| joins.is_empty())?))
+}
+
+fn only_value(query: &Query) -> Option<&Expr> {
+    let [item] = &query.body.as_select()?.projection[..] else { return None };
+    named_value(item).map(|(_, value)| value)
+}
+
+fn named_value(item: &SelectItem) -> Option<(&Ident, &Expr)> {
+    if let SelectItem::ExprWithAlias { expr, alias } = item { Some((alias, expr)) } else { None }
+}
+
+fn string(expr: &Expr) -> Option<String> {
+    if let Some(Ok(Value::Text(text))) = literal::constant_value(expr) { Some(text) } else { None }
+}
+
+fn table_function(name: &str, arguments: Vec<Expr>, with_ordinality: bool, alias: TableAlias) -> TableFactor {
+    let args = arguments.into_iter().map(|value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value))).collect();
+    let name = ObjectName::from(vec![Ident::new(name)]);
+    TableFactor::Function { lateral: false, name, args, with_ordinality, alias: Some(alias) }
+}
+
+fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+}

@@ -1,0 +1,82 @@
+//! Computes assignments over rows that are already in memory, with the light executor's evaluator.
+//!
+//! A query would have to plan each value of these rows as a literal. It still runs if the evaluator lacks an
+//! expression or fails, and then reports the error.
+
+use crate::dml::{DmlExecution, SourceCasts, TargetTypes};
+use crate::expand::views;
+use crate::locking::table_references;
+use light::value::to_expression_value;
+use light::{Budget, Projection};
+use model::{ExecutorChoice, Value};
+use sql_syntax::parameter::{ParameterType, Parameters};
+use sqlparser::ast::Query;
+use std::time::Instant;
+
+/// The frame of a `Projection`. The arguments are copied once, for all rows.
+pub(crate) struct RowFrame {
+    values: Vec<Value>,
+    argument_count: usize,
+}
+
+impl RowFrame {
+    pub fn new(arguments: &[Value]) -> Self {
+        Self { values: arguments.to_vec(), argument_count: arguments.len() }
+    }
+
+    /// Returns the frame for these rows. Each has a row number before the table's columns.
+    pub fn with(&mut self, rows: &[&[Value]]) -> &[Value] {
+        self.values.truncate(self.argument_count);
+        for row in rows {
+            self.values.push(Value::Null);
+            self.values.extend(row.iter().cloned().map(to_expression_value));
+        }
+        &self.values
+    }
+}
+
+/// The values that a statement assigns, and its condition.
+pub(super) struct Assignments {
+    projection: Projection,
+    casts: SourceCasts,
+    frame: RowFrame,
+}
+
+/// The outcome of `Assignments` for one row.
+pub(super) enum Assigned {
+    Values(Vec<Value>),
+    /// The row does not satisfy the condition.
+    Skipped,
+    NeedsQuery,
+}
+
+impl DmlExecution<'_> {
+    /// Lowers a query whose FROM has only relations of `literal_rows`. Returns None if it must run as a query.
+    pub(super) fn lower_assignments(&self, mut query: Box<Query>, targets: &TargetTypes) -> Option<Assignments> {
+        if self.executor == ExecutorChoice::DataFusion || !table_references(&query).ok()?.is_empty() {
+            return None;
+        }
+        let schema = self.cluster.schema();
+        views::expand(&mut query, &*schema).ok()?;
+        let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
+        let (projection, _) = self.engine.lower_projection(&schema, &query, &parameters).ok()?;
+        let (casts, frame) =
+            (SourceCasts::new(&projection.types, targets), RowFrame::new(&[Value::TimestampTz(self.now_us)]));
+        Some(Assignments { projection, casts, frame })
+    }
+
+    /// Evaluates assignments. `rows` has a row for each relation of their query.
+    pub(super) fn evaluate_assignments(&self, assignments: &mut Assignments, rows: &[&[Value]]) -> Assigned {
+        if self.stop.is_set() || Instant::now() >= self.deadline {
+            return Assigned::NeedsQuery;
+        }
+        let Assignments { projection, casts, frame } = assignments;
+        match projection.evaluate(frame.with(rows), &Budget::default()) {
+            Ok(Some(mut values)) => {
+                casts.apply(&mut values).map_or(Assigned::NeedsQuery, |()| Assigned::Values(values))
+            }
+            Ok(None) => Assigned::Skipped,
+            Err(_) => Assigned::NeedsQuery,
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Runs locking clauses on a worker thread: in a query, in its subqueries, and those that a transaction implies.
+
+use super::recheck::{literal_table, replace_table};
+use super::{Execution, Executor, TypedRows};
+use crate::expand::inlining::reaches_routine;
+use crate::expand::views::referenced_relations;
+use crate::locking::{
+    Claim, FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys,
+    may_have_locks, row_count,
+};
+use crate::names::NameResolver;
+use crate::parse::Parsed;
+use crate::parse::shadowing;
+use crate::rights::required_rights;
+use crate::routine::typed::walk_whole_statement;
+use crate::statement::{Delete, Part, Statement, Update};
+use crate::triggered::fires_triggers;
+use futures::future::BoxFuture;
+use model::{Code, Error, LockMode, LockWait, Result, Value, text};
+use sql_cluster::{LockRequest, Schema};
+use sql_syntax::literal;
+use sqlparser::ast::{Expr, Query};
+
+/// What a locking query does about rows that have changed since it read them.
+#[derive(Clone, Copy, PartialEq)]
+enum OnChange {
+    RunAgain,
+    Fail,
+    Recheck,
+}
+
+impl Executor {
+    /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
+    /// invalid or needs a worker thread. Needs a deep stack.
+    pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
+        let parsed =
+            if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
+        let Parsed { statement, params_count, uses_current_user: false } = &*parsed.ok()? else { return None };
+        self.locking_text(statement, *params_count, text, schema)
+    }
+
+    pub(super) fn locking_text(
+        &self,
+        statement: &Statement,
+        params_count: usize,
+        text: &str,
+        schema: &dyn Schema,
+    ) -> Option<LockingText> {
+        let (claim, query) = match statement {
+            Statement::Query(query) if !query.locks.is_empty() => (None, Query::clone(query)),
+            _ => {
+                let mut subqueries = StripLocks::default();
+                walk_whole_statement(&mut statement.clone(), &mut subqueries).ok()?;
+                let [query] = <[Query; 1]>::try_from(subqueries.0).ok()?;
+                (Some(Claim::recognise(statement, &query, text, schema)?), query)
+            }
+        };
+        if !shadowing::ambiguous_names(text, schema).is_empty() || may_call_interpreter(statement, schema) {
+            return None;
+        }
+        let query = LockingQuery::new(&query, NameResolver { schema, text }, &*self.engine).ok()?;
+        // If the light executor declines the statement of a claim, its subquery runs again. That must not be noticed.
+        let has_effects = || {
+            let is_volatile = |name: &str| schema.routine(name).is_none_or(|routine| routine.is_volatile());
+            self.engine.is_nondeterministic(&query.query).unwrap_or(true) || calls(statement, schema, &is_volatile)
+        };
+        if claim.is_some() && (query.needs_recheck || fires_triggers(statement, schema) || has_effects()) {
+            return None;
+        }
+        LockingText::new(&query, params_count, claim)
+    }
+}
+
+/// Whether a statement may call a function that writes, which only a worker thread can undo before a retry.
+fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
+    let may_write = |name: &str| {
+        schema.routine(name).is_some_and(|it| it.is_interpreted || schema.routines_named(it.sql_name()).len() > 1)
+    };
+    calls(statement, schema, &may_write)
+}
+
+fn calls(statement: &Statement, schema: &dyn Schema, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+    schema.has_routines()
+        && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, is_wanted))
+}
+
+impl Execution<'_> {
+    fn locking_query(&self, query: &Query) -> Result<LockingQuery> {
+        let names = NameResolver { schema: &*self.cluster.schema(), text: self.text };
+        LockingQuery::new(query, names, &*self.executor.engine)
+    }
+
+    /// Runs the locking subqueries of a statement, and returns it with their rows in their places. Returns None if it
+    /// has no locking clause. A query keeps its own clauses.
+    pub(super) fn run_locking_subqueries<'s>(
+        &'s self,
+        statement: &'s Statement,
+    ) -> BoxFuture<'s, Result<Option<Statement>>> {
+        Box::pin(async move {
+            if !may_have_locks(self.text) {
+                return Ok(None);
+            }
+            let mut statement = statement.clone();
+            let own = if let Statement::Query(query) = &mut statement {
+                std::mem::take(&mut query.locks)
+            } else {
+                Vec::new()
+            };
+            while let Some(query) = first_locking_subquery(&mut statement)? {
+                let inner = Statement::Query(Box::new(query.clone()));
+                let _indivisible = self.context.call.count_if_indivisible(&inner);
+                let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
+                    return Err(Error::internal("a subquery is not a query"));
+                };
+                let (rows, types) = self.run_locking_query(&inner).await.map_err(|error| match error.code {
+                    Code::NoSuchColumn | Code::NoSuchTable if error.hint.is_none() => {
+                        error.with_hint("a subquery with a locking clause cannot refer to the outer query")
+                    }
+                    _ => error,
+                })?;
+                walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(query, &rows, &types)?)?;
+            }
+            if let Statement::Query(query) = &mut statement {
+                query.locks = own;
+            }
+            Ok(Some(statement))
+        })
+    }
+
+    /// Runs a query that has locking clauses, and none in its subqueries.
+    pub(super) async fn run_locking_query(&self, query: &Query) -> Result<TypedRows> {
+        let rewritten = self.locking_query(query)?;
+        if rewritten.needs_recheck {
+            let statement = Statement::Query(Box::new(query.clone()));
+            let without_waits = Box::pin(self.drive_locking(&rewritten, OnChange::Fail));
+            let in_snapshot = Box::pin(async {
+                let mut rewritten = self.locking_query(query)?;
+                self.materialize_subqueries(&mut rewritten.query).await?;
+                self.drive_locking(&rewritten, OnChange::Recheck).await
+            });
+            if let Some(set) = self.with_snapshot_if_contended(&statement, without_waits, in_snapshot).await? {
+                return Ok(set);
+            }
+        }
+        self.drive_locking(&rewritten, OnChange::RunAgain).await
+    }
+
+    async fn drive_locking(&self, query: &LockingQuery, on_change: OnChange) -> Result<TypedRows> {
+        let (limit, offset) =
+            (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
+        let (mut locking, mut step) =
+            Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
+        if on_change != OnChange::RunAgain {
+            locking.use_rechecks();
+        }
+        let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
+        let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
+        loop {
+            if skips && calls.has_writes() {
+                // The query has also called them for rows that it will not return.
+                let error = Error::new(Code::Unsupported, "SKIP LOCKED is not supported with functions that write");
+                return Err(error.with_hint("lock the rows in a subquery, and call the function outside it"));
+            }
+            step = match step {
+                Step::Query(limit) => {
+                    calls.undo_writes(&**self.cluster, self.deadline).await?;
+                    let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
+                    let (set, found) = self.rows_of(&query.with_limit(limit)).await?;
+                    types = found;
+                    locking.on_rows(set)?
+                }
+                Step::Recheck(_) if on_change == OnChange::Fail => {
+                    return Err(Error::new(Code::Conflict, "a row changed before it was locked"));
+                }
+                Step::Recheck(rows) => {
+                    calls.check_recheck_is_possible()?;
+                    let mut recheck = query.with_limit(None);
+                    for (target, rows) in query.targets.iter().zip(&rows) {
+                        replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;
+                    }
+                    locking.on_rechecked(&self.rows_of(&recheck).await?.0)?
+                }
+                Step::Lock(request) => locking.on_locks(self.cluster.lock_rows(request, self.deadline).await?)?,
+                Step::Done(set) => {
+                    types.truncate(set.columns.len());
+                    return Ok((set, types));
+                }
+            };
+        }
+    }
+
+    async fn rows_of(&self, query: &Query) -> Result<TypedRows> {
+        self.collect_rows(self.bind_query(query).await?).await
+    }
+
+    async fn row_count(&self, expr: Option<&Expr>) -> Result<Option<usize>> {
+        match expr {
+            Some(expr) => row_count(self.value(expr, self.params).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// In a transaction of one call that may write, locks the rows that a query names by key. They then stay unchanged
+    /// until the commit, as they do when a master runs the whole transaction without yielding.
+    pub(super) async fn lock_fixed_keys(&self, query: &Query) -> Result<()> {
+        if self.transaction.is_none_or(|modes| modes.is_read_only == Some(true)) {
+            return Ok(());
+        }
+        let Some((table, written)) = fixed_keys(query, &*self.cluster.schema()) else { return Ok(()) };
+        let mut keys = Vec::with_capacity(written.len());
+        for exprs in written {
+            let mut key = Vec::with_capacity(exprs.len());
+            for (expr, column) in exprs.into_iter().zip(&table.primary_key) {
+                let ty = table.columns[*column].ty;
+                let value = self
+                    .in_zone(self.value(expr, self.params).await?, ty)
+                    .and_then(|value| text::assignment_cast(value, ty));
+                // No row has NULL in its key, or a value that does not fit the column.
+                key.extend(value.ok().filter(|value| !value.is_null()));
+            }
+            keys.extend((key.len() == table.primary_key.len()).then_some(key));
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let (mode, wait, count_max) = (LockMode::NoKeyUpdate, LockWait::Wait, keys.len());
+        let request = LockRequest { table, keys, mode, wait, count_max, is_ordered: false };
+        self.cluster.lock_rows(request, self.deadline).await.map(drop)
+    }
+
+    /// Returns the statement without its locking clauses, and a line of EXPLAIN for each locked table. Returns None if
+    /// it has no such clause.
+    pub(super) fn explain_locks(&self, statement: &Statement) -> Result<Option<(Statement, Vec<String>)>> {
+        if !may_have_locks(self.text) {
+            return Ok(None);
+        }
+        let (mut statement, mut stripped, mut lines) = (statement.clone(), StripLocks::default(), Vec::new());
+        walk_whole_statement(&mut statement, &mut stripped)?;
+        for query in &stripped.0 {
+            for target in self.locking_query(query)?.targets.iter() {
+                lines.push(format!(
+                    "locks rows of \"{}\" {}, in the order of the query",
+                    target.qualifier,
+                    target.mode.name()
+                ));
+            }
+        }
+        Ok((!stripped.0.is_empty()).then_some((statement, lines)))
+    }
+}
+
+/// Errors: `Unsupported` if the subquery cannot run by itself, because it reads a WITH query from outside.
+fn first_locking_subquery(statement: &mut Statement) -> Result<Option<Query>> {
+    let mut first = FirstLocking::default();
+    let parts: &[Part] = if let Statement::Compound(compound) = &*statement { &compound.parts } else { &[] };
+    first.ctes.extend(parts.iter().filter_map(Part::name));
+    for part in parts.iter().map(|part| &part.statement).chain([&*statement]) {
+        if let Statement::Update(Update { with, .. }) | Statement::Delete(Delete { with, .. }) = part {
+            first.add_ctes(with.as_ref());
+        }
+    }
+    walk_whole_statement(statement, &mut first)?;
+    let Some(query) = first.query else { return Ok(None) };
+    match referenced_relations(&query)?.intersection(&first.ctes).next() {
+        None => Ok(Some(query)),
+        Some(name) => {
+            let message = format!("a subquery with a locking clause cannot use the name of the WITH query \"{name}\"");
+            Err(Error::new(Code::Unsupported, message).with_hint("move the WITH query into the subquery, or rename it"))
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Runs EXECUTE.
+//!
+//! A single query or change of rows that has arguments is bound like a statement of a body. Its arguments then keep
+//! their types, and may be records. Transition tables and SESSION_USER are bound in the same way. Any other text goes
+//! to the executor.
+
+use super::memory::{check_value_size, datum_bytes};
+use super::{Interpreter, set_implicit_variables};
+use crate::body::datum::{Datum, Scalar, plain_type};
+use crate::body::{Action, Body, Expression, Source, Step, VariableType};
+use crate::expand::variables::{Environment, Expected};
+use crate::parse::body::parse_dynamic;
+use crate::routine::compiled::bind_statement;
+use crate::routine::formula::Inputs;
+use crate::routine::values::output_text;
+use crate::statement::Statement;
+use model::{Code, Error, Result, Value, sqlstate};
+use sql_cluster::result::StatementResult;
+
+fn type_of(argument: &Datum) -> VariableType {
+    argument.as_scalar().map_or(VariableType::Record, |scalar| VariableType::Scalar(plain_type(scalar.ty)))
+}
+
+impl Interpreter<'_> {
+    pub(super) async fn execute_command(&self, command: &Expression, using: &[Expression]) -> Result<StatementResult> {
+        let command = self.scalar(command).await?;
+        let text = output_text(&command, self.zone())?.ok_or_else(|| {
+            Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, "the text of EXECUTE is NULL")
+        })?;
+        let (mut arguments, mut bytes) = (Vec::with_capacity(using.len()), 0);
+        for argument in using {
+            let argument = self.evaluate(argument, Expected::Any).await?;
+            bytes += datum_bytes(&argument);
+            check_value_size(bytes)?;
+            arguments.push(argument);
+        }
+        let execution = self.execution();
+        let needs_binding =
+            !arguments.is_empty() || self.has_transition_tables() || execution.names_other_session_user(&text);
+        let parse = || parse_dynamic(&text, arguments.iter().map(type_of).collect(), &*execution.cluster.schema());
+        let Some(body) = needs_binding.then(parse).flatten() else {
+            let values = arguments.into_iter().map(|argument| self.scalar_of(argument).map(|it| it.value));
+            let values: Vec<Value> = values.collect::<Result<_>>()?;
+            return execution.execute_dynamic(&text, &values).await;
+        };
+        if body.may_write {
+            execution.require_transaction().await?;
+        }
+        let (statement, inputs) = self.bind_dynamic(&body, arguments)?;
+        self.execute_bound(&statement, inputs, &text, &|_| Ok(())).await.map_err(Error::without_position)
+    }
+
+    fn bind_dynamic(&self, body: &Body, mut variables: Vec<Datum>) -> Result<(Statement, Inputs)> {
+        let [Step { action: Action::Run { source: Source::Sql(sql), .. }, .. }] = &body.block.steps[..] else {
+            return Err(Error::internal("the text of EXECUTE is not one statement"));
+        };
+        variables.resize(body.variables.len(), Datum::Scalar(Scalar::literal(Value::Null)));
+        set_implicit_variables(body, &mut variables, &self.execution());
+        let (statement, reads) = self.with_environment(|own| {
+            let (schema, transition_tables) = (own.schema, own.transition_tables);
+            bind_statement(sql, Environment { body, schema, variables: &variables, transition_tables })
+        })?;
+        Ok((statement, Inputs::read(&reads.inputs, &variables, self.zone())?))
+    }
+}

@@ -1,0 +1,143 @@
+//! Raises and handles errors, sends notices, and answers GET DIAGNOSTICS.
+
+use super::memory::check_value_size;
+use super::{Flow, Interpreter};
+use crate::body::datum::{Datum, Scalar};
+use crate::body::raise::{Raise, raised_message};
+use crate::body::{Diagnostic, Expression, Handlers, Step, Target};
+use crate::exec::routine::scope::is_catchable;
+use crate::routine::values::output_text;
+use light::value::heap_bytes;
+use model::{Code, ColumnType, Error, ErrorDetails, Result, Value, sqlstate};
+use postgres::local_time::convert_for_assignment;
+
+/// The text of a NULL argument of RAISE.
+const NULL_TEXT: &str = "<NULL>";
+
+impl Interpreter<'_> {
+    /// Runs the steps of a block in a subtransaction. After an error, undoes them and runs its handler.
+    pub(super) async fn guarded_steps(&mut self, steps: &[Step], handlers: &Handlers) -> Result<Flow> {
+        let subtransaction = self.execution().begin_subtransaction().await?;
+        let (changed, first_cursor) = (self.changed, self.cursors.next_id);
+        let error = match self.steps(steps).await {
+            Ok(flow) => {
+                self.execution().commit_subtransaction(subtransaction).await?;
+                return Ok(flow);
+            }
+            Err(error) => error,
+        };
+        let mut branches = handlers.branches.iter();
+        let handler = branches.find(|(conditions, _)| conditions.iter().any(|it| it.matches(error.sqlstate())));
+        // Without a handler, the steps are undone together with an enclosing block, or with the whole call.
+        let Some((_, handler)) = handler.filter(|_| is_catchable(&error)) else { return Err(error) };
+        self.execution().roll_back_subtransaction(subtransaction).await?;
+        self.changed = changed;
+        self.close_cursors_from(first_cursor);
+        self.store(handlers.sqlstate, Datum::Scalar(Scalar::text(error.sqlstate())))?;
+        self.store(handlers.sqlstate + 1, Datum::Scalar(Scalar::text(error.message.as_str())))?;
+        self.handled.push(error);
+        let flow = self.steps(handler).await;
+        self.handled.pop();
+        flow
+    }
+
+    /// The error whose handler is running. `statement` names what needs it.
+    pub(super) fn handled_error(&self, statement: &str) -> Result<&Error> {
+        self.handled.last().ok_or_else(|| {
+            let message = format!("{statement} can be used only in an exception handler");
+            Error::precise(Code::Procedure, sqlstate::STACKED_DIAGNOSTICS_WITHOUT_HANDLER, message)
+        })
+    }
+
+    /// Names the routine, and the line of the running step.
+    fn context(&self) -> String {
+        match self.routine.sql_name() {
+            "" => format!("block line {}", self.line),
+            name => format!("{} {name} line {}", self.routine.kind, self.line),
+        }
+    }
+
+    /// Adds this call to the stack of calls in an error's context.
+    pub(super) fn with_context(&self, error: Error) -> Error {
+        let context = match error.details.as_ref().and_then(|details| details.context.as_ref()) {
+            Some(inner) => format!("{inner}\n{}", self.context()),
+            None => self.context(),
+        };
+        error.with_context(context)
+    }
+
+    /// Evaluates an argument of RAISE for its message. A basic body prints it as its script does.
+    async fn printed(&self, expression: &Expression) -> Result<Value> {
+        let scalar = self.scalar(expression).await?;
+        if self.is_basic() {
+            return convert_for_assignment(scalar.value, ColumnType::Text, self.zone());
+        }
+        Ok(output_text(&scalar, self.zone())?.map_or(Value::Null, Value::Text))
+    }
+
+    pub(super) async fn raise(&self, raise: &Raise<Expression>) -> Result<()> {
+        let (mut values, mut bytes) = (Vec::with_capacity(raise.arguments.len()), 0);
+        for argument in &raise.arguments {
+            let value = self.printed(argument).await?;
+            bytes += heap_bytes(&value);
+            check_value_size(bytes)?;
+            values.push(if value.is_null() && !self.is_basic() { Value::Text(NULL_TEXT.to_owned()) } else { value });
+        }
+        let mut options = Vec::with_capacity(raise.options.len());
+        for (option, value) in &raise.options {
+            options.push((*option, self.printed(value).await?));
+        }
+        let message = raised_message(raise.severity, &raise.texts, &values, &options)?;
+        let Some(severity) = raise.severity else { return Err(message) };
+        self.execution().send_notice(severity, &message);
+        Ok(())
+    }
+
+    pub(super) async fn assert(&self, condition: &Expression, message: Option<&Expression>) -> Result<()> {
+        let client = self.execution().cluster.client_session();
+        let is_off =
+            client.is_some_and(|client| client.variables().show("plpgsql.check_asserts").as_deref() == Ok("off"));
+        if is_off || self.condition(condition).await? {
+            return Ok(());
+        }
+        let given = match message {
+            Some(message) => self.printed(message).await?,
+            None => Value::Null,
+        };
+        let message = if let Value::Text(message) = given { message } else { "assertion failed".to_owned() };
+        Err(Error::precise(Code::Procedure, sqlstate::ASSERT_FAILURE, message))
+    }
+
+    pub(super) fn get_diagnostics(&mut self, items: &[(Target, Diagnostic)]) -> Result<()> {
+        for (target, item) in items {
+            let value = self.diagnostic(*item)?;
+            self.assign(target, Datum::Scalar(value))?;
+        }
+        Ok(())
+    }
+
+    fn diagnostic(&self, item: Diagnostic) -> Result<Scalar> {
+        let error = || self.handled_error("GET STACKED DIAGNOSTICS");
+        let details = || -> Result<ErrorDetails> { Ok(error()?.details.as_deref().cloned().unwrap_or_default()) };
+        let text = match item {
+            Diagnostic::RowCount => return Ok(Scalar::new(Value::Integer(self.row_count as i64), ColumnType::BigInt)),
+            Diagnostic::Context => Some(self.context()),
+            Diagnostic::Sqlstate => Some(error()?.sqlstate().to_owned()),
+            Diagnostic::Message => Some(error()?.message.clone()),
+            Diagnostic::Detail => details()?.detail,
+            // RAISE repeats its detail as the hint, for the protocols that have no field for a detail.
+            Diagnostic::Hint => {
+                let detail = details()?.detail;
+                error()?.hint.clone().filter(|hint| Some(hint) != detail.as_ref())
+            }
+            Diagnostic::ErrorContext => details()?.context.or_else(|| Some(self.context())),
+            Diagnostic::Schema | Diagnostic::Table => details()?.table.map(|table| {
+                let (schema, name) = self.execution().cluster.schema().split_name(&table);
+                if item == Diagnostic::Schema { schema.to_owned() } else { name.to_owned() }
+            }),
+            Diagnostic::Column => details()?.column,
+            Diagnostic::Constraint => details()?.constraint,
+        };
+        Ok(Scalar::text(text.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,185 @@
+//! Evaluates expressions: on this thread if they compile to programs, otherwise as queries.
+
+use super::Interpreter;
+use super::memory::{check_retried_size, check_value_size, row_bytes};
+use crate::body::Expression;
+use crate::body::datum::{Datum, Record, Scalar, plain_type};
+use crate::body::raise::display_text;
+use crate::expand::variables::{Computation, Environment, Expected, TransitionTables};
+use crate::routine::compiled::Bound;
+use crate::routine::formula::{Formula, Inputs};
+use crate::routine::values::{convert_record, first_row, record_of, record_text};
+use crate::statement::Statement;
+use light::value::heap_bytes;
+use model::jsonb::TOO_MANY_PARTS;
+use model::program::EvalContext;
+use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
+use sql_cluster::Cluster;
+use sql_cluster::result::StatementResult;
+use std::sync::Arc;
+use zones::TimeZone;
+
+type BoundExpression = Bound<Computation<Formula>>;
+
+/// The operands of a program.
+struct Operands<'a> {
+    values: &'a [Value],
+    now_us: i64,
+    cluster: &'a dyn Cluster,
+}
+
+impl EvalContext for Operands<'_> {
+    fn column(&self, position: usize) -> Result<Value> {
+        self.values.get(position).cloned().ok_or_else(|| Error::internal("a body reads a variable that does not exist"))
+    }
+
+    fn now(&self) -> Result<i64> {
+        Ok(self.now_us)
+    }
+
+    fn new_uuid(&self) -> Result<[u8; 16]> {
+        let mut uuid = self.cluster.random()?;
+        // Set the version (4, random) and variant bits of the UUID, as RFC 9562 defines them.
+        uuid[6] = (uuid[6] & 0x0f) | 0x40;
+        uuid[8] = (uuid[8] & 0x3f) | 0x80;
+        Ok(uuid)
+    }
+}
+
+/// Whether a condition holds. As in PL/pgSQL, a non-boolean value is formatted and parsed as a boolean.
+pub(in crate::exec::routine) fn holds(condition: Value) -> Result<bool> {
+    let truth = match condition {
+        Value::Null | Value::Boolean(_) => condition,
+        other => {
+            text::read(&display_text(&other), ColumnType::Boolean).map_err(|error| error.with_subject("a condition"))?
+        }
+    };
+    Ok(truth == Value::Boolean(true))
+}
+
+impl Interpreter<'_> {
+    /// Calls `bind` with the state on which the meaning of the body's names depends.
+    pub(super) fn with_environment<T>(&self, bind: impl FnOnce(Environment<'_>) -> T) -> T {
+        let schema = self.execution().cluster.schema();
+        let find = |name: &str| self.transition_table(name);
+        let find: TransitionTables<'_> = &find;
+        let transition_tables = self.has_transition_tables().then_some(find);
+        bind(Environment { body: &self.compiled.body, schema: &*schema, variables: &self.variables, transition_tables })
+    }
+
+    /// Also returns the session's time zone, because looking at the schema twice would cost more than a sum.
+    pub(super) fn bind(&self, expression: &Expression, expected: Expected) -> Result<(Arc<BoundExpression>, TimeZone)> {
+        self.with_environment(|environment| {
+            let bound = self.compiled.expression(expression, expected, environment)?;
+            Ok((bound, environment.schema.time_zone()))
+        })
+    }
+
+    pub(super) async fn evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
+        let (bound, zone) = self.bind(expression, expected)?;
+        self.evaluate_bound(&bound, zone).await
+    }
+
+    pub(super) async fn evaluate_bound(&self, bound: &BoundExpression, zone: TimeZone) -> Result<Datum> {
+        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, zone)?;
+        Ok(match &bound.tree {
+            Computation::Variable(variable) => self.variables[*variable].clone(),
+            Computation::Scalar(formula) => Datum::Scalar(self.compute(formula, &inputs, zone).await?),
+            Computation::Choice(formula) => match self.compute(formula, &inputs, zone).await?.value {
+                Value::Integer(variable) => self.variables[variable as usize].clone(),
+                _ => Datum::Record(Record::default()),
+            },
+            Computation::Row { items, ty } => {
+                let (mut values, mut bytes) = (Vec::with_capacity(items.len()), 0);
+                for item in items {
+                    let item = self.compute(item, &inputs, zone).await?;
+                    bytes += heap_bytes(&item.value);
+                    check_value_size(bytes)?;
+                    values.push(item);
+                }
+                let row = record_of(values, zone)?;
+                Datum::Record(match ty {
+                    Some(ty) if ty.len() != items.len() => {
+                        let message = format!("a row of {} values cannot be cast to one of {}", items.len(), ty.len());
+                        return Err(Error::precise(Code::WrongType, sqlstate::CANNOT_COERCE, message));
+                    }
+                    Some(ty) => convert_record(row, ty, zone)?,
+                    None => row,
+                })
+            }
+            Computation::Call(query) => Datum::Record(Box::pin(self.only_row(query, inputs)).await?),
+        })
+    }
+
+    pub(super) async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
+        match self.compute_locally(formula, inputs, zone) {
+            // A query has the same limit on a `jsonb` value.
+            Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
+            // A query has higher limits, but it would take seconds to plan with large values.
+            Some(Err(error)) if error.code == Code::LimitExceeded && !self.is_basic() => {
+                check_retried_size(row_bytes(&inputs.values))?;
+            }
+            Some(Err(error)) if error.code == Code::LimitExceeded => {}
+            Some(Err(error)) if error.code == Code::ValueOutOfRange && !self.is_basic() => {
+                let again = inputs.with_shorter_fractions().and_then(|it| self.compute_locally(formula, &it, zone));
+                return again.and_then(Result::ok).ok_or(error);
+            }
+            Some(result) => return result,
+            None => {}
+        }
+        // It runs as a statement, so that its privileges are checked.
+        let query = Box::new(formula.query());
+        Ok(Box::pin(self.only_row(&query, inputs.clone())).await?.field(0))
+    }
+
+    pub(super) fn compute_locally(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Option<Result<Scalar>> {
+        let (program, execution) = (formula.program(&inputs.types, zone, self.compiled.kind), self.execution());
+        // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
+        let steps =
+            program.steps.as_ref().filter(|it| !it.uses_jsonb() || execution.cluster.schema().supports_jsonb())?;
+        let operands = Operands { values: &inputs.values, now_us: self.now_us, cluster: &**execution.cluster };
+        Some(steps.evaluate(&operands).map(|value| match program.ty {
+            Some(ty) => Scalar::new(value, ty),
+            None => Scalar::literal(value),
+        }))
+    }
+
+    /// The row of an expression's query; NULLs if it has none.
+    async fn only_row(&self, query: &Statement, inputs: Inputs) -> Result<Record> {
+        match self.execute_bound(query, inputs, &self.routine.body, &|_| Ok(())).await? {
+            StatementResult::Rows(set) if set.count <= 1 => first_row(&set),
+            _ => {
+                let message = "an expression returned more than one row";
+                Err(Error::precise(Code::InvalidStatement, sqlstate::CARDINALITY_VIOLATION, message))
+            }
+        }
+    }
+
+    /// Evaluates an expression. A record becomes its text.
+    pub(super) async fn scalar(&self, expression: &Expression) -> Result<Scalar> {
+        let datum = self.evaluate(expression, Expected::Any).await?;
+        self.scalar_of(datum)
+    }
+
+    pub(super) fn scalar_of(&self, datum: Datum) -> Result<Scalar> {
+        Ok(match datum {
+            Datum::Scalar(scalar) => scalar,
+            Datum::Record(record) => {
+                Scalar::literal(record_text(&record, self.zone())?.map_or(Value::Null, Value::Text))
+            }
+        })
+    }
+
+    pub(super) async fn condition(&self, expression: &Expression) -> Result<bool> {
+        holds(self.scalar(expression).await?.value)
+    }
+
+    /// Evaluates an expression as an INTEGER. `place` names it in the error for NULL.
+    pub(super) async fn integer(&self, expression: &Expression, place: &str) -> Result<i64> {
+        let value = self.scalar(expression).await?;
+        match self.assigned_value(value, &plain_type(ColumnType::Integer))? {
+            Value::Integer(number) => Ok(number),
+            _ => Err(Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, format!("{place} is NULL"))),
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Runs a body step by step on the instance of the call.
+//!
+//! An `Interpreter` lasts for one call. Its statements run in the call's `RoutineScope`, which decides about their
+//! privileges and their transaction.
+//!
+//! | | |
+//! |---|---|
+//! | `control`, `loops` | blocks, conditions and jumps; all loops |
+//! | `expressions`, `assignments`, `appends` | read and write variables |
+//! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
+//! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
+//! | `errors` | RAISE, handlers and diagnostics |
+//! | `results` | the rows that the routine returns |
+//! | `triggers` | the variables and the transition tables of a trigger |
+//! | `memory` | the limits on what a call holds |
+
+mod appends;
+mod assignments;
+mod control;
+mod cursors;
+mod dynamic;
+mod errors;
+mod expressions;
+mod loops;
+mod memory;
+mod positioned;
+mod results;
+mod statements;
+mod triggers;
+mod writes;
+
+pub(super) use expressions::holds;
+
+use super::scope::RoutineScope;
+use crate::body::datum::{Datum, Scalar};
+use crate::body::{Body, Jump, Target};
+use crate::exec::Execution;
+use crate::expand::row_arguments::split_row;
+use crate::routine::Procedure;
+use crate::routine::compiled::{CompiledBody, StoredType};
+use crate::routine::formula::BodyKind;
+use crate::routine::values::record_of;
+use crate::trigger_call::TriggerCall;
+use cursors::Cursors;
+use memory::Memory;
+use model::routine::{Language, Routine};
+use model::{Error, Result, Value};
+use results::ResultRows;
+use zones::TimeZone;
+
+/// The way in which a step or a list of steps has ended, other than by an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flow {
+    Next,
+    Jump(Jump),
+    Return,
+}
+
+pub(super) struct Interpreter<'a> {
+    scope: &'a RoutineScope<'a>,
+    routine: &'a Routine,
+    compiled: &'a CompiledBody,
+    trigger: Option<&'a TriggerCall<'a>>,
+    variables: Vec<Datum>,
+    cursors: Cursors,
+    result: ResultRows,
+    /// The value after RETURN.
+    returned: Option<Datum>,
+    /// The errors whose handlers are running, innermost last.
+    handled: Vec<Error>,
+    memory: Memory,
+    /// The rows of the last statement.
+    row_count: u64,
+    /// The rows that all statements have changed.
+    changed: u64,
+    /// The line of the running step.
+    line: u64,
+    now_us: i64,
+}
+
+impl<'a> Interpreter<'a> {
+    /// Prepares a call in which all parameters are NULL. `caller` is the statement that makes it.
+    pub fn new(caller: &Execution<'_>, scope: &'a RoutineScope<'a>, procedure: &'a Procedure) -> Self {
+        let compiled = &procedure.compiled;
+        let mut variables: Vec<Datum> = compiled.types.iter().map(StoredType::null).collect();
+        set_implicit_variables(&compiled.body, &mut variables, &scope.execution("", &[]));
+        Self {
+            scope,
+            routine: &procedure.routine,
+            compiled,
+            trigger: None,
+            variables,
+            cursors: Cursors::default(),
+            result: ResultRows::default(),
+            returned: None,
+            handled: Vec::new(),
+            memory: Memory::default(),
+            row_count: 0,
+            changed: 0,
+            line: 1,
+            now_us: caller.cluster.schema().now_us(),
+        }
+    }
+
+    /// Assigns the arguments, one for each input parameter.
+    pub fn set_arguments(&mut self, arguments: Vec<Value>) -> Result<()> {
+        let routine = self.routine;
+        // A body in LANGUAGE sql has no variables for its output parameters.
+        let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
+        let inputs = parameters.enumerate().filter(|(_, parameter)| parameter.mode.is_input());
+        for ((variable, parameter), value) in inputs.zip(arguments) {
+            self.argument(variable, Scalar::new(value, parameter.ty))
+                .and_then(|argument| self.assign(&Target::whole(variable), argument))
+                .map_err(|error| error.with_subject(format_args!("parameter \"{}\"", parameter.name)))?;
+        }
+        Ok(())
+    }
+
+    /// A parameter of a row type gets its argument as text.
+    fn argument(&self, variable: usize, given: Scalar) -> Result<Datum> {
+        let (StoredType::Row(ty), Value::Text(row)) = (&self.compiled.types[variable], &given.value) else {
+            return Ok(Datum::Scalar(given));
+        };
+        record_of(split_row(row, ty.len())?.into_iter().map(Scalar::literal).collect(), self.zone()).map(Datum::Record)
+    }
+
+    /// Runs the body to its end or to a RETURN.
+    pub async fn run(&mut self) -> Result<()> {
+        let compiled = self.compiled;
+        if !compiled.needs_of_types.is_empty() {
+            self.execution().cluster.schema().authorize(&compiled.needs_of_types)?;
+        }
+        match self.block(&compiled.body.block).await {
+            Err(error) if !self.is_basic() => Err(self.with_context(error)),
+            ended => ended.map(drop),
+        }
+    }
+
+    fn is_basic(&self) -> bool {
+        self.compiled.kind == BodyKind::Basic
+    }
+
+    /// The execution of a statement of the body that has no placeholders.
+    fn execution(&self) -> Execution<'_> {
+        self.scope.execution(&self.routine.body, &[])
+    }
+
+    /// The session's time zone, which a statement of the body may change.
+    fn zone(&self) -> TimeZone {
+        self.execution().cluster.schema().time_zone()
+    }
+
+    fn name_of(&self, variable: usize) -> &'a str {
+        let compiled = self.compiled;
+        &compiled.body.variables[variable].name
+    }
+
+    fn set_found(&mut self, is_found: bool) {
+        self.variables[self.compiled.body.found] = Datum::Scalar(Scalar::literal(Value::Boolean(is_found)));
+    }
+}
+
+/// Sets FOUND, CURRENT_USER and SESSION_USER.
+fn set_implicit_variables(body: &Body, variables: &mut [Datum], own: &Execution<'_>) {
+    variables[body.found] = Datum::Scalar(Scalar::literal(Value::Boolean(false)));
+    variables[body.found + 1] = Datum::Scalar(Scalar::text(own.cluster.user()));
+    if let Some(variable) = body.session_user {
+        variables[variable] = Datum::Scalar(Scalar::text(own.context.call.session_user(&**own.cluster)));
+    }
+}

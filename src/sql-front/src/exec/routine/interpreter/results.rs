@@ -1,0 +1,175 @@
+//! Collects the rows that a routine returns, and converts them to the types of its result.
+
+use super::Interpreter;
+use super::assignments::record_of_datum;
+use super::memory::row_bytes;
+use crate::body::Expression;
+use crate::body::datum::{Datum, Record, Scalar, plain_type};
+use crate::expand::variables::Expected;
+use crate::routine::column_count_error;
+use crate::routine::compiled::StoredType;
+use crate::routine::values::{as_column, convert, read_row, row_type_of_result};
+use model::msgpack::{Reader, write_array_len};
+use model::routine::{Language, Returns, RoutineKind};
+use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
+use sql_syntax::fold_case;
+use sqlparser::ast::Expr;
+
+/// The result so far. A function's rows are values, and a procedure's are encoded for its client.
+#[derive(Default)]
+pub(super) struct ResultRows {
+    /// Empty if the routine returns nothing.
+    types: Vec<ColumnType>,
+    values: Vec<Vec<Value>>,
+    encoded: Vec<u8>,
+    count: usize,
+}
+
+fn fields_of(record: &Record) -> Vec<Scalar> {
+    (0..record.fields().len()).map(|at| record.field(at)).collect()
+}
+
+impl Interpreter<'_> {
+    /// Runs a function. Returns exactly one row unless it returns a set.
+    pub async fn run_function(&mut self, columns: &[(String, ColumnType)]) -> Result<Vec<Vec<Value>>> {
+        self.run_with_result(columns).await?;
+        Ok(std::mem::take(&mut self.result.values))
+    }
+
+    /// Runs a procedure. Its result is the rows of RETURNS TABLE, the row of its output parameters, or else a count.
+    pub async fn run_procedure(&mut self) -> Result<StatementResult> {
+        let columns: Vec<(String, ColumnType)> = match &self.routine.returns {
+            Returns::Rows(columns) => columns.clone(),
+            _ => self.routine.outputs().map(|output| (output.name.clone(), output.ty)).collect(),
+        };
+        self.run_with_result(&columns).await?;
+        if columns.is_empty() {
+            return Ok(StatementResult::Count(self.changed));
+        }
+        let (rows, count) = (std::mem::take(&mut self.result.encoded), self.result.count);
+        Ok(StatementResult::Rows(RowSet { columns: ResultColumns::of_declared(&columns), rows, count }))
+    }
+
+    async fn run_with_result(&mut self, columns: &[(String, ColumnType)]) -> Result<()> {
+        self.result.types = columns.iter().map(|(_, ty)| *ty).collect();
+        self.run().await?;
+        if self.routine.returns.is_set() || self.result.count > 0 {
+            return Ok(());
+        }
+        if columns.is_empty() || self.routine.language == Language::Sql {
+            return self.add_converted(vec![Value::Null; columns.len()]);
+        }
+        if !self.compiled.body.outputs.is_empty() {
+            return self.add_outputs();
+        }
+        let returned = self.take_returned()?;
+        self.add_returned(returned)
+    }
+
+    /// The value after RETURN.
+    pub fn take_returned(&mut self) -> Result<Datum> {
+        self.returned.take().ok_or_else(|| {
+            let message = format!("function \"{}\" has ended without RETURN", self.routine.sql_name());
+            Error::precise(Code::Procedure, sqlstate::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)
+        })
+    }
+
+    /// The kind of value that RETURN and RETURN NEXT take.
+    pub(super) fn expected_result(&self) -> Expected {
+        match &self.routine.returns {
+            Returns::Rows(columns) if columns.len() > 1 => Expected::Record,
+            Returns::Record { .. } | Returns::RowOf { .. } | Returns::Trigger => Expected::Record,
+            Returns::Nothing | Returns::Value(_) | Returns::Values(_) | Returns::Rows(_) => Expected::Any,
+        }
+    }
+
+    /// Errors: `InvalidStatement` if RETURN NEXT names a RECORD variable that holds no row.
+    pub(super) fn check_is_assigned(&self, value: &Expression) -> Result<()> {
+        let Expr::Identifier(name) = &*value.tree else { return Ok(()) };
+        let name = fold_case(name).text;
+        match self.compiled.body.names.find(value.scope, &name) {
+            Some(at) if matches!(self.compiled.types[at], StoredType::Record) && self.variables[at].is_null() => {
+                Record::default().known_fields(&name).map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the value of RETURN or RETURN NEXT.
+    pub(super) fn add_returned(&mut self, returned: Datum) -> Result<()> {
+        let row = match self.expected_result() {
+            Expected::Any => vec![self.scalar_of(returned)?],
+            Expected::Record if returned.is_null() => vec![Scalar::literal(Value::Null); self.result.types.len()],
+            Expected::Record => fields_of(&record_of_datum(returned)?),
+        };
+        self.add_row(row)
+    }
+
+    /// Adds the current values of the output parameters.
+    pub(super) fn add_outputs(&mut self) -> Result<()> {
+        let mut row = Vec::with_capacity(self.result.types.len());
+        for output in &self.compiled.body.outputs {
+            match (&self.compiled.types[*output], &self.variables[*output]) {
+                // See `expand::row_outputs`.
+                (StoredType::Row(_), Datum::Record(record)) => row.extend(fields_of(record)),
+                (_, value) => row.push(self.scalar_of(value.clone())?),
+            }
+        }
+        self.add_row(row)
+    }
+
+    /// Adds the rows of a statement. A routine that returns no set takes only the first.
+    pub(super) fn add_result_rows(&mut self, set: &RowSet) -> Result<()> {
+        if self.result.types.is_empty() {
+            return Ok(());
+        }
+        self.check_width(set.columns.len())?;
+        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
+        let count = if self.routine.returns.is_set() { set.count } else { set.count.min(1) };
+        (0..count).try_for_each(|_| self.add_row(fields_of(&read_row(&mut reader, &ty)?)))
+    }
+
+    /// Checks that `add_result_rows` can convert these rows.
+    pub(super) fn check_result_rows(&self, set: &RowSet) -> Result<()> {
+        if self.result.types.is_empty() {
+            return Ok(());
+        }
+        self.check_width(set.columns.len())?;
+        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
+        (0..set.count).try_for_each(|_| self.converted(fields_of(&read_row(&mut reader, &ty)?)).map(drop))
+    }
+
+    fn check_width(&self, width: usize) -> Result<()> {
+        match self.result.types.len() {
+            wanted if wanted == width => Ok(()),
+            wanted => Err(column_count_error(width, wanted).with_sqlstate(sqlstate::DATATYPE_MISMATCH)),
+        }
+    }
+
+    fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
+        self.check_width(row.len())?;
+        let (zone, typed) = (self.zone(), row.into_iter().zip(&self.result.types));
+        typed.map(|(scalar, ty)| as_column(convert(scalar, &plain_type(*ty), zone)?, *ty)).collect()
+    }
+
+    fn add_row(&mut self, row: Vec<Scalar>) -> Result<()> {
+        let row = self.converted(row)?;
+        self.add_converted(row)
+    }
+
+    fn add_converted(&mut self, row: Vec<Value>) -> Result<()> {
+        if self.routine.kind == RoutineKind::Function {
+            self.memory.grow(size_of::<Vec<Value>>() + row_bytes(&row))?;
+            self.result.values.push(row);
+        } else {
+            let mut encoded = Vec::new();
+            write_array_len(&mut encoded, row.len());
+            row.iter().for_each(|value| value.write_result(&mut encoded));
+            self.memory.grow(encoded.len())?;
+            self.result.encoded.append(&mut encoded);
+        }
+        self.result.count += 1;
+        Ok(())
+    }
+}

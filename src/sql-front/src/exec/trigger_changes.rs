@@ -1,0 +1,101 @@
+//! Executes the statements that create, drop, rename, enable and disable triggers.
+
+use crate::ddl::triggers::{columns_of_condition, parse_condition, resolve_function, table_of_triggers};
+use crate::exec::Execution;
+use crate::names::NameResolver;
+use crate::rights::required_rights;
+use crate::statement::{SchemaAction, SchemaStatement, Statement, TableAlterationDraft};
+use model::trigger::{Trigger, TriggerChange, TriggerSelection};
+use model::{Code, Error, PrivilegeTarget, Result, Table, sqlstate};
+use postgres::session::Severity;
+use sql_cluster::result::StatementResult;
+use sql_syntax::{Name, parts};
+use sqlparser::ast::SelectItem;
+use std::sync::Arc;
+use std::time::Instant;
+
+impl Execution<'_> {
+    /// Executes `action`, which makes this change of a table's triggers.
+    pub(super) async fn change_triggers(
+        &self,
+        action: &SchemaAction,
+        table: &Name,
+        change: &TriggerChange,
+        deadline: Instant,
+    ) -> Result<u64> {
+        let schema = self.cluster.schema();
+        match change {
+            TriggerChange::Create { trigger, replace } => {
+                let found = table_of_triggers(table, change, NameResolver { schema: &*schema, text: self.text })?;
+                let trigger = Box::new(self.resolve_trigger(&found, trigger).await?);
+                let change = TriggerChange::Create { trigger, replace: *replace };
+                let alteration = Box::new(TableAlterationDraft::Trigger(change));
+                let action = SchemaAction::AlterTable { table: table.clone(), if_exists: false, alteration };
+                self.apply_schema_action(&action, None, deadline).await
+            }
+            // A dump switches the triggers of every table, and most have none.
+            TriggerChange::SetEnabled { triggers: TriggerSelection::User | TriggerSelection::All, .. }
+                if schema.table(&table.text).is_some_and(|found| found.triggers.is_empty() && !found.is_internal()) =>
+            {
+                schema.require_ownership(&PrivilegeTarget::Table(table.text.clone())).map(|()| 0)
+            }
+            _ => self.apply_schema_action(action, None, deadline).await,
+        }
+    }
+
+    /// Looks up the names in a new trigger, and checks its condition.
+    async fn resolve_trigger(&self, table: &Arc<Table>, written: &Trigger) -> Result<Trigger> {
+        let schema = self.cluster.schema();
+        // Authorize before the condition is planned, because its errors describe the table.
+        schema.require_ownership(&PrivilegeTarget::Table(table.name.clone()))?;
+        written.validate(table)?;
+        let mut trigger = Trigger { function: resolve_function(&written.function, &*schema)?, ..written.clone() };
+        let Some(text) = &written.condition else { return Ok(trigger) };
+        let condition = parse_condition(text)?;
+        Box::pin(self.check_trigger_condition(table, &trigger)).await?;
+        let query = parts::select(vec![SelectItem::UnnamedExpr(condition.clone())], Vec::new(), None);
+        for need in required_rights(&Statement::Query(Box::new(query)), &*schema)? {
+            if let PrivilegeTarget::Routine(name) = need.on {
+                trigger.condition_functions.push(name);
+            }
+        }
+        trigger.condition_columns = columns_of_condition(condition)?;
+        Ok(trigger)
+    }
+
+    /// Warns that DISABLE TRIGGER ALL leaves foreign keys in force, unlike in PostgreSQL. A notice would not do: the
+    /// dumps that use the statement hide notices.
+    pub(super) fn with_trigger_warnings(
+        &self,
+        result: StatementResult,
+        statement: &SchemaStatement,
+    ) -> StatementResult {
+        let schema = self.cluster.schema();
+        let has_foreign_keys = |table: &Arc<Table>| {
+            !table.constraints.foreign_keys.is_empty() || !table.constraints.referenced_by.is_empty()
+        };
+        let tables = statement.actions.iter().filter_map(table_with_all_disabled).filter_map(|name| schema.table(name));
+        let warning =
+            |table: Arc<Table>| format!("the foreign keys from and to table \"{}\" stay in force", table.name);
+        let messages: Vec<String> = tables.filter(has_foreign_keys).map(warning).collect();
+        if self.cluster.client_session().is_some() {
+            for message in messages {
+                self.send_notice(Severity::Warning, &Error::precise(Code::Unsupported, sqlstate::WARNING, message));
+            }
+            return result;
+        }
+        match result {
+            StatementResult::Count(0) if !messages.is_empty() => StatementResult::Warnings(messages),
+            StatementResult::Warnings(earlier) => StatementResult::Warnings([earlier, messages].concat()),
+            other => other,
+        }
+    }
+}
+
+/// The table of DISABLE TRIGGER ALL.
+fn table_with_all_disabled(action: &SchemaAction) -> Option<&str> {
+    let SchemaAction::AlterTable { table, alteration, .. } = action else { return None };
+    let TableAlterationDraft::Trigger(change) = &**alteration else { return None };
+    matches!(change, TriggerChange::SetEnabled { triggers: TriggerSelection::All, is_enabled: false })
+        .then_some(table.text.as_str())
+}

@@ -1,0 +1,174 @@
+//! Visitors for locking subqueries, which run before their statement and are replaced by their rows.
+
+use crate::parse::template::parse_query_template;
+use model::msgpack::Reader;
+use model::{ColumnType, Error, Result, Value};
+use sql_cluster::result::{ResultType, RowSet};
+use sql_syntax::parts::quoted;
+use sql_syntax::types::data_type_of;
+use sql_syntax::walk::RewritingVisitor;
+use sql_syntax::{fold_case, literal};
+use sqlparser::ast::{CastKind, Expr, Query, SelectItem, SetExpr, TableFactor, With};
+use std::collections::BTreeSet;
+
+/// Finds the first query with a locking clause, and the names of the WITH queries that it might see.
+#[derive(Default)]
+pub(crate) struct FirstLocking {
+    pub query: Option<Query>,
+    pub ctes: BTreeSet<String>,
+}
+
+impl FirstLocking {
+    pub fn add_ctes(&mut self, with: Option<&With>) {
+        self.ctes.extend(with.iter().flat_map(|with| &with.cte_tables).map(|cte| fold_case(&cte.alias.name).text));
+    }
+}
+
+impl RewritingVisitor for FirstLocking {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        match self.query {
+            Some(_) => {}
+            None if query.locks.is_empty() => self.add_ctes(query.with.as_ref()),
+            None => self.query = Some(query.clone()),
+        }
+        Ok(())
+    }
+}
+
+/// Removes all locking clauses, and collects the queries that had them.
+#[derive(Default)]
+pub(crate) struct StripLocks(pub Vec<Query>);
+
+impl RewritingVisitor for StripLocks {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        if !query.locks.is_empty() {
+            self.0.push(query.clone());
+            query.locks.clear();
+        }
+        Ok(())
+    }
+}
+
+/// Replaces the first occurrence of a query with its rows.
+pub(crate) struct ReplaceWithRows<'s> {
+    /// None once it has been replaced.
+    query: Option<Query>,
+    set: &'s RowSet,
+    rows: Vec<Vec<Expr>>,
+    nulls: Vec<Expr>,
+    /// For each column whose literals are strings that stand for another type, that type.
+    casts: Vec<Option<ColumnType>>,
+}
+
+impl<'s> ReplaceWithRows<'s> {
+    /// `types` has the stored type of each column.
+    pub fn new(query: Query, set: &'s RowSet, types: &[Option<ColumnType>]) -> Result<Self> {
+        let (mut nulls, mut casts) = (Vec::new(), Vec::new());
+        for (column, stored) in set.columns.iter().zip(types) {
+            let cast = stored.filter(|ty| needs_cast(*ty) && column.ty != ResultType::Array(None));
+            nulls.push(typed_null(if cast.is_some() { ResultType::Text } else { column.ty }, *stored)?);
+            casts.push(cast);
+        }
+        let mut reader = Reader::new(&set.rows);
+        let row = |_| {
+            reader.array_len()?;
+            nulls.iter().map(|null| Ok(typed(&reader.value()?, null))).collect()
+        };
+        Ok(Self { query: Some(query), set, rows: (0..set.count).map(row).collect::<Result<_>>()?, nulls, casts })
+    }
+
+    fn take_if_same(&mut self, query: &Query) -> bool {
+        self.query.take_if(|wanted| wanted == query).is_some()
+    }
+}
+
+/// Whether the type of a result column is too vague for these values, or a plain CAST to it loses their type.
+fn needs_cast(ty: ColumnType) -> bool {
+    matches!(ty, ColumnType::Char { .. } | ColumnType::Jsonb)
+        || matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
+}
+
+fn cast_to(value: Expr, ty: Option<ColumnType>) -> Result<Expr> {
+    let Some(ty) = ty else { return Ok(value) };
+    let (expr, data_type) = (Box::new(value), data_type_of(ty)?);
+    let mut cast = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+    literal::keep_element_type(&mut cast);
+    Ok(cast)
+}
+
+fn typed_null(ty: ResultType, stored: Option<ColumnType>) -> Result<Expr> {
+    let name: &str = match ty {
+        ResultType::Decimal => &stored.map_or_else(|| ty.name().to_owned(), |stored| stored.to_string()),
+        ResultType::Array(Some(ty)) => &ty.to_string(),
+        ResultType::Enum(ty) => &ty.to_string(),
+        ResultType::Array(None) => return Ok(literal::expression(&Value::Null)),
+        ResultType::Double => "double precision",
+        other => other.name(),
+    };
+    if let SetExpr::Select(mut select) = *parse_query_template(&format!("SELECT CAST(NULL AS {name})"))?.body
+        && let Some(SelectItem::UnnamedExpr(cast)) = select.projection.pop()
+    {
+        return Ok(cast);
+    }
+    Err(Error::internal("generated SQL is not SELECT"))
+}
+
+/// A literal with the type of `null`. That of a decimal keeps its own precision.
+fn typed(value: &Value, null: &Expr) -> Expr {
+    let mut cast = null.clone();
+    match (&mut cast, value) {
+        (Expr::Cast { expr, .. }, value) if !matches!(value, Value::Decimal(_)) => {
+            **expr = literal::cast_operand(value)
+        }
+        _ => return literal::expression(value),
+    }
+    cast
+}
+
+impl RewritingVisitor for ReplaceWithRows<'_> {
+    /// Uses plain values where it can, so that the statement finds its rows by key.
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        match expr {
+            _ if self.nulls.len() != 1 => {}
+            Expr::Subquery(query) if self.rows.len() <= 1 && self.take_if_same(query) => {
+                *expr = cast_to(self.rows.first().unwrap_or(&self.nulls)[0].clone(), self.casts[0])?;
+            }
+            Expr::InSubquery { expr: left, subquery, negated }
+                if !self.rows.is_empty() && self.take_if_same(subquery) =>
+            {
+                let list = self.rows.concat().into_iter().map(|value| cast_to(value, self.casts[0]));
+                *expr = Expr::InList { expr: left.clone(), list: list.collect::<Result<_>>()?, negated: *negated };
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        if !self.take_if_same(query) {
+            return Ok(());
+        }
+        let names: Vec<String> = (0..self.nulls.len()).map(|at| format!("c{at}")).collect();
+        let condition = if self.rows.is_empty() { "WHERE false" } else { "" };
+        *query = *parse_query_template(&format!("SELECT 1 FROM (VALUES (1)) AS v ({}) {condition}", names.join(", ")))?;
+        let unexpected = || Error::internal("generated SQL has an unexpected structure");
+        let SetExpr::Select(select) = &mut *query.body else { return Err(unexpected()) };
+        select.projection.clear();
+        for ((name, ty), column) in names.iter().zip(&self.casts).zip(self.set.columns.iter()) {
+            let expr = cast_to(Expr::Identifier(quoted(name)), *ty)?;
+            select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&column.name) });
+        }
+        let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) else {
+            return Err(unexpected());
+        };
+        let SetExpr::Values(values) = &mut *subquery.body else { return Err(unexpected()) };
+        let pattern = values.rows.pop().ok_or_else(unexpected)?;
+        let rows = if self.rows.is_empty() { vec![self.nulls.clone()] } else { std::mem::take(&mut self.rows) };
+        for content in rows {
+            let mut row = pattern.clone();
+            row.content = content;
+            values.rows.push(row);
+        }
+        Ok(())
+    }
+}

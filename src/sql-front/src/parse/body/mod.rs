@@ -1,0 +1,362 @@
+//! Parses the body of a routine.
+//!
+//! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported construct is rejected
+//! with an error that names it. A LANGUAGE sql body is parsed as a block without declarations.
+//!
+//! | | |
+//! |---|---|
+//! | `reader` | moves through the tokens |
+//! | `declarations` | variables and their types |
+//! | `control`, `loops` | blocks, assignments, conditions, RETURN; all loops |
+//! | `cursors`, `errors` | OPEN, FETCH and MOVE; RAISE, handlers and diagnostics |
+//! | `search_path` | parses an expression or a statement again, in the search path with which it runs |
+//! | `sql` | expressions, SQL statements, INTO and EXECUTE |
+
+mod control;
+mod cursors;
+mod declarations;
+mod errors;
+mod loops;
+mod reader;
+pub(crate) mod search_path;
+mod sql;
+
+use crate::body::datum::{PLAIN_NUMERIC, plain_type, unconstrained_type};
+use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
+use crate::body::{
+    Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
+};
+use crate::parse::scan::{TextLimits, scan};
+use crate::parse::shadowing;
+use crate::parse::tokens::current_user::CURRENT_USER;
+use crate::parse::type_scope::TypeScope;
+use crate::statement::{DeclaredType, Statement};
+use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
+use model::{Code, ColumnType, Error, Result, sqlstate};
+use sql_cluster::Schema;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The maximum nesting depth of blocks, loops and conditional statements. It limits the recursion of every traversal.
+const DEPTH_MAX: usize = 32;
+/// The maximum number of statements in a body.
+const STEPS_MAX: usize = 10_000;
+
+/// Parses the body of a routine in SQL or PL/pgSQL.
+///
+/// Errors: `Syntax` with the position in the body, `InvalidStatement`, `Unsupported`, `LimitExceeded`.
+pub(crate) fn parse_body(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
+    let (_, label) = schema.split_name(routine.sql_name());
+    let types = TypeScope::of_body(routine, schema);
+    parse_routine(routine, label, &shadowing::shadowed_in_body(routine, schema), types.as_ref())
+}
+
+fn parse_routine(
+    routine: &Routine,
+    label: &str,
+    shadowed: &BTreeSet<String>,
+    types: Option<&TypeScope<'_>>,
+) -> Result<Body> {
+    // In LANGUAGE sql, only the inputs have names and numbers.
+    let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
+    let parameters: Vec<&Parameter> = parameters.collect();
+    let variable = |it: &&Parameter| match &it.row_type {
+        Some(table) => Variable::new(&it.name, VariableType::Row(table.clone())),
+        None => Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind))),
+    };
+    let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
+    parser.types = types;
+    parser.hides_implicit_columns = !routine.needs_format_13();
+    let block = match routine.language {
+        Language::Sql => parser.sql_body()?,
+        Language::Plpgsql => {
+            parser.outputs.extend((0..parameters.len()).filter(|at| parameters[*at].mode.is_output()));
+            parser.plpgsql_body()?
+        }
+        Language::Lua => return Err(Error::internal("a Lua body was passed to the SQL parser")),
+    };
+    Ok(parser.finish(block))
+}
+
+/// As in PostgreSQL, the parameters of a function have no length or scale. Those of a procedure do.
+fn parameter_type(ty: ColumnType, kind: RoutineKind) -> DeclaredType {
+    match (ty, kind) {
+        (ColumnType::Char { .. }, RoutineKind::Function) => plain_type(ColumnType::Text),
+        (_, RoutineKind::Function) => unconstrained_type(ty),
+        _ if ty == PLAIN_NUMERIC => unconstrained_type(ty),
+        _ => plain_type(ty),
+    }
+}
+
+/// Parses the WHEN of a trigger, which is the text of `routine`, as a body that returns its value.
+///
+/// Errors: as `parse_body`.
+pub(crate) fn parse_trigger_condition(routine: &Routine) -> Result<Body> {
+    let shadowed = BTreeSet::new();
+    let mut parser = BodyParser::new(routine, "", &shadowed, Vec::new())?;
+    parser.declare_rows();
+    let action = Action::Return(Some(parser.expression(&[])?));
+    parser.require_end()?;
+    // The text has the catalog's names.
+    Ok(Body { written: None, ..parser.finish(block_of(vec![Step { line: 1, action }])) })
+}
+
+/// Parses the text of EXECUTE as a body of one statement, with `arguments` as `$1`, `$2` and so on. Returns None for any
+/// text other than one query or change of rows.
+pub(crate) fn parse_dynamic(text: &str, arguments: Vec<VariableType>, schema: &dyn Schema) -> Option<Body> {
+    let routine = anonymous_routine(text, Language::Sql);
+    let shadowed = shadowing::shadowed_in_statement(text, schema);
+    let variables = arguments.into_iter().enumerate().map(|(at, ty)| Variable::new(&format!("${}", at + 1), ty));
+    let mut parser = BodyParser::new(&routine, "", &shadowed, variables.collect()).ok()?;
+    let tokens = parser.until(&[]);
+    let statement = parser.sql_fragment(tokens).ok()?;
+    parser.require_end().ok()?;
+    let takes_variables = sql::is_change(&statement.tree) || matches!(*statement.tree, Statement::Query(_));
+    let action = Action::Run { source: Source::Sql(statement), destination: Destination::Discard };
+    takes_variables.then(|| parser.finish(block_of(vec![Step { line: 1, action }])))
+}
+
+/// Builds an anonymous procedure from the body of `DO $$ ... $$`.
+///
+/// Errors: syntax errors in the body.
+pub(crate) fn parse_do_block(text: &str, types: Option<&TypeScope<'_>>) -> Result<Routine> {
+    let routine = anonymous_routine(text, Language::Plpgsql);
+    parse_routine(&routine, "", &BTreeSet::new(), types)?;
+    Ok(routine)
+}
+
+/// A procedure without a name or parameters.
+pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
+    Routine {
+        id: 0,
+        name: String::new(),
+        kind: RoutineKind::Procedure,
+        language,
+        parameters: Vec::new(),
+        returns: Returns::Nothing,
+        body: text.to_owned(),
+        place: None,
+        named_in_format: None,
+        aggregate: None,
+        depends_on: Vec::new(),
+        as_owner: false,
+        is_strict: false,
+        needs: Vec::new(),
+        version: 0,
+        overloads: None,
+        volatility: None,
+        settings: Vec::new(),
+        is_interpreted: false,
+    }
+}
+
+fn block_of(steps: Vec<Step>) -> Block {
+    Block { label: Scope::ROOT, variables: Vec::new(), steps, handlers: None }
+}
+
+fn scalar_variable(name: &str, ty: ColumnType) -> Variable {
+    Variable::new(name, VariableType::Scalar(plain_type(ty)))
+}
+
+struct BodyParser<'a> {
+    routine: &'a Routine,
+    text: &'a str,
+    shadowed: &'a BTreeSet<String>,
+    /// None if every name means an object of `public`.
+    types: Option<&'a TypeScope<'a>>,
+    tokens: Vec<TokenWithSpan>,
+    at: usize,
+    /// The names that are visible at the next token.
+    scope: Scope,
+    /// The enclosing blocks and loops, innermost last.
+    enclosing: Vec<Enclosing>,
+    depth: usize,
+    step_count: usize,
+    // The other fields become those of the `Body`.
+    variables: Vec<Variable>,
+    names: Names,
+    found: usize,
+    outputs: Vec<usize>,
+    new_row: Option<usize>,
+    session_user: Option<usize>,
+    positioned: BTreeMap<usize, usize>,
+    conflict: VariableConflict,
+    hides_implicit_columns: bool,
+    needs_format_13: bool,
+    fragment_count: usize,
+    may_write: bool,
+    creates_temporary: bool,
+}
+
+/// A block or a loop whose END has not come yet.
+struct Enclosing {
+    /// Empty without a label.
+    name: String,
+    label: Scope,
+    is_loop: bool,
+    /// The scope that its END restores.
+    outer: Scope,
+}
+
+impl<'a> BodyParser<'a> {
+    fn new(
+        routine: &'a Routine,
+        label: &str,
+        shadowed: &'a BTreeSet<String>,
+        parameters: Vec<Variable>,
+    ) -> Result<Self> {
+        let (scanned, count) = (scan(&routine.body, &TextLimits::default())?, parameters.len());
+        if scanned.params_count > count {
+            let message = format!("the body refers to ${}, but there are {count} parameters", scanned.params_count);
+            return Err(Error::new(Code::InvalidStatement, message));
+        }
+        let mut parser = Self {
+            routine,
+            text: &routine.body,
+            shadowed,
+            types: None,
+            tokens: reader::with_range_operators(scanned.tokens),
+            at: 0,
+            scope: Scope::ROOT,
+            enclosing: Vec::new(),
+            depth: 0,
+            step_count: 0,
+            variables: Vec::new(),
+            names: Names::new(label),
+            found: count,
+            outputs: Vec::new(),
+            new_row: None,
+            session_user: None,
+            positioned: BTreeMap::new(),
+            conflict: VariableConflict::Error,
+            hides_implicit_columns: false,
+            needs_format_13: false,
+            fragment_count: 0,
+            may_write: false,
+            creates_temporary: false,
+        };
+        for parameter in parameters {
+            parser.declare(parameter);
+        }
+        parser.variables.push(scalar_variable("found", ColumnType::Boolean));
+        parser.variables.push(scalar_variable(CURRENT_USER, ColumnType::Text));
+        Ok(parser)
+    }
+
+    fn finish(self, block: Block) -> Body {
+        let (text, shadowed) = (self.text.to_owned(), self.shadowed.clone());
+        let written = Some(WrittenBody {
+            text,
+            shadowed,
+            has_used_path: self.types.is_some(),
+            creates_temporary: self.creates_temporary,
+        });
+        Body {
+            variables: self.variables,
+            names: self.names,
+            block,
+            found: self.found,
+            outputs: self.outputs,
+            new_row: self.new_row,
+            session_user: self.session_user,
+            positioned: self.positioned,
+            conflict: self.conflict,
+            hides_implicit_columns: self.hides_implicit_columns,
+            needs_format_13: self.needs_format_13,
+            fragment_count: self.fragment_count,
+            may_write: self.may_write,
+            written,
+        }
+    }
+
+    /// Adds a variable to the innermost block, and returns its position.
+    fn declare(&mut self, variable: Variable) -> usize {
+        let at = self.variables.len();
+        self.scope = self.names.add_variable(self.scope, &variable.name, at);
+        self.variables.push(variable);
+        at
+    }
+
+    /// Makes FOUND visible, unless a parameter has that name.
+    fn declare_found(&mut self) {
+        if !self.names.is_in_block(self.scope, "found") {
+            self.scope = self.names.add_variable(self.scope, "found", self.found);
+        }
+    }
+
+    fn declare_rows(&mut self) {
+        self.new_row = Some(self.declare(Variable::new("new", VariableType::Record)));
+        self.declare(Variable::new("old", VariableType::Record));
+    }
+
+    /// Parses statements. The rows of the last one are the result.
+    fn sql_body(&mut self) -> Result<Block> {
+        self.conflict = VariableConflict::UseColumn;
+        if self.routine.kind == RoutineKind::Procedure {
+            self.declare_found();
+        }
+        let mut steps = self.statements(&[])?;
+        let has_result = self.routine.returns != Returns::Nothing || self.routine.outputs().next().is_some();
+        if let Some(Step { action: Action::Run { source: Source::Sql(last), destination }, .. }) = steps.last_mut()
+            && has_result
+            && sql::returns_rows(&last.tree)
+            && !matches!(destination, Destination::Into { .. })
+        {
+            *destination = Destination::Result;
+        } else if has_result && self.routine.kind == RoutineKind::Function {
+            let message = "the last statement of a function with a result must be a query, or have RETURNING";
+            return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_FUNCTION_DEFINITION, message));
+        }
+        Ok(block_of(steps))
+    }
+
+    fn plpgsql_body(&mut self) -> Result<Block> {
+        let routine = self.routine;
+        self.declare_found();
+        match &routine.returns {
+            Returns::Rows(columns) if routine.kind == RoutineKind::Function => {
+                for (name, ty) in columns {
+                    let column = Variable::new(name, VariableType::Scalar(parameter_type(*ty, routine.kind)));
+                    let at = self.declare(column);
+                    self.outputs.push(at);
+                }
+            }
+            Returns::Trigger => {
+                self.declare_rows();
+                for name in TRIGGER_VARIABLES {
+                    let ty = match name {
+                        "tg_relid" => ColumnType::BigInt,
+                        "tg_nargs" => ColumnType::Integer,
+                        TRIGGER_ARGUMENTS => ColumnType::Text.array(),
+                        _ => ColumnType::Text,
+                    };
+                    self.declare(scalar_variable(name, ty));
+                }
+            }
+            _ => {}
+        }
+        while self.take_token(&Token::Sharp) {
+            self.compiler_option()?;
+        }
+        let label = self.label()?;
+        let block = self.block(label)?;
+        self.require_end().map(|()| block)
+    }
+
+    /// Parses what follows `#` at the beginning of a body.
+    fn compiler_option(&mut self) -> Result<()> {
+        (self.needs_format_13, self.hides_implicit_columns) = (true, false);
+        if self.take("print_strict_params") {
+            let is_off = self.take("off");
+            return if is_off { Ok(()) } else { Err(self.unsupported("#print_strict_params", "leave it out")) };
+        }
+        self.require("variable_conflict")?;
+        let choices = [
+            ("error", VariableConflict::Error),
+            ("use_variable", VariableConflict::UseVariable),
+            ("use_column", VariableConflict::UseColumn),
+        ];
+        self.conflict = self.take_one_of(&choices).ok_or_else(|| self.expected("error, use_variable or use_column"))?;
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+//! Decides whether a call means a built-in function or a user-defined one of the same name.
+//!
+//! That depends on who wrote the call, so that no user can put code into the statements of others. Each function here
+//! returns the names that mean user-defined functions in a text. The parser qualifies their calls with `public`; any
+//! call of a built-in name that remains unqualified, such as a generated one, means the built-in function.
+
+use crate::statement::{SchemaAction, SchemaStatement};
+use model::routine::{Routine, RoutineKind};
+use model::{PrivilegeTarget, RequiredRights, Rights};
+use sql_cluster::Schema;
+use sql_syntax::functions::{is_callable_by_users, is_reserved};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const ADMIN_NAME: &str = "admin";
+
+/// The words of a text that name both a built-in and a user-defined function. If there are any, users cannot share a
+/// plan of the text.
+pub(crate) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    if !schema.has_routines() {
+        return BTreeSet::new();
+    }
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| word.starts_with(|c: char| !c.is_ascii_digit()))
+        .map(|word| if word.contains(char::is_uppercase) { word.to_lowercase().into() } else { Cow::from(word) })
+        .filter(|name| is_callable_by_users(name))
+        .filter(|name| functions_named(name, schema).next().is_some())
+        .map(Cow::into_owned)
+        .collect()
+}
+
+/// In a text of the caller: the functions that the caller trusts and may execute.
+pub(crate) fn shadowed_in_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    let mut names = ambiguous_names(text, schema);
+    names.retain(|name| {
+        functions_named(name, schema).any(|function| {
+            is_trusted(&function, &schema.user_name(), schema) && schema.authorize(&[execution_of(&function)]).is_ok()
+        })
+    });
+    names
+}
+
+/// In the statements that follow this one in a batch of schema changes.
+pub(crate) fn shadowed_after(statement: &SchemaStatement) -> impl Iterator<Item = String> {
+    statement.actions.iter().filter_map(|action| match action {
+        SchemaAction::CreateRoutine { routine, .. } if routine.kind != RoutineKind::Procedure => {
+            is_callable_by_users(&routine.name).then(|| routine.name.clone())
+        }
+        _ => None,
+    })
+}
+
+/// In the body of a routine. A stored one means the same for all its callers.
+pub(crate) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema) -> BTreeSet<String> {
+    let is_stored = schema.routine(&routine.name).is_some_and(|stored| stored.version == routine.version);
+    let mut names = ambiguous_names(&routine.body, schema);
+    match routine.kind {
+        _ if !is_stored => names = shadowed_in_statement(&routine.body, schema),
+        // Keep the user functions that it called when it was created, which its required privileges record.
+        RoutineKind::Function if !routine.is_interpreted => {
+            names.retain(|name| functions_named(name, schema).any(|it| routine.needs.contains(&execution_of(&it))))
+        }
+        RoutineKind::Function | RoutineKind::Procedure | RoutineKind::Aggregate => {
+            let owner = schema.owner_of_routine(&routine.name);
+            names.retain(|name| functions_named(name, schema).any(|it| is_trusted(&it, &owner, schema)))
+        }
+    }
+    // A function may wrap the built-in function of its name. It calls itself with the name of its schema.
+    names.remove(routine.sql_name());
+    names
+}
+
+fn functions_named(name: &str, schema: &dyn Schema) -> impl Iterator<Item = Arc<Routine>> + use<> {
+    schema.routines_named(name).into_iter().filter(|routine| routine.kind != RoutineKind::Procedure)
+}
+
+/// A function from before format 12 has had the calls of all users, and programs rely on that.
+fn is_trusted(function: &Routine, author: &str, schema: &dyn Schema) -> bool {
+    function.named_in_format.is_none() && !is_reserved(function.sql_name())
+        || [author, ADMIN_NAME].contains(&schema.owner_of_routine(&function.name).as_str())
+}
+
+fn execution_of(function: &Routine) -> RequiredRights {
+    RequiredRights { on: PrivilegeTarget::Routine(function.name.clone()), rights: Rights::EXECUTE }
+}

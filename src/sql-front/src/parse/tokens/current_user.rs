@@ -1,0 +1,73 @@
+//! Replaces CURRENT_USER and its synonyms with a hidden parameter that is bound to the caller's name.
+
+use crate::parse::tokens::parentheses::TokenInsertions;
+use crate::parse::word_is;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// The role name that stands for the caller. No real role has this name.
+pub const CURRENT_USER: &str = "current_user";
+
+const WORDS: [&str; 3] = [CURRENT_USER, "session_user", "current_role"];
+/// The statements in which CURRENT_USER and its synonyms are role names, not expressions.
+const ABOUT_ROLES: [&str; 5] = ["grant", "revoke", "reassign", "alter", "drop"];
+const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "update", "into", "using"];
+
+/// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
+pub(crate) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
+    let creates_schema = word_is(tokens.first(), "create") && word_is(tokens.get(1), "schema");
+    if creates_schema || ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
+        return false;
+    }
+    let mut found = false;
+    for at in 0..tokens.len() {
+        let is_name = follows_name(&tokens[at + 1..]) || at > 0 && precedes_name(&tokens[at - 1], tokens.get(at + 1));
+        if !is_name && WORDS.iter().any(|word| word_is(tokens.get(at), word)) {
+            tokens[at].token = Token::Placeholder(format!("${}", params_count + 1));
+            found = true;
+        }
+    }
+    found
+}
+
+/// Names an output column of a SELECT after such a word. The placeholder would leave it without a name.
+pub(crate) fn name_output_columns(tokens: &mut Vec<TokenWithSpan>) {
+    const CLAUSES: [&str; 5] = ["from", "where", "group", "order", "union"];
+    if !word_is(tokens.first(), "select") {
+        return;
+    }
+    let ends_list = |at: usize| CLAUSES.iter().any(|word| word_is(tokens.get(at), word));
+    let ends_item = |at: usize| {
+        tokens.get(at).is_none_or(|next| matches!(next.token, Token::Comma | Token::SemiColon | Token::EOF))
+            || ends_list(at)
+    };
+    let (mut depth, mut aliases) = (0, Vec::new());
+    for at in 1..tokens.len() {
+        match tokens[at].token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
+            _ if depth != 0 => {}
+            _ if ends_list(at) => break,
+            _ if at == 1 || tokens[at - 1].token == Token::Comma => {
+                let word = WORDS.iter().find(|word| word_is(tokens.get(at), word)).filter(|_| ends_item(at + 1));
+                let alias =
+                    word.into_iter().flat_map(|word| [Token::make_keyword("AS"), Token::make_word(word, Some('"'))]);
+                aliases.extend(alias.map(|token| (at + 1, token)));
+            }
+            _ => {}
+        }
+    }
+    TokenInsertions(aliases).insert_into(tokens);
+}
+
+/// Whether these tokens make the word before them a qualifier, a function, or the name of a WITH query or a window.
+fn follows_name(after: &[TokenWithSpan]) -> bool {
+    let is_token = |at: usize, expected: Token| after.get(at).is_some_and(|token| token.token == expected);
+    let begins_definition =
+        is_token(1, Token::LParen) || ["materialized", "not"].iter().any(|word| word_is(after.get(1), word));
+    is_token(0, Token::Period) || is_token(0, Token::LParen) || word_is(after.first(), "as") && begins_definition
+}
+
+fn precedes_name(before: &TokenWithSpan, after: Option<&TokenWithSpan>) -> bool {
+    let is_table = word_is(after, "as") && BEFORE_TABLES.iter().any(|word| word_is(Some(before), word));
+    before.token == Token::Period || word_is(Some(before), "as") || is_table
+}

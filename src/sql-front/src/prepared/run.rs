@@ -1,0 +1,148 @@
+//! Executes a prepared query, UPDATE or DELETE, on a fiber.
+
+use super::{Action, Change, Prepared, Returning};
+use crate::dml::{Attempts, RowFrame, keep_first_of_each};
+use crud::change::coerce_to_column;
+use light::executor::{Changes, Row};
+use light::{Abort, Budget, Outcome, Plan, Transport};
+use model::msgpack::write_array_len;
+use model::value::parse_uuid;
+use model::{Code, LockMode, LockWait, Result, Sequence, Table, Value};
+use sql_cluster::result::{ResultColumns, ResultType, RowSet, StatementResult};
+use sql_cluster::{LockRequest, RowChange};
+use std::sync::Arc;
+
+/// The cluster, as a prepared statement uses it. Its methods wait on the calling fiber.
+pub trait Host: Transport {
+    /// Applies changes to a table, as `DataWriter::write` does.
+    fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64>;
+
+    fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>>;
+
+    /// Sixteen random bytes.
+    fn random(&self) -> Result<[u8; 16]>;
+}
+
+impl Prepared {
+    /// Executes the statement once. After `Abort::RowsChanged` it may be executed again, with the same `attempts`.
+    pub fn execute(&self, arguments: &[Value], host: &dyn Host, attempts: &mut Attempts) -> Outcome<StatementResult> {
+        match &self.action {
+            Action::Query { plan, columns } => query(plan, columns, arguments, host).map(StatementResult::Rows),
+            Action::Change(change) => change.execute(arguments, host, attempts),
+            Action::Insert(insert) => insert.execute(arguments, host),
+        }
+    }
+
+    /// Runs the first pass of an UPDATE or DELETE without changing rows, and returns the request for their locks.
+    /// Returns None for any other statement.
+    pub fn rows_to_lock(
+        &self,
+        arguments: &[Value],
+        host: &dyn Host,
+        attempts: &mut Attempts,
+    ) -> Outcome<Option<LockRequest>> {
+        let Action::Change(change) = &self.action else { return Ok(None) };
+        let (table, mut keys) = (Arc::clone(&change.table), Vec::new());
+        change.plan.execute(arguments, host, &mut |row| {
+            let key = table
+                .primary_key
+                .iter()
+                .zip(row.values())
+                .map(|(at, value)| coerce_to_column(&table, *at, value.clone()));
+            keys.push(key.collect::<Result<Vec<_>>>()?);
+            Ok(())
+        })?;
+        keep_first_of_each(&table, &mut keys);
+        attempts.keep_first_pass_rows(&table, &mut keys);
+        let mode = if change.columns.set.is_some() { LockMode::NoKeyUpdate } else { LockMode::Update };
+        Ok(Some(LockRequest { table, keys, mode, wait: LockWait::Wait, count_max: usize::MAX, is_ordered: false }))
+    }
+}
+
+fn query(plan: &Plan, columns: &ResultColumns, arguments: &[Value], host: &dyn Host) -> Outcome<RowSet> {
+    let mut set = RowSet { columns: columns.clone(), rows: Vec::with_capacity(256), count: 0 };
+    plan.execute(arguments, host, &mut |row| {
+        append_row(&mut set, row.values());
+        Ok(())
+    })?;
+    Ok(set)
+}
+
+fn append_row<'v>(set: &mut RowSet, values: impl Iterator<Item = &'v Value>) {
+    write_array_len(&mut set.rows, set.columns.len());
+    for (value, column) in values.zip(set.columns.iter()) {
+        match value {
+            Value::Text(text) if column.ty == ResultType::Uuid => {
+                parse_uuid(text).map_or_else(|_| value.clone(), Value::Uuid).write_result(&mut set.rows);
+            }
+            _ => value.write_result(&mut set.rows),
+        }
+    }
+    set.count += 1;
+}
+
+/// Applies changes that were computed from rows read earlier.
+pub(super) fn write_changes(table: &Table, changes: Vec<RowChange>, host: &dyn Host) -> Outcome<u64> {
+    match changes.is_empty() {
+        true => Ok(0),
+        false => host.write(table, changes).map_err(|error| match error.code {
+            Code::Conflict => Abort::RowsChanged,
+            _ => error.into(),
+        }),
+    }
+}
+
+impl Change {
+    fn execute(&self, arguments: &[Value], host: &dyn Host, attempts: &mut Attempts) -> Outcome<StatementResult> {
+        let mut rows: Vec<Vec<Value>> = Vec::new();
+        let mut collect = |row: Row<'_>| {
+            rows.push(row.values().cloned().collect());
+            Ok(())
+        };
+        let handled = match attempts.is_first() {
+            true => self.plan.execute_changes(arguments, host, &mut collect)?,
+            // On a retry, only read: a storage would also change rows that the first attempt did not select.
+            false => self.plan.execute(arguments, host, &mut collect).map(|()| Changes::NotApplied)?,
+        };
+        if handled == Changes::Applied && self.returning.is_none() {
+            return Ok(StatementResult::Count(rows.len() as u64));
+        }
+        if self.is_joined {
+            keep_first_of_each(&self.table, &mut rows);
+        }
+        // A statement that needs rechecks either has not waited, or still reads the snapshot of its first pass.
+        if handled == Changes::NotApplied && !self.needs_recheck {
+            attempts.keep_first_pass_rows(&self.table, &mut rows);
+        }
+        rows.iter_mut().try_for_each(|row| self.casts.apply(row))?;
+        let changes =
+            rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::from_assignment_error));
+        let changes = changes.collect::<Outcome<Vec<_>>>()?;
+        let returned = self.returning.as_ref().map(|returning| {
+            let rows = changes.iter().map(|change| self.columns.changed_row(&self.table, change));
+            returning.evaluate(rows.collect::<model::Result<Vec<_>>>()?.into_iter(), arguments)
+        });
+        let returned = returned.transpose()?;
+        let count =
+            if handled == Changes::Applied { changes.len() as u64 } else { write_changes(&self.table, changes, host)? };
+        Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
+    }
+}
+
+impl Returning {
+    /// Computes the result for these complete rows of the table.
+    pub(super) fn evaluate(&self, rows: impl Iterator<Item = Vec<Value>>, arguments: &[Value]) -> Outcome<RowSet> {
+        let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
+        let budget = Budget::default();
+        let mut projection = self.computed.as_ref().map(|computed| (computed, RowFrame::new(arguments)));
+        for row in rows {
+            let computed = match &mut projection {
+                Some((computed, frame)) => computed.evaluate(frame.with(&[&row]), &budget)?.unwrap_or_default(),
+                None => Vec::new(),
+            };
+            let value = |(at, position): (usize, &Option<usize>)| position.map_or_else(|| &computed[at], |at| &row[at]);
+            append_row(&mut set, self.positions.iter().enumerate().map(value));
+        }
+        Ok(set)
+    }
+}

@@ -1,0 +1,99 @@
+//! The interface between the front end and the query engine.
+//!
+//! The engine implements this; tests of the front implement it with canned rows.
+
+use async_trait::async_trait;
+use model::{ColumnType, ExecutorChoice, Result, Value};
+use postgres::types::Field;
+use sql_cluster::result::{ResultColumn, RowSet, RowSink};
+use sql_cluster::stop::StopFlag;
+use sql_cluster::{Cluster, FunctionCaller, Schema};
+use sql_syntax::parameter::Parameters;
+use sqlparser::ast::Query;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// A query for the engine, with all placeholders already substituted.
+#[derive(Clone)]
+pub struct QueryRequest<'a> {
+    pub query: Box<Query>,
+    /// The maximum number of rows; exceeding it is `LimitExceeded`.
+    pub rows_max: usize,
+    /// Memory that the query may take on each instance; more is `LimitExceeded`.
+    pub memory_bytes_max: usize,
+    /// The time by which the result has to be complete.
+    pub deadline: Instant,
+    /// Cancels the query, even in the middle of a long computation.
+    pub stop: StopFlag,
+    /// The executor that the caller has asked for.
+    pub executor: ExecutorChoice,
+    /// Runs the interpreted functions that the query calls.
+    pub caller: &'a dyn FunctionCaller,
+}
+
+/// A running query. Dropping it ends the query everywhere.
+#[async_trait]
+pub trait RowStream: Send {
+    fn columns(&self) -> &[ResultColumn];
+
+    /// For each column, the table column type that can store its values; None where there is none.
+    fn stored_types(&self) -> Vec<Option<ColumnType>> {
+        self.columns().iter().map(|column| ColumnType::from_name(column.ty.name())).collect()
+    }
+
+    /// Appends the next batch of rows to `out`, each as a MessagePack array in the client format. Returns the number of
+    /// rows; None at the end.
+    async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>>;
+
+    /// The next batch of rows as values; None at the end.
+    async fn next_values(&mut self) -> Result<Option<Vec<Vec<Value>>>>;
+}
+
+#[async_trait]
+pub trait QueryEngine: Send + Sync {
+    /// Plans the query and begins to run it.
+    ///
+    /// Errors: name and type errors, before any row is read.
+    async fn query(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>) -> Result<Box<dyn RowStream>>;
+
+    /// Runs a query, sends its rows to `sink`, and returns the last ones. Only the request limits their number.
+    async fn stream(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>, sink: &dyn RowSink) -> Result<RowSet>;
+
+    /// Fully qualifies every name in a query, so that its meaning does not depend on where it is used or on columns
+    /// added later. Returns the internal and the user-visible name of each output column.
+    ///
+    /// Errors: name resolution errors.
+    fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>>;
+
+    /// Plans a query without running it, and returns its columns with PostgreSQL's names for the engine's types.
+    ///
+    /// Errors: name and type errors.
+    fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>>;
+
+    /// Plans a query for the light executor, whatever the values of its placeholders. Also returns its columns.
+    ///
+    /// Errors: name and type errors; `Unsupported` for what the light executor lacks.
+    fn lower_query(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)>;
+
+    /// Like `lower_query`, for the select list and the WHERE clause alone. The columns in FROM stand for an input row.
+    fn lower_projection(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)>;
+
+    /// Whether a query, with its views and functions expanded, may return other rows when it reads a snapshot again.
+    fn is_nondeterministic(&self, query: &Query) -> Result<bool>;
+
+    /// Whether a function computes a value over many rows.
+    fn is_aggregate(&self, name: &str) -> bool;
+
+    /// Returns the distributed plan, one line per step. With `analyze`, runs the query and includes the measured costs.
+    async fn explain(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>, analyze: bool) -> Result<Vec<String>>;
+}

@@ -1,0 +1,260 @@
+//! Stored procedures and functions: compiles them for one version of the schema.
+//!
+//! A procedure that writes is one transaction. If its statements address rows by primary key, it is compiled to a
+//! [`Script`], which the master of its rows runs locally; if they also submit tasks, it runs like `BEGIN; ...; COMMIT`
+//! (`tasks`). Any other routine is interpreted on the instance that received the call (`exec::routine`), from a
+//! `compiled` body, its expressions (`formula`) and their `values`.
+
+mod compile;
+pub(super) mod compiled;
+mod embedded_json;
+pub(super) mod formula;
+pub mod lua;
+mod script;
+mod tasks;
+pub(super) mod typed;
+pub(super) mod values;
+
+pub use script::{Script, ScriptStorage};
+
+use crate::body::basic::{Body, Step};
+use crate::expand::variables::bind_basic;
+use crate::parse::body::parse_body;
+use crate::statement::Statement;
+use compiled::CompiledBody;
+use formula::BodyKind;
+use model::error::closest_name;
+use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Routine, RoutineKind};
+use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
+use sql_cluster::Schema;
+use sql_syntax::Name;
+use sql_syntax::position::error_at;
+use std::sync::Arc;
+
+/// A procedure or an interpreted function, ready to be called at one version of the schema.
+#[derive(Debug)]
+pub struct Procedure {
+    pub routine: Arc<Routine>,
+    pub(super) compiled: CompiledBody,
+    /// The body with its variables bound, if it is a basic one.
+    pub(super) basic: Option<Body>,
+    /// The compiled form of a procedure that runs as one transaction on the master of its rows; None for other
+    /// procedures.
+    pub script: Option<Script>,
+    /// The statements of a body that submits a task, which are one transaction.
+    pub(super) transaction: Option<Vec<Statement>>,
+    /// Whether the procedure consists of exactly one statement, counting those of the procedures that it calls.
+    pub(super) is_single: bool,
+    /// Whether the body writes, and is neither one statement nor one transaction.
+    writes_in_steps: bool,
+}
+
+impl Procedure {
+    /// Parses a body and checks it against the schema.
+    ///
+    /// Errors: `Syntax` and any other error in the body.
+    pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
+        let named = |error| with_routine_name(error, &routine);
+        let parsed = parse(&routine, schema)?;
+        let Some(body) = bind_basic(&routine, &parsed, schema).map_err(named)? else {
+            let compiled = CompiledBody::new(parsed, BodyKind::General, schema).map_err(named)?;
+            return Ok(Self::interpreted(routine, compiled));
+        };
+        let mut counts = Counts::default();
+        counts.add(&body, schema, &routine.name, 0)?;
+        let is_single = counts.steps == 1;
+        let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema) };
+        let script = match compile::compile_procedure(&routine, schema) {
+            _ if transaction.is_some() || counts.has_general_callee => None,
+            _ if counts.writes == 0 && counts.statements != 1 => None,
+            // A single statement is atomic by itself: the rows that it returns are checked before it writes.
+            Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
+            Err(error) if error.code == Code::Unsupported => None,
+            result => Some(result?),
+        };
+        let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
+        let compiled = CompiledBody::new(parsed, BodyKind::Basic, schema)?;
+        Ok(Procedure { routine, compiled, basic: Some(body), script, transaction, is_single, writes_in_steps })
+    }
+
+    /// A routine that only the interpreter can run.
+    pub(super) fn interpreted(routine: Arc<Routine>, compiled: CompiledBody) -> Procedure {
+        let writes_in_steps = compiled.body.may_write;
+        Procedure { routine, compiled, basic: None, script: None, transaction: None, is_single: false, writes_in_steps }
+    }
+
+    /// The script for a caller in this time zone. A script computes in UTC, so for others the body is interpreted.
+    pub(super) fn script_for(&self, zone: zones::TimeZone) -> Option<&Script> {
+        self.script.as_ref().filter(|_| zone.is_utc())
+    }
+
+    /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
+    pub(super) fn needs_transaction(&self, zone: zones::TimeZone) -> bool {
+        self.writes_in_steps && self.script_for(zone).is_none()
+    }
+}
+
+/// Errors: `Unsupported` for a Lua procedure, and any syntax error in the body.
+pub(super) fn parse(routine: &Routine, schema: &dyn Schema) -> Result<crate::body::Body> {
+    if routine.language == Language::Lua {
+        return Err(Error::new(Code::Unsupported, format!("procedure \"{}\" is in Lua, not in SQL", routine.name)));
+    }
+    parse_body(routine, schema).map_err(|error| with_routine_name(error, routine))
+}
+
+/// Parses a body and resolves its names. Returns None unless it is a basic one.
+fn read_if_basic(routine: &Routine, schema: &dyn Schema) -> Result<Option<Body>> {
+    bind_basic(routine, &parse(routine, schema)?, schema).map_err(|error| with_routine_name(error, routine))
+}
+
+/// Like `read_if_basic`, for a script.
+///
+/// Errors: `Unsupported` for any other body.
+fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
+    let general = || Error::new(Code::Unsupported, format!("procedure \"{}\" must be interpreted", routine.name));
+    // A master compiles the script again, with `public` as its search path.
+    if !searches_only_public(routine, schema) {
+        return Err(general());
+    }
+    read_if_basic(routine, schema)?.ok_or_else(general)
+}
+
+fn searches_only_public(routine: &Routine, schema: &dyn Schema) -> bool {
+    schema.has_plain_names() || schema.search_path().is_only_public() && schema.search_path_in(routine).is_only_public()
+}
+
+/// Names the routine in an error of its body. A DO block has no name.
+fn with_routine_name(error: Error, routine: &Routine) -> Error {
+    match routine.sql_name() {
+        "" => error,
+        name => error.with_subject(format_args!("{} \"{name}\"", routine.kind)),
+    }
+}
+
+/// Looks up a procedure by name.
+///
+/// Errors: `NoSuchFunction`.
+pub(super) fn find_procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<Arc<Routine>> {
+    if let Some(routine) = schema.routines_named(&name.text).into_iter().find(|it| it.kind == RoutineKind::Procedure) {
+        return Ok(routine);
+    }
+    let what = format!("there is no procedure \"{}\"", name.text);
+    let error = error_at(Code::NoSuchFunction, what, text, name.at);
+    if schema.routine(&name.text).is_some() {
+        return Err(error.with_hint("it is a function: call it with SELECT"));
+    }
+    let known = schema.routine_names();
+    Err(match closest_name(&name.text, known.iter().map(String::as_str)) {
+        Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
+        None => error,
+    })
+}
+
+pub(super) fn recursive_call_error(kind: &str, name: &str) -> Error {
+    Error::new(Code::InvalidStatement, format!("{kind} \"{name}\" would call itself, perhaps through others"))
+}
+
+/// Counts the SQL statements of a body, including those of the procedures that it calls.
+#[derive(Default)]
+struct Counts {
+    /// The number of procedure steps of any kind, including variable initializers.
+    steps: usize,
+    statements: usize,
+    writes: usize,
+    bodies: usize,
+    /// Whether it calls a procedure that is overloaded, or not basic. Such a call counts as one write. So does that of
+    /// a Lua procedure, but the compiler of scripts still checks its arguments.
+    has_general_callee: bool,
+}
+
+impl Counts {
+    /// The maximum number of procedure bodies to examine when following nested calls; a compiled script could not hold
+    /// more.
+    const BODIES_MAX: usize = 1_000;
+
+    /// `outermost` is the procedure that is compiled: the schema may still have the one that it replaces.
+    fn add(&mut self, body: &Body, schema: &dyn Schema, outermost: &str, depth: usize) -> Result<()> {
+        self.bodies += 1;
+        if depth >= CALL_DEPTH_MAX || self.bodies > Self::BODIES_MAX {
+            let message = format!("procedure calls can be nested at most {CALL_DEPTH_MAX} deep");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("a procedure cannot call itself"));
+        }
+        self.steps += body.variables.iter().filter(|variable| variable.initial.is_some()).count();
+        let mut left: Vec<&Vec<Step>> = vec![&body.steps];
+        while let Some(steps) = left.pop() {
+            for step in steps {
+                self.steps += usize::from(
+                    !matches!(step, Step::Statement { statement, .. } if matches!(**statement, Statement::Call(_))),
+                );
+                match step {
+                    Step::If { branches, otherwise } => {
+                        left.extend(branches.iter().map(|(_, steps)| steps).chain([otherwise]));
+                    }
+                    Step::ReturnQuery(_) => self.statements += 1,
+                    Step::Statement { statement, .. } => match &**statement {
+                        Statement::Call(call) => match basic_callee(&call.name, schema, outermost)? {
+                            Some(callee) => self.add(&callee, schema, outermost, depth + 1)?,
+                            None => {
+                                (self.steps, self.writes) = (self.steps + 1, self.writes + 1);
+                                self.has_general_callee |= !is_only_in_lua(&call.name, schema);
+                            }
+                        },
+                        other => {
+                            self.statements += 1;
+                            self.writes += usize::from(!matches!(other, Statement::Query(_)));
+                        }
+                    },
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a name identifies one routine, which is in Lua.
+fn is_only_in_lua(name: &Name, schema: &dyn Schema) -> bool {
+    schema.routines_named(&name.text).iter().all(|it| it.overloads.is_none() && it.language == Language::Lua)
+}
+
+/// The body of a called procedure; None unless the name identifies one, and that has a basic body.
+fn basic_callee(name: &Name, schema: &dyn Schema, outermost: &str) -> Result<Option<Body>> {
+    if schema.routines_named(&name.text).iter().any(|routine| routine.overloads.is_some()) {
+        return Ok(None);
+    }
+    let callee = find_procedure(name, "", schema)?;
+    if callee.name == outermost {
+        return Err(recursive_call_error("procedure", outermost));
+    }
+    if callee.language == Language::Lua { Ok(None) } else { read_if_basic(&callee, schema) }
+}
+
+/// The error of INTO STRICT without a row.
+pub(super) fn no_rows_error() -> Error {
+    Error::precise(Code::Procedure, sqlstate::NO_DATA_FOUND, "query returned no rows")
+}
+
+/// Converts an argument to its parameter's type.
+pub(super) fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
+    coerce_variable(value, parameter.ty).map_err(|mut error| {
+        error.message = format!("parameter \"{}\": {}", parameter.name, error.message);
+        error
+    })
+}
+
+/// The error for a query with the wrong number of columns.
+pub(super) fn column_count_error(found: usize, wanted: usize) -> Error {
+    Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {wanted} are expected"))
+}
+
+/// Converts a value to a variable's type. CHAR padding is removed.
+pub(super) fn coerce_variable(value: Value, ty: ColumnType) -> Result<Value> {
+    text::assignment_cast(value, ty).map(|value| unpadded(value, ty))
+}
+
+fn unpadded(value: Value, ty: ColumnType) -> Value {
+    match (value, ty) {
+        (Value::Text(text), ColumnType::Char { .. }) => Value::Text(text.trim_end_matches(' ').to_owned()),
+        (value, _) => value,
+    }
+}

@@ -1,0 +1,210 @@
+//! Preserves the types of procedure variables in statements that the engine runs. A variable becomes a literal there,
+//! and some literals lose their type: NULL, JSON, UUIDs, and a small BIGINT in arithmetic. These get a CAST.
+//!
+//! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
+
+use crate::dml::SourceCasts;
+use crate::expand::calls::arguments_in_from;
+use crate::expand::function::cast;
+use crate::program::variable_of_placeholder;
+use crate::statement::traversal::walk_statement;
+pub(crate) use crate::statement::traversal::walk_whole_statement;
+use crate::statement::{Assignment, Call, InsertSource, OnConflict, SchemaAction, Statement};
+use model::{ColumnType, Result, Table, Value};
+use sql_cluster::Schema;
+use sql_syntax::walk::{self, RewritingVisitor};
+use sql_syntax::{Name, literal};
+use sqlparser::ast::{BinaryOperator, Expr, TableFactor};
+
+/// The statement with a CAST around each variable whose value would lose its type.
+pub(crate) fn with_variable_casts(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
+    let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
+    let inner = match &mut statement {
+        Statement::Explain { statement, .. } => &mut **statement,
+        other => other,
+    };
+    if let Statement::Schema(change) = &mut *inner
+        && let [SchemaAction::CreateTableAs { query, .. }] = &mut change.actions[..]
+    {
+        walk::change(query, &mut casts)?;
+    }
+    // A variable that is assigned directly needs no CAST, because it takes the type of its target.
+    let assigned = walk_statement(inner, &mut casts)?;
+    let mut computed = assigned.into_iter().filter(|value| variable_of_placeholder(value).is_none());
+    computed.try_for_each(|value| walk::change(value, &mut casts))?;
+    Ok(statement)
+}
+
+/// Casts the variables that are whole arguments of a CALL, if their types choose among its procedures.
+pub(crate) fn cast_overloaded_arguments(
+    call: &mut Call,
+    types: &[ColumnType],
+    values: &[Value],
+    schema: &dyn Schema,
+) -> Result<()> {
+    if schema.routines_named(&call.name.text).len() < 2 {
+        return Ok(());
+    }
+    let mut casts = Casts { types, values, usages: vec![Usage::Argument] };
+    let arguments = call.arguments.iter_mut().map(|(_, value)| value);
+    arguments
+        .filter(|value| variable_of_placeholder(value).is_some())
+        .try_for_each(|value| walk::change(value, &mut casts))
+}
+
+/// Replaces each REAL variable that is assigned directly to a DECIMAL column with the text of its converted value.
+/// With a CAST instead, a statement on keys would need an executor.
+///
+/// Errors: `ValueOutOfRange`.
+pub(crate) fn convert_reals(
+    statement: &mut Statement,
+    types: &[ColumnType],
+    values: &[Value],
+    schema: &dyn Schema,
+) -> Result<()> {
+    if !types.contains(&ColumnType::Real) {
+        return Ok(());
+    }
+    for (expr, to) in assigned_to_columns(statement, schema) {
+        if let Some((from, value)) = variable_of_placeholder(expr).and_then(|at| types.get(at).zip(values.get(at)))
+            && matches!((*from, to), (ColumnType::Real, ColumnType::Decimal { .. }))
+        {
+            let mut converted = [value.clone()];
+            SourceCasts::new(&[Some(*from)], &[Some(to)]).apply(&mut converted)?;
+            if let [Value::Decimal(decimal)] = converted {
+                *expr = literal::expression(&Value::Text(decimal.to_string()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The expressions of VALUES and SET, each with the type of its column. Those of unknown columns are left out.
+pub(crate) fn assigned_to_columns<'s>(
+    statement: &'s mut Statement,
+    schema: &dyn Schema,
+) -> Vec<(&'s mut Expr, ColumnType)> {
+    match statement {
+        Statement::Insert(insert) => {
+            let Some(table) = schema.table(&insert.table.text) else { return Vec::new() };
+            let targets: Vec<Option<ColumnType>> = match &insert.columns {
+                Some(names) => names.iter().map(|name| type_of(&table, name)).collect(),
+                None => table.visible_positions().map(|at| Some(table.columns[at].ty)).collect(),
+            };
+            let mut assigned = Vec::new();
+            if let InsertSource::Values(rows) = &mut insert.source {
+                let cells = rows.iter_mut().flat_map(|row| row.iter_mut().zip(&targets));
+                assigned.extend(cells.filter_map(|(value, ty)| value.as_mut().zip(*ty)));
+            }
+            if let OnConflict::Update { assignments, .. } = &mut insert.on_conflict {
+                assigned.extend(assigned_by_set(assignments, &table));
+            }
+            assigned
+        }
+        Statement::Update(update) => match schema.table(&update.table.text) {
+            Some(table) => assigned_by_set(&mut update.assignments, &table),
+            None => Vec::new(),
+        },
+        Statement::Compound(compound) => {
+            compound.parts.iter_mut().flat_map(|part| assigned_to_columns(&mut part.statement, schema)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn assigned_by_set<'s>(assignments: &'s mut [Assignment], table: &Table) -> Vec<(&'s mut Expr, ColumnType)> {
+    assignments.iter_mut().filter_map(|(name, value)| value.as_mut().zip(type_of(table, name))).collect()
+}
+
+fn type_of(table: &Table, column: &Name) -> Option<ColumnType> {
+    table.column_position(&column.text).map(|at| table.columns[at].ty)
+}
+
+/// The way in which an expression uses its operands.
+#[derive(Clone, Copy, PartialEq)]
+enum Usage {
+    Arithmetic,
+    /// A call of a user-defined routine, whose overload is chosen by the types of its arguments.
+    Argument,
+    Comparison,
+    /// A comparison with a literal that ends in a space, which a CHAR ignores.
+    PaddedComparison,
+    Other,
+}
+
+fn is_padded(expr: &Expr) -> bool {
+    matches!(literal::constant_value(expr), Some(Ok(Value::Text(text))) if text.ends_with(' '))
+}
+
+struct Casts<'a> {
+    types: &'a [ColumnType],
+    values: &'a [Value],
+    /// How each enclosing expression uses its operands, innermost last.
+    usages: Vec<Usage>,
+}
+
+impl RewritingVisitor for Casts<'_> {
+    /// Does for a call in FROM what `Usage::Argument` does in an expression.
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        for argument in arguments_in_from(factor) {
+            if let Some(ty) =
+                variable_of_placeholder(argument).and_then(|at| self.types.get(at)).filter(|ty| ty.is_integer())
+            {
+                *argument = cast(argument.clone(), *ty)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        use BinaryOperator as B;
+        let place = match expr {
+            Expr::Nested(_) => self.usages.last().copied().unwrap_or(Usage::Other),
+            Expr::BinaryOp { left, op: B::Eq | B::NotEq, right } if is_padded(left) || is_padded(right) => {
+                Usage::PaddedComparison
+            }
+            Expr::InList { list, .. } if list.iter().any(is_padded) => Usage::PaddedComparison,
+            Expr::BinaryOp { op: B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq, .. }
+            | Expr::IsDistinctFrom(..)
+            | Expr::IsNotDistinctFrom(..)
+            | Expr::Between { .. }
+            | Expr::InList { .. } => Usage::Comparison,
+            Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
+            | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
+            | Expr::UnaryOp { .. } => Usage::Arithmetic,
+            Expr::Function(call) if call.name.0.len() > 1 => Usage::Argument,
+            _ => Usage::Other,
+        };
+        self.usages.push(place);
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.usages.pop();
+        let Some((ty, value)) =
+            variable_of_placeholder(expr).and_then(|at| self.types.get(at).zip(self.values.get(at)))
+        else {
+            return Ok(());
+        };
+        let place = self.usages.last().copied();
+        let is_lost = match ty {
+            ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned if place == Some(Usage::Argument) => true,
+            ColumnType::Char { .. } if place == Some(Usage::PaddedComparison) => true,
+            // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
+            // other side's type, as a quoted literal does.
+            ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Text => {
+                value.is_null() && place != Some(Usage::Comparison)
+            }
+            ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid | ColumnType::Real => true,
+            ColumnType::Interval | model::canonical_text_types!() | ColumnType::Array(_) => true,
+            ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Usage::Arithmetic),
+            ColumnType::Boolean | ColumnType::SmallInt | ColumnType::Integer | ColumnType::Double => value.is_null(),
+            ColumnType::Decimal { .. } | ColumnType::Varbinary => value.is_null(),
+            ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::TimestampTz => value.is_null(),
+        };
+        if is_lost {
+            *expr = cast(expr.clone(), *ty)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,251 @@
+//! Converts the values of an interpreted body: for assignments, to and from the rows of results, and to text and JSON.
+//!
+//! Variables hold a CHAR without its padding. A NUMERIC without a precision keeps the scale of its value.
+
+use crate::body::datum::{Field, PLAIN_NUMERIC, Record, RowType, Scalar, plain_type, unconstrained_type};
+use crate::body::raise::display_text;
+use crate::dml::SourceCasts;
+use crate::routine::unpadded;
+use crate::statement::DeclaredType;
+use model::msgpack::Reader;
+use model::types::TypeSpelling;
+use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, precision, text};
+use postgres::local_time::{convert_for_assignment, format_instant};
+use sql_cluster::result::{ResultType, RowSet};
+use zones::TimeZone;
+
+/// The scale with which tables and queries hold a NUMERIC without a precision. Its zeros at the end are padding.
+pub(crate) const PADDED_SCALE: u8 = 10;
+/// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
+const EXACT_SCALE_MAX: u8 = 18;
+
+fn is_exact(ty: &DeclaredType) -> bool {
+    ty.ty == PLAIN_NUMERIC && ty.spelling == Some(TypeSpelling::Numeric)
+}
+
+/// Brings a value that already has this type into the form in which a variable holds it.
+pub(crate) fn settle(value: Value, ty: &DeclaredType) -> Value {
+    match value {
+        Value::Decimal(number) if is_exact(ty) && (number.scale == PADDED_SCALE || number.scale > EXACT_SCALE_MAX) => {
+            let number = number.normalized();
+            Value::Decimal(number.rescaled(number.scale.min(EXACT_SCALE_MAX)).unwrap_or(number))
+        }
+        other => unpadded(other, ty.ty),
+    }
+}
+
+/// The inverse of `settle`: returns the value that a column of this type holds.
+pub(crate) fn as_column(value: Value, ty: ColumnType) -> Result<Value> {
+    if matches!(ty, ColumnType::Char { .. } | ColumnType::Decimal { .. }) { value.coerce(ty) } else { Ok(value) }
+}
+
+/// Whether an assignment leaves a value as it is. Only the most common cases are recognised.
+pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
+    let is_kept = match (&source.value, to.ty) {
+        (Value::Null, _) | (Value::Boolean(_), ColumnType::Boolean) => true,
+        (Value::Integer(number), ColumnType::Integer) => i32::try_from(*number).is_ok(),
+        (Value::Integer(_), ColumnType::BigInt) => true,
+        (Value::Text(_), ColumnType::Text) => source.ty == ColumnType::Text,
+        _ => false,
+    };
+    is_kept && to.domain.is_none()
+}
+
+/// Converts a value that is assigned.
+///
+/// Errors: `WrongType`, `ValueOutOfRange`; those of a domain's constraints.
+pub(crate) fn convert(source: Scalar, to: &DeclaredType, zone: TimeZone) -> Result<Value> {
+    let value = match () {
+        () if source.value.is_null() => Value::Null,
+        () if is_exact(to) => exact_number(source)?,
+        () => precision::fit(cast(source, to.ty, zone)?, to.spelling)?,
+    };
+    let value = settle(value, to);
+    to.domain.as_ref().map_or(Ok(()), |domain| domain.check(&value)).map(|()| value)
+}
+
+/// Applies the assignment cast. As in PL/pgSQL, a value that has none is converted through its text.
+fn cast(source: Scalar, to: ColumnType, zone: TimeZone) -> Result<Value> {
+    let mut row = [source.value];
+    SourceCasts::new(&[Some(source.ty)], &[Some(to)]).apply(&mut row)?;
+    let [value] = row;
+    let through_text = |value: Value| {
+        let written = output_text(&Scalar { value, ty: source.ty }, zone)?;
+        text::assignment_cast(written.map_or(Value::Null, Value::Text), to)
+    };
+    match convert_for_assignment(value, to, zone)? {
+        value @ (Value::Double(_) | Value::Bytes(_) | Value::Array(_)) if text::is_text(to) => through_text(value),
+        value @ (Value::Text(_) | Value::Bytes(_) | Value::Array(_)) => text::assignment_cast(value, to),
+        value => match text::assignment_cast(value.clone(), to) {
+            Err(error) if error.code == Code::WrongType => through_text(value),
+            converted => converted,
+        },
+    }
+}
+
+fn exact_number(source: Scalar) -> Result<Value> {
+    let written = match source.value {
+        Value::Decimal(number) => return Ok(Value::Decimal(number)),
+        Value::Integer(number) => return Ok(Value::Decimal(Decimal::from(number))),
+        // A float keeps only the digits that every value of its type has.
+        Value::Double(float) => {
+            let digits = if source.ty == ColumnType::Real { f32::DIGITS } else { f64::DIGITS };
+            format!("{float:.*e}", digits as usize - 1).parse::<f64>().unwrap_or(float).to_string()
+        }
+        other => display_text(&other),
+    };
+    written.trim().parse::<Decimal>().map(Value::Decimal).or_else(|_| text::read(&written, PLAIN_NUMERIC))
+}
+
+/// Converts the fields of a record by position. Missing ones become NULL, and further ones are dropped.
+pub(crate) fn convert_record(record: Record, to: &RowType, zone: TimeZone) -> Result<Record> {
+    let Record { ty: from, values } = record;
+    let Some(values) = values else { return Ok(Record { ty: Some(to.clone()), values: None }) };
+    let (from, mut values) = (from.as_deref().unwrap_or_default(), values.into_iter());
+    let mut converted = Vec::with_capacity(to.len());
+    for (at, field) in to.iter().enumerate() {
+        let value = values.next().unwrap_or(Value::Null);
+        converted.push(match from.get(at) {
+            Some(own) if own.ty == field.ty => value,
+            own => convert(Scalar::new(value, own.map_or(ColumnType::Text, |own| own.ty.ty)), &field.ty, zone)?,
+        });
+    }
+    Ok(Record { ty: Some(to.clone()), values: Some(converted) })
+}
+
+/// Builds the record of `ROW(...)`, whose fields are called `f1`, `f2` and so on.
+pub(crate) fn record_of(items: Vec<Scalar>, zone: TimeZone) -> Result<Record> {
+    let (mut fields, mut values) = (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
+    for (at, item) in items.into_iter().enumerate() {
+        let ty = unconstrained_type(item.ty);
+        values.push(convert(item, &ty, zone)?);
+        fields.push(Field { name: format!("f{}", at + 1), ty });
+    }
+    Ok(Record { ty: Some(fields.into()), values: Some(values) })
+}
+
+/// The row type of a result.
+pub(crate) fn row_type_of_result(set: &RowSet) -> RowType {
+    let declared = |ty: ResultType| match ty {
+        ResultType::Decimal => unconstrained_type(PLAIN_NUMERIC),
+        ResultType::Integer => plain_type(ColumnType::Integer),
+        ResultType::Char { length } => plain_type(ColumnType::Char { length }),
+        ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
+        ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
+        ResultType::Jsonb => plain_type(ColumnType::Jsonb),
+        other => plain_type(ColumnType::from_name(other.name()).unwrap_or(ColumnType::Text)),
+    };
+    set.columns.iter().map(|column| Field { name: column.name.clone(), ty: declared(column.ty) }).collect()
+}
+
+/// Reads the next row of a result, which holds dates and times as strings.
+pub(crate) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Result<Record> {
+    if reader.array_len()? != ty.len() {
+        return Err(Error::internal("a row of a result has an unexpected number of values"));
+    }
+    let mut values = Vec::with_capacity(ty.len());
+    for Field { ty, .. } in ty.iter() {
+        let (value, element) = (reader.value()?, ty.ty.scalar());
+        let is_spelled = element.is_temporal() || element == ColumnType::Uuid;
+        values.push(if is_spelled { value.coerce(ty.ty)? } else { unpadded(value, ty.ty) });
+    }
+    Ok(Record { ty: Some(ty.clone()), values: Some(values) })
+}
+
+/// The first row of a result; a row of NULLs if it has none.
+pub(crate) fn first_row(set: &RowSet) -> Result<Record> {
+    let ty = row_type_of_result(set);
+    if set.count == 0 { Ok(null_row(&ty)) } else { read_row(&mut Reader::new(&set.rows), &ty) }
+}
+
+pub(crate) fn null_row(ty: &RowType) -> Record {
+    Record { ty: Some(ty.clone()), values: Some(vec![Value::Null; ty.len()]) }
+}
+
+/// Formats a value as PostgreSQL prints it; None for NULL.
+pub(crate) fn output_text(scalar: &Scalar, zone: TimeZone) -> Result<Option<String>> {
+    Ok(Some(match &scalar.value {
+        Value::Null => return Ok(None),
+        Value::Boolean(truth) => if *truth { "t" } else { "f" }.to_owned(),
+        Value::Bytes(bytes) => bytes.iter().fold("\\x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
+        Value::TimestampTz(instant) => format_instant(*instant, zone, false)?,
+        value @ (Value::Double(_) | Value::Array(_)) => {
+            let local = convert_for_assignment(value.clone(), ColumnType::Text.array(), zone)?;
+            display_text(&conversion::convert(local, Some(scalar.ty), ColumnType::Text)?)
+        }
+        value @ Value::Text(_) if matches!(scalar.ty, ColumnType::Char { .. }) => {
+            display_text(&as_column(value.clone(), scalar.ty)?)
+        }
+        other => display_text(other),
+    }))
+}
+
+/// Formats a record as PostgreSQL prints it, as in `(1,"a b",)`; None for NULL.
+pub(crate) fn record_text(record: &Record, zone: TimeZone) -> Result<Option<String>> {
+    let Some(values) = &record.values else { return Ok(None) };
+    let needs_quotes =
+        |text: &str| text.is_empty() || text.contains(|c: char| c.is_whitespace() || "(),\"\\".contains(c));
+    let mut fields = Vec::with_capacity(values.len());
+    for at in 0..values.len() {
+        fields.push(match output_text(&record.field(at), zone)? {
+            Some(text) if needs_quotes(&text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")),
+            text => text.unwrap_or_default(),
+        });
+    }
+    Ok(Some(format!("({})", fields.join(","))))
+}
+
+/// Formats a record as `row_to_json` does; None for NULL.
+pub(crate) fn record_json(record: &Record, zone: TimeZone) -> Result<Option<String>> {
+    if record.values.is_none() {
+        return Ok(None);
+    }
+    let mut out = String::from("{");
+    for (at, field) in record.fields().iter().enumerate() {
+        out.push_str(if at > 0 { "," } else { "" });
+        json::write_string(&field.name, &mut out);
+        out.push(':');
+        write_json(record.field(at), zone, &mut out)?;
+    }
+    Ok(Some(out + "}"))
+}
+
+fn write_json(scalar: Scalar, zone: TimeZone, out: &mut String) -> Result<()> {
+    let is_plain = match scalar.value {
+        Value::Array(items) => {
+            out.push('[');
+            for (at, value) in items.into_iter().enumerate() {
+                out.push_str(if at > 0 { "," } else { "" });
+                write_json(Scalar { value, ty: scalar.ty.scalar() }, zone, out)?;
+            }
+            out.push(']');
+            return Ok(());
+        }
+        Value::Null | Value::Boolean(_) | Value::Integer(_) | Value::Decimal(_) => true,
+        // JSON has no numbers for NaN and infinity.
+        Value::Double(number) => number.is_finite(),
+        _ => scalar.ty.is_json(),
+    };
+    let written = match &scalar.value {
+        Value::Boolean(truth) => truth.to_string(),
+        Value::TimestampTz(instant) => format_instant(*instant, zone, true)?,
+        timestamp @ Value::Timestamp(_) => timestamp.to_string().replacen(' ', "T", 1),
+        _ => output_text(&scalar, zone)?.unwrap_or_else(|| "null".to_owned()),
+    };
+    if is_plain {
+        out.push_str(&written)
+    } else {
+        json::write_string(&written, out)
+    }
+    Ok(())
+}
+
+/// Settles the fields of a row of a result, before a variable takes it with the result's row type.
+pub(crate) fn settle_record(mut record: Record) -> Record {
+    if let (Some(fields), Some(values)) = (&record.ty, &mut record.values) {
+        for (value, field) in values.iter_mut().zip(fields.iter()) {
+            *value = settle(std::mem::replace(value, Value::Null), &field.ty);
+        }
+    }
+    record
+}

@@ -1,0 +1,214 @@
+//! Functions that search strings with regular expressions: `substring(text FROM pattern)`, `regexp_matches`,
+//! `regexp_split_to_array`, `regexp_count`, `regexp_instr`.
+
+use crate::errors::to_datafusion_error;
+use crate::functions::regex::{Pattern, PatternCache};
+use crate::functions::{Function, each_row, is_text, nullable, text, wrong_types_error};
+use crate::limits::value_size::LimitedStringBuilder;
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
+};
+use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
+use model::{Code, Error};
+use regex::Captures;
+use sql_syntax::set_functions::MATCHES_ARRAY;
+use std::sync::Arc;
+
+/// The internal name of the function that implements `substring(text FROM pattern)`.
+pub const SUBSTRING: &str = "substring_by_pattern";
+/// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
+pub const FIRST_MATCH_FUNCTION: &str = "first_match";
+
+pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    let parts = |_: &ReturnFieldArgs<'_>| Ok(nullable(array_of_texts()));
+    let lists = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(array_of_texts(), true)));
+    vec![
+        Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
+        Function::new(MATCHES_ARRAY, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
+        Function::new(FIRST_MATCH_FUNCTION, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
+        Function::new("regexp_count", |types| coerce_prefix(types, &COUNT_TYPES, "regexp_count"), integer, count).udf(),
+        Function::new("regexp_instr", instr_types, integer, regexp_instr).udf(),
+        Function::new("regexp_split_to_array", |types| texts(types, "regexp_split_to_array", 3), parts, split).udf(),
+    ]
+}
+
+fn array_of_texts() -> DataType {
+    DataType::List(Arc::new(Field::new_list_field(DataType::Utf8View, true)))
+}
+
+/// Returns the argument types of a regex function: a string, a pattern and, if `most` is 3, optional flags.
+fn texts(types: &[DataType], name: &str, most: usize) -> DfResult<Vec<DataType>> {
+    match (2..=most).contains(&types.len()) && types.iter().all(is_text) {
+        true => Ok(vec![DataType::Utf8View; types.len()]),
+        false => wrong_types_error(name),
+    }
+}
+
+fn integer(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    Ok(nullable(DataType::Int64))
+}
+
+const TEXT: DataType = DataType::Utf8View;
+const NUMBER: DataType = DataType::Int64;
+/// The arguments of `regexp_count`: a string, a pattern, the start position, and flags.
+const COUNT_TYPES: [DataType; 4] = [TEXT, TEXT, NUMBER, TEXT];
+
+/// Coerces the given arguments to a prefix of `wanted`.
+fn coerce_prefix(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
+    let fits = |(ty, wanted): (&DataType, &DataType)| match wanted {
+        &TEXT => is_text(ty),
+        _ => ty.is_integer() || ty.is_null(),
+    };
+    match (2..=wanted.len()).contains(&types.len()) && types.iter().zip(wanted).all(fits) {
+        true => Ok(wanted[..types.len()].to_vec()),
+        false => wrong_types_error(name),
+    }
+}
+
+/// Coerces the arguments of `regexp_instr`. After the pattern come the start position, the match number, the end option
+/// (1 for the position after the match; it may be omitted), flags, and the group.
+fn instr_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    let wanted: &[DataType] = match types.get(4) {
+        Some(ty) if is_text(ty) && !ty.is_null() => &[TEXT, TEXT, NUMBER, NUMBER, TEXT, NUMBER],
+        _ => &[TEXT, TEXT, NUMBER, NUMBER, NUMBER, TEXT, NUMBER],
+    };
+    coerce_prefix(types, wanted, "regexp_instr")
+}
+
+/// Returns the groups of a match, or the whole match for a pattern without groups.
+fn groups<'a>(captures: &Captures<'a>) -> impl Iterator<Item = Option<&'a str>> {
+    let first = usize::from(captures.len() > 1);
+    (first..captures.len()).map(|group| captures.get(group).map(|found| found.as_str())).collect::<Vec<_>>().into_iter()
+}
+
+fn substring(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let texts_of = args[0].as_string_view();
+    let mut patterns = PatternCache::new(args, 1);
+    each_row(args, |row, texts| {
+        let captures = patterns.for_row(row)?.regex.captures(texts_of.value(row));
+        texts.builder.append_option(captures.and_then(|captures| groups(&captures).next().flatten()));
+        Ok(())
+    })
+}
+
+/// Builds one list of strings per row; NULL where `fill` returns false.
+fn lists(
+    args: &[ArrayRef],
+    mut fill: impl FnMut(usize, &mut StringViewBuilder) -> DfResult<bool>,
+) -> DfResult<ListArray> {
+    let item = Field::new_list_field(DataType::Utf8View, true);
+    let mut lists = ListBuilder::new(StringViewBuilder::new()).with_field(item);
+    for row in 0..args[0].len() {
+        let is_valid = args.iter().all(|arg| arg.is_valid(row)) && fill(row, lists.values())?;
+        lists.append(is_valid);
+    }
+    Ok(lists.finish())
+}
+
+/// Calls `of` for each row with its pattern, string and start offset in bytes. A start past the end gives 0.
+fn each_number(
+    args: &[ArrayRef],
+    flags_at: usize,
+    mut of: impl FnMut(usize, &Pattern, &str, usize) -> DfResult<usize>,
+) -> DfResult<ArrayRef> {
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::with_flags(args, 1, flags_at));
+    let number = |row| -> DfResult<Option<i64>> {
+        if args.iter().any(|arg| arg.is_null(row)) {
+            return Ok(None);
+        }
+        let text = texts.value(row);
+        let first = positive(args, 2, row, "the start position")?;
+        let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
+        let pattern = patterns.for_row(row)?;
+        let found = starts.into_iter().nth(first - 1).map_or(Ok(0), |from| of(row, pattern, text, from))?;
+        Ok(Some(found as i64))
+    };
+    let numbers: Vec<Option<i64>> = (0..texts.len()).map(number).collect::<DfResult<_>>()?;
+    Ok(Arc::new(Int64Array::from(numbers)))
+}
+
+/// Reads an argument that counts from 1, and defaults to 1.
+///
+/// Errors: `ValueOutOfRange`.
+fn positive(args: &[ArrayRef], at: usize, row: usize, what: &str) -> DfResult<usize> {
+    let value = args.get(at).map_or(1, |arg| arg.as_primitive::<Int64Type>().value(row));
+    usize::try_from(value).ok().filter(|value| *value > 0).ok_or_else(|| {
+        to_datafusion_error(Error::new(Code::ValueOutOfRange, format!("{what} must be 1 or more, not {value}")))
+    })
+}
+
+fn count(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    each_number(args, 3, |_, pattern, text, from| Ok(pattern.matches(text, from).count()))
+}
+
+fn regexp_instr(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let flags_at = if args.get(4).is_some_and(|arg| *arg.data_type() == TEXT) { 4 } else { 5 };
+    let number = |at: usize, row: usize| args.get(at).map_or(0, |arg| arg.as_primitive::<Int64Type>().value(row));
+    each_number(args, flags_at, |row, pattern, text, from| {
+        let which = positive(args, 3, row, "the match number")?;
+        let is_end = flags_at == 5 && number(4, row) != 0;
+        let Some(captures) = pattern.matches(text, from).nth(which - 1) else { return Ok(0) };
+        let Some(found) = usize::try_from(number(flags_at + 1, row)).ok().and_then(|group| captures.get(group)) else {
+            return Ok(0);
+        };
+        Ok(text[..if is_end { found.end() } else { found.start() }].chars().count() + 1)
+    })
+}
+
+fn first_match(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
+    Ok(Arc::new(lists(args, |row, parts| {
+        let Some(captures) = patterns.for_row(row)?.regex.captures(texts.value(row)) else { return Ok(false) };
+        groups(&captures).for_each(|group| parts.append_option(group));
+        size.reserve(captures.get_match().len() * captures.len())?;
+        Ok(true)
+    })?))
+}
+
+fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
+    Ok(Arc::new(lists(args, |row, parts| {
+        let text = texts.value(row);
+        let (mut begin, mut count) = (0, 0);
+        // An empty match at the start, at the end, or directly after another match does not split.
+        for found in patterns.for_row(row)?.regex.find_iter(text) {
+            if found.is_empty() && (found.start() == begin || found.start() == text.len()) {
+                continue;
+            }
+            parts.append_value(&text[begin..found.start()]);
+            (begin, count) = (found.end(), count + 1);
+        }
+        parts.append_value(&text[begin..]);
+        size.reserve(text.len() + count * size_of::<u128>())?;
+        Ok(true)
+    })?))
+}
+
+/// Returns only the first match, or all with the flag `g`.
+fn all_matches(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (texts, mut patterns): (&StringViewArray, _) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
+    let groups_of =
+        ListBuilder::new(StringViewBuilder::new()).with_field(Field::new_list_field(DataType::Utf8View, true));
+    let mut rows = ListBuilder::new(groups_of).with_field(Field::new_list_field(array_of_texts(), true));
+    for row in 0..texts.len() {
+        let is_valid = args.iter().all(|arg| arg.is_valid(row));
+        if is_valid {
+            let pattern = patterns.for_row(row)?;
+            let most = if pattern.is_global { usize::MAX } else { 1 };
+            for captures in pattern.matches(texts.value(row), 0).take(most) {
+                for group in groups(&captures) {
+                    size.reserve(group.map_or(0, str::len) + size_of::<u128>())?;
+                    rows.values().values().append_option(group);
+                }
+                rows.values().append(true);
+            }
+        }
+        rows.append(is_valid);
+    }
+    Ok(Arc::new(rows.finish()))
+}

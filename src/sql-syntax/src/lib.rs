@@ -1,0 +1,94 @@
+//! SQL syntax shared by the front end and the engine: the dialect, names, types, literals and source positions.
+
+pub mod array_assignment;
+pub mod array_rows;
+pub mod balance;
+pub mod call;
+pub mod collation;
+pub mod dialect;
+pub mod extension_calls;
+pub mod functions;
+pub mod index_matching;
+pub mod interpreted;
+pub mod json_rows;
+pub mod jsonb;
+pub mod jsonpath;
+pub mod literal;
+pub mod locks;
+pub mod nextval;
+pub mod operators;
+pub mod parameter;
+pub mod parts;
+pub mod position;
+pub mod printing;
+pub mod search_and_cycle;
+pub mod server_functions;
+pub mod set_functions;
+mod set_subquery;
+mod string_prefixes;
+pub mod time_zone;
+pub mod types;
+pub mod variadic;
+pub mod walk;
+pub mod whole_rows;
+
+use position::Position;
+use sqlparser::ast;
+
+/// The schema under which a resolved query has all objects of users, with their stored names.
+pub const PUBLIC_SCHEMA: &str = model::namespace::PUBLIC_SCHEMA;
+/// The alias of a security barrier: a derived table whose filtered-out rows outer expressions must never see.
+pub const SECURITY_BARRIER_ALIAS: &str = "pico$barrier";
+/// The name of an unnamed output column.
+pub const UNNAMED_COLUMN: &str = "?column?";
+
+/// A case-folded identifier and its position in the SQL text.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Name {
+    pub text: String,
+    pub at: Option<Position>,
+}
+
+/// A name as the catalog spells it: lower case, unless it was quoted.
+pub fn fold_case(ident: &ast::Ident) -> Name {
+    let text = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
+    Name { text, at: Position::of(ident.span.start) }
+}
+
+/// Whether a query has no clauses around its body, such as WITH, ORDER BY or LIMIT.
+pub fn has_only_body(query: &ast::Query) -> bool {
+    query.limit_clause.is_none() && is_bare_but_for_limit(query)
+}
+
+fn is_bare_but_for_limit(query: &ast::Query) -> bool {
+    query.with.is_none()
+        && query.order_by.is_none()
+        && query.fetch.is_none()
+        && query.locks.is_empty()
+        && query.for_clause.is_none()
+        && query.settings.is_none()
+        && query.format_clause.is_none()
+        && query.pipe_operators.is_empty()
+}
+
+/// The SELECT of a query that has nothing but output columns, FROM, WHERE and LIMIT.
+pub fn plain_select(query: &ast::Query) -> Option<&ast::Select> {
+    let ast::SetExpr::Select(select) = &*query.body else { return None };
+    let has_groups = match &select.group_by {
+        ast::GroupByExpr::Expressions(exprs, modifiers) => !exprs.is_empty() || !modifiers.is_empty(),
+        ast::GroupByExpr::All(_) => true,
+    };
+    let is_plain = is_bare_but_for_limit(query)
+        && !has_groups
+        && select.distinct.is_none()
+        && select.top.is_none()
+        && select.into.is_none()
+        && select.lateral_views.is_empty()
+        && select.prewhere.is_none()
+        && select.having.is_none()
+        && select.qualify.is_none()
+        && select.named_window.is_empty()
+        && select.connect_by.is_empty()
+        && select.exclude.is_none();
+    is_plain.then_some(select)
+}

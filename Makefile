@@ -11,7 +11,6 @@ ROOT := $(patsubst %/,%,$(dir $(abspath $(lastword $(MAKEFILE_LIST)))))
 DEFAULT_TARGET_DIR := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/picodata/target
 CARGO_TARGET_DIR ?= $(DEFAULT_TARGET_DIR)
 export CARGO_TARGET_DIR
-CARGO := $(ROOT)/.ci/cargo
 # luarocks passes a compiler on the command line; each different value would rebuild the C code of dependencies.
 unexport CC CFLAGS LIBFLAG
 MAKEOVERRIDES :=
@@ -21,7 +20,26 @@ QUICK := $(BUILD)/quick
 OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
-# Links the tests with the optimized libraries of `make build`, but does not optimize the unit tests themselves.
+
+# build/ has the last optimized module, which tests and tools load. This folder keeps the last fully optimized one.
+FULL := $(BUILD)/full
+# `full` for packages and benchmarks, and else `incremental`. The demo keeps the kind that is in build/.
+FULL_GOALS := build dist dist-check install% bench tpch \
+	$(shell cmp -s $(BUILD)/picodata/core.so $(FULL)/picodata/core.so && echo run)
+OPTIMIZATION ?= $(if $(filter $(FULL_GOALS),$(MAKECMDGOALS)),full,incremental)
+INCREMENTAL := --config $(ROOT)/.ci/incremental.toml
+ifeq ($(OPTIMIZATION),full)
+CARGO := $(ROOT)/.ci/cargo
+MODULE := $(FULL)
+else ifeq ($(OPTIMIZATION),incremental)
+CARGO := $(ROOT)/.ci/cargo $(INCREMENTAL)
+MODULE := $(BUILD)
+else
+$(error OPTIMIZATION must be full or incremental)
+endif
+# Clippy has a target folder of its own, so that it does not wait for a build.
+CLIPPY := $(ROOT)/.ci/cargo clippy $(INCREMENTAL) --target-dir $(CARGO_TARGET_DIR)/check --release --workspace --all-targets
+# Links the tests with the optimized libraries of the module, but does not optimize the unit tests themselves.
 CARGO_TEST := UNOPTIMIZED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc $(CARGO) test --release
 
 # Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.
@@ -53,8 +71,8 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 # The optimized build takes precedence over the quick one.
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
-.PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance recordings functions lint verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
+.PHONY: help deps deps-python deps-tests build incremental quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
+	random-crud conformance recordings functions lint check verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -71,23 +89,32 @@ deps-tests: ## also install the test dependencies, such as PostgreSQL and luaroc
 # $(call place,LIBRARY,PATH) puts a library that cargo has built where Tarantool looks for it.
 place = mkdir -p $(dir $(2)) && { cmp -s $(1) $(2) || ln -f $(1) $(2) 2>/dev/null || install -m 755 $(1) $(2); }
 
-# $(call module,PROFILE,FOLDER) builds the module, and nothing else, with a profile of Cargo.toml.
-define module
-$(CARGO) build --locked --profile $(1) --package picodata --package picodata-trampolines
+# $(call compile,PROFILE) builds the module, and nothing else, with a profile of Cargo.toml.
+compile = $(CARGO) build --locked --profile $(1) --package picodata --package picodata-trampolines
+
+# $(call place_module,PROFILE,FOLDER) places all libraries of the module.
+define place_module
 @$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_core.so,$(2)/picodata/core.so)
 @$(foreach library,picodata $(PACKAGES:%=picodata/%), \
 	$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_trampolines.so,$(2)/$(library).so);)
 endef
 
-build: deps ## build the optimized module into build/
+build: deps ## build the fully optimized module into build/
 	@test -e $(BUILD)/picodata/core.so || echo "Building the optimized module. The first build takes" \
 		"up to an hour on two cores."
-	$(call module,release,$(BUILD))
+	$(call compile,release)
+	$(call place_module,release,$(BUILD))
+ifeq ($(OPTIMIZATION),full)
+	$(call place_module,release,$(FULL))
+endif
+
+incremental: build ## build the module into build/ as the tests do: less optimized, and quick to build after an edit
 
 quick: deps ## build the module with little optimization into build/quick, for trying and developing
 	@test -e $(QUICK)/picodata/core.so || echo "Building the module with little optimization. The first build takes" \
 		"15 minutes or more on two cores."
-	$(call module,quick,$(QUICK))
+	$(call compile,quick)
+	$(call place_module,quick,$(QUICK))
 
 # All packages are selected, so that their dependencies get the same features as in the other builds.
 build-tests: build ## build the module and the libraries that only the tests load
@@ -136,13 +163,13 @@ uninstall: ## remove the files that `make install` installed
 
 # Installs only the module and the command; luarocks uses this target.
 install-module:
-	@test -e $(BUILD)/picodata/core.so || { echo "There is no optimized module, and a quick build is never installed:" \
+	@test -e $(MODULE)/picodata/core.so || { echo "There is no fully optimized module to install:" \
 		"run 'make build' first." >&2; exit 1; }
 	install -D -m 755 -t "$(DESTDIR)$(BINDIR)" $(ROOT)/lua/bin/picodata
 	@for file in $$(cd $(ROOT)/lua && find picodata -name '*.lua'); do \
 		install -D -m 644 $(ROOT)/lua/$$file "$(DESTDIR)$(LUADIR)/$$file"; done
-	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)" $(BUILD)/picodata.so
-	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)/picodata" $(BUILD)/picodata/core.so $(PACKAGES:%=$(BUILD)/picodata/%.so)
+	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)" $(MODULE)/picodata.so
+	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)/picodata" $(MODULE)/picodata/core.so $(PACKAGES:%=$(MODULE)/picodata/%.so)
 
 .PHONY: deps-dist dist dist-check rockspec
 deps-dist:
@@ -163,7 +190,7 @@ env: ## print the paths that let tarantool find the build; use as eval "$(make -
 	@echo "export PATH='$(ROOT)/lua/bin':\"\$$PATH\""
 
 # make evaluates this before it runs any target, so the goals that will build the optimized module count too.
-IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)$(filter build build-tests dist test,$(MAKECMDGOALS))
+IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)$(filter build incremental build-tests dist test,$(MAKECMDGOALS))
 run: deps-python $(if $(IS_OPTIMIZED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
 	@test -n "$(IS_OPTIMIZED)" || echo "This is the quick build: queries are several times slower." \
 		"For the optimized one, run: make stop build run"
@@ -239,20 +266,22 @@ recordings: deps-tests ## record again what PostgreSQL clients send, in test/clu
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recordings
 
 functions: ## write docs/functions.md from the code
-	WRITE_FUNCTIONS=1 $(CARGO) test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
+	WRITE_FUNCTIONS=1 $(CARGO_TEST) --package picodata-sql --package picodata-sql-syntax --lib -- function_reference_page
 
 lint: deps-tests ## run the checks of `make verify` that need no build: rustfmt, ruff and luacheck
 	cd $(ROOT) && cargo fmt --all --check
 	cd $(ROOT)/test && $(VENV)/bin/ruff format --check . && $(VENV)/bin/ruff check .
 	cd $(ROOT) && luacheck --quiet lua lua/bin/picodata src test
 
-verify: lint build-tests ## check formatting, lints, style and symbols without changing files
-	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
+check: deps ## check the types and lints of the Rust code, without building it
+	$(CLIPPY) -- -D warnings
+
+verify: lint check build-tests ## check formatting, lints, style and symbols without changing files
 	$(CARGO_TEST) --package picodata-tidy
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest instance/test_module_loads.py sql/test_conformance.py
 
 fix: ## format the code and apply automatic lint fixes
-	$(CARGO) clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(CLIPPY) --fix --allow-dirty --allow-staged
 	cd $(ROOT) && cargo fmt --all
 	cd $(ROOT)/test && $(VENV)/bin/ruff check --fix . && $(VENV)/bin/ruff format .
 

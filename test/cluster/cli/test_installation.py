@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import filecmp
 import io
 import os
 import pathlib
@@ -20,6 +21,16 @@ from harness.cli import address, plain_environment, run
 ROCKSPEC = "picodata-scm-1.rockspec"
 (RELEASE_ROCKSPEC,) = (path.name for path in ROOT.glob("*.rockspec"))
 needs_luarocks = pytest.mark.skipif(not shutil.which("luarocks"), reason="luarocks is not installed")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def tested_optimization():
+    """Makes `make` install and package the module under test, which is usually the incremental one."""
+    full = ROOT / "build/full/picodata/core.so"
+    is_full = full.exists() and filecmp.cmp(full, ROOT / "build/picodata/core.so")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("OPTIMIZATION", "full" if is_full else "incremental")
+        yield
 
 
 def output_of(*words, cwd=None, **variables):
@@ -111,6 +122,22 @@ def test_a_quick_build_is_neither_installed_nor_tested(tmp_path, target, remedy)
 @pytest.mark.parametrize(("goals", "profile"), [("run", "quick"), ("stop build run", "release"), ("dist", "release")])
 def test_make_builds_one_profile(tmp_path, goals, profile):
     assert re.findall(r"--profile (\w+)", make("-n", *goals.split(), f"BUILD={tmp_path}")) == [profile]
+
+
+def test_an_incremental_build_is_not_installed(tmp_path, monkeypatch):
+    monkeypatch.delenv("OPTIMIZATION")
+    (tmp_path / "picodata").mkdir()
+    (tmp_path / "picodata/core.so").touch()
+    words = ["make", "-s", "-C", ROOT, "install", f"BUILD={tmp_path}", f"DESTDIR={tmp_path}/stage"]
+    done = subprocess.run(words, capture_output=True, text=True)
+    assert done.returncode != 0 and "run 'make build' first" in done.stderr
+
+
+@pytest.mark.parametrize("goal", ["build", "dist", "bench", "tpch", "incremental", "build-tests", "test-unit"])
+def test_only_packages_and_benchmarks_are_fully_optimized(tmp_path, monkeypatch, goal):
+    monkeypatch.delenv("OPTIMIZATION")
+    builds = [line for line in make("-n", goal, f"BUILD={tmp_path}").splitlines() if ".ci/cargo" in line]
+    assert {"incremental.toml" not in line for line in builds} == {goal in ["build", "dist", "bench", "tpch"]}
 
 
 def test_make_clean_stops_the_demo_before_it_removes_its_files(tmp_path):

@@ -48,6 +48,8 @@ pub const FORMAT_14: Format = Format(14);
 pub const FORMAT_WITH_TLS: Format = Format(15);
 /// The first format whose instances run shuffles, and fragments on replicas.
 pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
+/// Cluster format version 17. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_17: Format = Format(17);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -162,6 +162,11 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_14(&self) -> bool {
         true
     }
+    /// Whether SQL has the functions and rules of format 17. It lacks them until all instances know them, and in a
+    /// definition that was stored before.
+    fn supports_format_17(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never

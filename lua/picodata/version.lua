@@ -1,2 +1,2 @@
 --- The version of this build, as in Cargo.toml.
-return '0.4.0'
+return '0.6.0'

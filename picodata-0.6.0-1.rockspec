@@ -2,7 +2,7 @@
 -- `luarocks make` uses the checkout. `make rockspec` writes a copy for `luarocks install`, whose source is a git URL.
 rockspec_format = '3.0'
 package = 'picodata'
-version = '0.4.0-1'
+version = '0.6.0-1'
 source = {url = 'file://.'}
 description = {
     summary = 'A distributed SQL database built from stock Tarantool instances',

@@ -125,7 +125,7 @@ build-tests: build ## build the module and the libraries that only the tests loa
 
 first-build: $(OLD_BUILDS)/f16df73/build/picodata/core.so ## build the first release, for the upgrade tests
 
-previous-build: $(OLD_BUILDS)/684f1fe/build/picodata/core.so ## build the previous release, for the upgrade tests
+previous-build: $(OLD_BUILDS)/2e1d1d42/build/picodata/core.so ## build the previous release, for the upgrade tests
 
 # A release is built once and kept outside the checkout, so that a fresh clone finds it.
 $(OLD_BUILDS)/%/build/picodata/core.so: OLD = $(OLD_BUILDS)/$*
@@ -233,7 +233,7 @@ soak-cluster: previous-build ## run the long forms of the cluster tests, and upg
 	seed=$$RANDOM && echo "seed $$seed" && cd $(ROOT)/test/cluster && \
 		PICODATA_TEST_SEED=$$seed PYTHONHASHSEED=$$seed $(PYTHON) -m pytest -n $(TEST_JOBS) -m soak $(TEST)
 
-soak-previous: ## run the previous release's own SQL files and cluster tests against this build
+soak-previous: deps-tests build-tests ## run the previous release's own SQL files and cluster tests against this build
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.previous_release -n $(TEST_JOBS) $(TEST)
 
 soak-balance: ## balance 10,000 random clusters

@@ -17,7 +17,7 @@ from harness.workers import Worker
 
 OLD_BUILDS = pathlib.Path.home() / ".cache/picodata"
 # The format that each release writes, and the target of `make` that builds it.
-RELEASES = {"f16df73": (1, "first-build"), "684f1fe": (6, "previous-build")}
+RELEASES = {"f16df73": (1, "first-build"), "2e1d1d42": (16, "previous-build")}
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
 UNKNOWN = 20202
 NOT_READY = 20005

@@ -13,6 +13,7 @@ SLOWEST_FILES = {
     "test_failpoints.py",
     "test_atomicity.py",
     "test_sizes.py",
+    "test_compat_data_format_16.py",
     "test_tiers.py",
     "test_sql_files.py",
     "test_failover.py",

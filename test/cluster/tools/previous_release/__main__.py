@@ -9,7 +9,6 @@ unless their failures are exactly those of `test/compat/differences-RELEASE.toml
 import json
 import os
 import pathlib
-import re
 import subprocess
 import sys
 import tempfile
@@ -19,17 +18,9 @@ import pytest
 from harness import FORMAT, ROOT
 from tools.previous_release.differences import RELEASE, compare, read_listed
 
-ARCHIVED = ["test/cluster", "test/sql"]
+ARCHIVED = ["test/cluster", "test/differential", "test/sql"]
 # These are copied, because `make dist` would put the links themselves into the packages.
 PACKAGED = ["CHANGELOG.md", "README.md", "docs"]
-
-
-def follow_moved_lua_files(tree):
-    """Gives the tests that load the command's internal Lua files their present names."""
-    moved = "|".join(path.stem for path in (ROOT / "lua/picodata/cli").glob("*.lua"))
-    for path in tree.rglob("*.py"):
-        text = re.sub(rf"(?<=require\('picodata\.)(?=({moved})')", "cli.", path.read_text())
-        path.write_text(re.sub(rf"(?<=lua/picodata/)(?=({moved})\.lua)", "cli/", text))
 
 
 def make_tree(tree):
@@ -37,7 +28,6 @@ def make_tree(tree):
     if archive.returncode != 0:
         sys.exit(f"Cannot read commit {RELEASE}. In a shallow clone, run git fetch --unshallow.")
     subprocess.run(["tar", "x", "-C", tree], input=archive.stdout, check=True)
-    follow_moved_lua_files(tree)
     subprocess.run(["cp", "-a", *PACKAGED, tree], cwd=ROOT, check=True)
     for entry in [*ROOT.iterdir(), *(ROOT / "test").iterdir()]:
         link = tree / entry.relative_to(ROOT)
@@ -49,7 +39,8 @@ def run_tests(tree, arguments):
     """Returns the report of `observer`."""
     report = tree / "report.json"
     words = [sys.executable, "-m", "pytest", "-p", "observer", f"--observed={report}", f"--newest-format={FORMAT}"]
-    env = {**os.environ, "PYTHONPATH": str(pathlib.Path(__file__).parent)}
+    # The tests of installation then take the module that `make build-tests` has built.
+    env = {"OPTIMIZATION": "incremental", **os.environ, "PYTHONPATH": str(pathlib.Path(__file__).parent)}
     status = subprocess.run([*words, *arguments], cwd=tree / "test/cluster", env=env).returncode
     if status not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
         sys.exit(f"The tests did not run to their end: pytest has exited with {status}.")

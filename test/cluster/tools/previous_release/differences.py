@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from harness import ROOT
 
-RELEASE = "e15746bc"
+RELEASE = "2e1d1d42"
 PATH = ROOT / f"test/compat/differences-{RELEASE}.toml"
 
 
@@ -18,7 +18,7 @@ class Expected(NamedTuple):
 def read_listed():
     """Returns the expected failures, by the name of the test or record."""
     listed = {}
-    for difference in tomllib.loads(PATH.read_text())["difference"]:
+    for difference in tomllib.loads(PATH.read_text()).get("difference", []):
         if not difference["reason"] or not all(difference["fails"].values()) or listed.keys() & difference["fails"]:
             raise ValueError(f"{PATH.name}: an entry lacks a reason or a text, or repeats a name: {difference}")
         for name, text in difference["fails"].items():

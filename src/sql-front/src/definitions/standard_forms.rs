@@ -19,7 +19,7 @@ use sql_syntax::json_rows::{ELEMENT_TEXTS, ELEMENTS, JSON_FIELD, JSON_ROWS, KEYS
 use sql_syntax::jsonpath::{PATH_QUERY, PATH_QUERY_ARRAY};
 use sql_syntax::literal;
 use sql_syntax::parts::{column, quoted};
-use sql_syntax::search_and_cycle::{ADDED_PREFIX, NEXT_PREFIX};
+use sql_syntax::search_and_cycle::{NEXT_PREFIX, TRAVERSAL_COLUMN_PREFIX};
 use sql_syntax::set_functions::{EXPAND_ARRAY, UNNEST, set_function_of_array_function};
 use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast::{
@@ -48,7 +48,7 @@ impl RewritingVisitor for StandardForms {
         }
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { expr, alias } = item
-                && [ADDED_PREFIX, NEXT_PREFIX].iter().any(|prefix| alias.value.starts_with(prefix))
+                && [TRAVERSAL_COLUMN_PREFIX, NEXT_PREFIX].iter().any(|prefix| alias.value.starts_with(prefix))
             {
                 walk::change(expr, &mut TraversalColumn)?;
             }

@@ -245,6 +245,6 @@ impl ScalarUDFImpl for CatalogFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.evaluate(args))
+        function_memory::call_with_memory_accounting(args, |args| self.evaluate(args))
     }
 }

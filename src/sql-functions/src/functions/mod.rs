@@ -229,7 +229,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.call(args))
+        function_memory::call_with_memory_accounting(args, |args| self.call(args))
     }
 }
 

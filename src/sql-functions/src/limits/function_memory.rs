@@ -210,7 +210,7 @@ impl JoinSetTracer for AccountPropagator {
 /// Calls a function and tracks its long results. A long value that is the same for all rows becomes a column whose rows
 /// share it, and is counted once. If all arguments are such columns or constants, `call` gets one row, so the size
 /// limit applies to one row.
-pub fn call_tracked(
+pub fn call_with_memory_accounting(
     args: ScalarFunctionArgs,
     call: impl FnOnce(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
 ) -> DfResult<ColumnarValue> {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     fn make(bytes: usize, rows: usize) -> DfResult<ColumnarValue> {
-        call_tracked(args(Vec::new(), rows), |_| Ok(text(bytes)))
+        call_with_memory_accounting(args(Vec::new(), rows), |_| Ok(text(bytes)))
     }
 
     #[test]
@@ -323,7 +323,7 @@ mod tests {
             let column = make(LONG, 3).unwrap();
             let (before, short) = (counted(&account), Arc::new(StringViewArray::from(vec!["a", "b", "c"])));
             let columns = vec![column, ColumnarValue::Array(short)];
-            let passed = call_tracked(args(columns, 3), |args| Ok(args.args[0].clone())).unwrap();
+            let passed = call_with_memory_accounting(args(columns, 3), |args| Ok(args.args[0].clone())).unwrap();
             assert_eq!(passed.to_array(3).unwrap().len(), 3);
             assert_eq!(counted(&account), before);
         });
@@ -334,7 +334,7 @@ mod tests {
         with_account(&account(), || {
             let mut lengths = args(vec![make(LONG, 8192).unwrap(), text(1)], 8192);
             lengths.return_field = Arc::new(Field::new("", DataType::Int64, true));
-            let length = call_tracked(lengths, |args| {
+            let length = call_with_memory_accounting(lengths, |args| {
                 assert_eq!(args.number_rows, 1);
                 let length = args.args[0].to_array(1)?.as_string_view().value(0).len();
                 Ok(ColumnarValue::Scalar(ScalarValue::Int64(Some(length as i64))))
@@ -349,14 +349,15 @@ mod tests {
         with_account(&account, || {
             let long = ScalarValue::Utf8View(Some("x".repeat(LONG)));
             let list = ScalarValue::List(ScalarValue::new_list(&[long], &DataType::Utf8View, true));
-            let call = |rows| call_tracked(args(Vec::new(), rows), |_| Ok(ColumnarValue::Scalar(list.clone())));
+            let call =
+                |rows| call_with_memory_accounting(args(Vec::new(), rows), |_| Ok(ColumnarValue::Scalar(list.clone())));
             assert!(call(5).is_ok());
             assert!(call(50).is_err());
             let plain = || Ok(ColumnarValue::Scalar(ScalarValue::Utf8(Some("x".repeat(LONG)))));
-            let texts = call_tracked(args(Vec::new(), 3), |_| plain()).unwrap();
+            let texts = call_with_memory_accounting(args(Vec::new(), 3), |_| plain()).unwrap();
             assert!(counted(&account) >= 3 * LONG);
             assert_eq!(texts.to_array(3).unwrap().as_string::<i32>().value(2).len(), LONG);
-            assert!(call_tracked(args(Vec::new(), 300), |_| plain()).is_err());
+            assert!(call_with_memory_accounting(args(Vec::new(), 300), |_| plain()).is_err());
         });
     }
 }

@@ -398,7 +398,7 @@ impl SizeLimitedFunction {
 
 impl ScalarUDFImpl for SizeLimitedFunction {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.call_in_parts(args))
+        function_memory::call_with_memory_accounting(args, |args| self.call_in_parts(args))
     }
 
     fn with_updated_config(&self, config: &ConfigOptions) -> Option<ScalarUDF> {

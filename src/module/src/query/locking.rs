@@ -56,7 +56,7 @@ pub fn execute(
     let Some((mut locking, mut step)) = query.start(&params) else { return Ok(None) };
     let waits = !query.needs_recheck || statement.transaction.has_snapshot();
     if !waits {
-        locking.use_rechecks();
+        locking.enable_row_rechecks();
     }
     let run_contended = || match run_with_rechecks(execution, query, &params) {
         Ok(Some(set)) => Ok(Some(StatementResult::Rows(set))),
@@ -132,7 +132,7 @@ fn run_with_rechecks(execution: Execution<'_>, query: &LockingText, params: &[&[
             _ => None,
         })
     };
-    locking.use_rechecks();
+    locking.enable_row_rechecks();
     loop {
         step = match step {
             Step::Query(limit) => match read(limit)? {

@@ -151,7 +151,7 @@ impl Execution<'_> {
         let (mut locking, mut step) =
             Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
         if on_change != OnChange::RunAgain {
-            locking.use_rechecks();
+            locking.enable_row_rechecks();
         }
         let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);

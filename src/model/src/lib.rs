@@ -59,6 +59,7 @@ pub mod value;
 pub mod violated_key;
 
 pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};
+pub use budget;
 pub use comment::{CommentTarget, ObjectPart};
 pub use comparand::Comparand;
 pub use constraints::{Constraints, Deferral, ForeignKey, GlobalUnique, ReferentialAction};

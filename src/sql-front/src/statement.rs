@@ -276,6 +276,8 @@ pub struct SchemaStatement {
     pub on_commit: Vec<(String, OnCommit)>,
     /// The stored names of the tables whose definitions LIKE has copied.
     pub copied_tables: Vec<String>,
+    /// Whether a primary key or a UNIQUE constraint is declared DEFERRABLE. It is never deferred.
+    pub has_deferrable_key: bool,
     /// Other things that the client is told once the statement has succeeded.
     pub notices: Vec<String>,
 }
@@ -289,6 +291,7 @@ impl SchemaStatement {
         self.storage_parameters.extend(next.storage_parameters);
         self.on_commit.extend(next.on_commit);
         self.copied_tables.extend(next.copied_tables);
+        self.has_deferrable_key |= next.has_deferrable_key;
         self.notices.extend(next.notices);
     }
 }

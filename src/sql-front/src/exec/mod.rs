@@ -8,7 +8,7 @@ mod calls;
 mod compound;
 pub(crate) mod explain;
 mod locking;
-mod no_effect;
+pub(crate) mod no_effect;
 mod numbered_columns;
 mod placement;
 mod prepare;

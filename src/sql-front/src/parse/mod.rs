@@ -63,6 +63,7 @@ use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 pub use type_scope::needs_user_types;
@@ -257,7 +258,8 @@ pub(super) fn parse_tokens(
     let parser_of = |tokens, conflict_indexes| {
         let parser =
             Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
-        StatementParser { text, parser, replaces, overriding, calls: calls.clone(), conflict_indexes, types }
+        let (calls, has_deferrable_key) = (calls.clone(), Cell::new(false));
+        StatementParser { text, parser, replaces, overriding, calls, conflict_indexes, has_deferrable_key, types }
     };
     let mut conflict_indexes = Vec::new();
     for (location, target) in take_conflict_targets(&mut tokens) {
@@ -475,6 +477,8 @@ pub(super) struct StatementParser<'a> {
     pub calls: CallScope<'a>,
     /// The targets that `take_conflict_targets` has taken out.
     pub conflict_indexes: Vec<(Location, IndexDraft)>,
+    /// Whether the current statement has declared a key DEFERRABLE.
+    has_deferrable_key: Cell<bool>,
     /// None if the text is parsed without the catalog.
     types: Option<&'a TypeScope<'a>>,
 }
@@ -642,7 +646,11 @@ impl<'a> StatementParser<'a> {
                 }
                 match access_statement(self)? {
                     Some(access) => Ok(Statement::Access(access)),
-                    None => ddl::schema_statement(self).map(Statement::Schema),
+                    None => {
+                        let mut change = ddl::schema_statement(self)?;
+                        change.has_deferrable_key = self.has_deferrable_key.take();
+                        Ok(Statement::Schema(change))
+                    }
                 }
             }
             Keyword::CALL => parse_call(self),

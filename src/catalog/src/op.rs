@@ -289,6 +289,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,
             Op::SchemaPrepare { change, .. } if change.needs_format_14() => FORMAT_14,
             Op::SchemaPrepare { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,

@@ -39,6 +39,7 @@ pub mod precision;
 mod primary_key;
 pub mod program;
 pub mod routine;
+pub mod rules;
 pub mod schema;
 mod schema_formats;
 pub mod seeded;

@@ -1,9 +1,9 @@
 //! The compiled expressions of CHECK constraints, computed defaults, column conversions and procedures.
 //!
 //! A program is the steps of a stack machine, so it can be replicated in the catalog and evaluated on the tx thread.
-//! The `sql` crate compiles it. Since format 8, its steps push the inputs, and one `Step::Sql` computes the value as a
-//! query would. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and must
-//! keep their results, because stored rows were checked with them.
+//! The `sql` crate compiles it. Since format 8, its steps push the inputs, and one `Step::Sql` computes the value with
+//! the query engine. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and
+//! must keep their results, because stored rows were checked with them.
 
 use crate::access::RequiredRights;
 use crate::conversion::convert;

@@ -11,6 +11,7 @@ mod nesting;
 mod reader;
 pub mod result;
 mod routines;
+pub mod rules;
 mod schema;
 mod sequence_calls;
 mod server_calls;

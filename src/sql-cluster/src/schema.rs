@@ -171,9 +171,17 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never
     }
-    /// Whether this is the schema of an expression that the catalog may store, whose results must never change.
+    /// Whether this is the schema of an expression that the catalog may store, and that each instance plans again.
     fn is_for_stored_expression(&self) -> bool {
         false
+    }
+    /// Whether that expression has the old rules, whose results must never change: see `model::rules`.
+    fn has_old_rules(&self) -> bool {
+        false
+    }
+    /// Whether the SQL was written on the PostgreSQL port, where some expressions have other types.
+    fn has_postgres_types(&self) -> bool {
+        self.client_session().is_some()
     }
     /// Returns the schema as it would be if the caller made this change.
     ///

@@ -276,7 +276,7 @@ impl Session {
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
     fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
-        let apply_type_rules = |plan: LogicalPlan| match schema.is_for_stored_expression() {
+        let apply_type_rules = |plan: LogicalPlan| match schema.has_old_rules() {
             true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?),
             false => json_values::embed_json_arguments(expressions::apply_type_rules(plan)?),
         };

@@ -223,6 +223,7 @@ fn a_view_reads_with_the_privileges_of_its_owner() {
         text: "SELECT id FROM t0".into(),
         uses: vec!["t0".into()],
         calls: Vec::new(),
+        rules: None,
         version: 0,
     };
     let make = SchemaChange::CreateView { view, replace: false };

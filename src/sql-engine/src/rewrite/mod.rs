@@ -78,7 +78,7 @@ pub fn rewrite_query(
     if !schema.supports_format_14() {
         walk::read(&*query, &mut sql_syntax::jsonpath::BeforeFormat14)?;
     }
-    if client.is_some() {
+    if schema.has_postgres_types() {
         numeric_casts::rewrite(query, parameters)?;
     }
     walk::change(
@@ -98,7 +98,7 @@ pub fn rewrite_query(
             first_casts: HashMap::new(),
         },
     )?;
-    if !schema.is_for_stored_expression() {
+    if !schema.has_old_rules() {
         rows::construct_computed_rows(query)?;
     }
     arrays::rewrite_as_calls(query)
@@ -190,7 +190,7 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         jsonb::rewrite_path_cast(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
-        if !self.schema.is_for_stored_expression() {
+        if !self.schema.has_old_rules() {
             typed::subscripts_to_slices(expr);
         }
         typed::slice_last_dimension(expr);
@@ -327,7 +327,7 @@ fn similar_to_match(value: &Expr, pattern: &Expr, escape: Option<Expr>, negated:
 impl QueryRewriter<'_> {
     /// Errors: `Unsupported` where an instance of an earlier build may have to plan or evaluate `what`.
     fn require_format_14(&self, what: &str) -> Result<()> {
-        if self.schema.is_for_stored_expression() {
+        if self.schema.has_old_rules() {
             return Err(Error::new(Code::Unsupported, format!("{what} is supported only in queries")));
         }
         if !self.schema.supports_format_14() {

@@ -129,9 +129,9 @@ impl QueryRewriter<'_> {
         }
     }
 
-    /// Stored expressions keep their results, in which a NULL field is less than any value.
+    /// Expressions with the old rules keep their results, in which a NULL field is less than any value.
     pub fn rewrite_row_between(&mut self, row: &Expr, low: &Expr, high: &Expr, negated: bool) -> Result<Option<Expr>> {
-        if self.schema.is_for_stored_expression() {
+        if self.schema.has_old_rules() {
             return Ok(None);
         }
         let from = self.rewrite_row_comparison(row, &BinaryOperator::GtEq, low)?;

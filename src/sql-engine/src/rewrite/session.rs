@@ -139,7 +139,7 @@ impl QueryRewriter<'_> {
     pub(super) fn cast_to_client_type(&mut self, expr: &mut Expr) {
         let decimal = |precision, scale| DataType::Decimal(ExactNumberInfo::PrecisionAndScale(precision, scale));
         let ty = match &*expr {
-            _ if self.client.is_none() => return,
+            _ if !self.schema.has_postgres_types() => return,
             Expr::Extract { field, .. } => match field.to_string().trim_matches('\'').to_ascii_lowercase().as_str() {
                 "epoch" | "second" | "seconds" => return,
                 "millisecond" | "milliseconds" => decimal(18, 3),

@@ -15,6 +15,7 @@ use model::user_type::HasTypes;
 use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
 use postgres::variables::Variables;
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ pub(crate) fn complete_definition(
     names: NameResolver<'_>,
 ) -> Result<Routine> {
     let (mut routine, schema) = (parsed.clone(), names.schema);
+    routine.rules = Rules::of_definition(schema).recorded;
     let mut column_types = BTreeMap::new();
     for (at, column) in &deferred.column_types {
         column_types.insert(*at, column.column_type(names)?);

@@ -80,7 +80,7 @@ fn change(
             conditions.try_for_each(|condition| check_no_named_zones(table, &condition))?;
             let table = match AllowedSteps::of(names.schema) {
                 AllowedSteps::Basic => older_formats::recompile_to_basic_steps(table)?,
-                AllowedSteps::Sql => Table::clone(table),
+                AllowedSteps::Sql(_) => Table::clone(table),
             };
             let table = generated_columns::compile_generated_columns(table, names.schema)?;
             constraints::create_table(table, foreign_keys, names)?
@@ -323,7 +323,7 @@ fn is_constraint(table: &Table, name: &str) -> bool {
 }
 
 fn check(table: &Table, name: Option<&Name>, expr: &Expr, schema: &dyn Schema) -> Result<Check> {
-    let program = check_text::compile(expr, &table.name, &columns_of(table), AllowedSteps::of(schema))?;
+    let program = check_text::compile(expr, &table.name, &columns_of(table), AllowedSteps::for_rows_of(table, schema))?;
     let name = match name {
         Some(name) => name.text.clone(),
         None => {

@@ -1,4 +1,4 @@
-//! Refuses the definitions of tables whose meaning would depend on a time zone. Storages evaluate them in UTC.
+//! Refuses the definitions of tables whose literals or conversions would ignore the time zone of the session.
 //!
 //! Every instance evaluates the constraints and conversions of a global table for itself. The rules of a named time
 //! zone come from the instance's operating system, so such expressions may use only fixed offsets.

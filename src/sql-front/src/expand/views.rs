@@ -7,11 +7,13 @@
 use crate::expand::function::{self, ExpansionBudget};
 use crate::expand::{cast_calls, nextval, overloads};
 use crate::names::Relation;
+use crate::parse::old_rules::keep_meaning;
 use crate::parse::parse_stored_with;
 use crate::parse::template::parse_query_template;
 use crate::statement::Statement;
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
+use sql_cluster::rules::Rules;
 use sql_cluster::{Schema, SystemColumns};
 use sql_syntax::extension_calls::set_public_prefix;
 use sql_syntax::functions::is_callable_by_users;
@@ -240,7 +242,8 @@ fn parse_view_query(view: &View) -> Result<Box<Query>> {
         is_callable_by_users(name)
             && !view.text.replace('"', "").to_lowercase().contains(&format!("{PUBLIC_SCHEMA}.{name}("))
     };
-    match parse_stored_with(&view.text, &view.calls.iter().filter(is_unqualified).cloned().collect())? {
+    let parsed = parse_stored_with(&view.text, &view.calls.iter().filter(is_unqualified).cloned().collect())?;
+    match keep_meaning(parsed, view.rules)? {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("a view must be a query, not {}", other.kind()))),
     }
@@ -302,7 +305,9 @@ pub(crate) fn define_view(
     }
     let uses = relations.into_iter().filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
-    let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, version: 0 };
+    let rules = Rules::of_definition(schema).recorded;
+    let view =
+        View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, rules, version: 0 };
     view.validate()?;
     // A view whose stored SQL does not parse could never be used.
     parse_view_query(&view)?;

@@ -75,6 +75,13 @@ fn parse_routine(
         }
         Language::Lua => return Err(Error::internal("a Lua body was passed to the SQL parser")),
     };
+    if routine.rules.is_some_and(|rules| !rules.has_jsonb()) {
+        for variable in &mut parser.variables {
+            if let VariableType::Scalar(declared) = &mut variable.ty {
+                declared.ty = declared.ty.with_jsonb_as_json();
+            }
+        }
+    }
     Ok(parser.finish(block))
 }
 
@@ -137,6 +144,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         body: text.to_owned(),
         place: None,
         named_in_format: None,
+        rules: None,
         aggregate: None,
         depends_on: Vec::new(),
         as_owner: false,
@@ -248,6 +256,7 @@ impl<'a> BodyParser<'a> {
         let written = Some(WrittenBody {
             text,
             shadowed,
+            rules: self.routine.rules,
             has_used_path: self.types.is_some(),
             creates_temporary: self.creates_temporary,
         });

@@ -8,6 +8,7 @@ use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
 use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
 use crate::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
+use postgres::local_time::convert_for_assignment;
 use sql_syntax::collation::check_collation;
 use sql_syntax::literal::{constant_value, default_value};
 use sql_syntax::nextval::nextval_of;
@@ -86,8 +87,8 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
                 let expr = resolve_calls(source, expr)?;
-                let default =
-                    compile_or_postpone_default(&expr, ty).and_then(|default| default.rounded(draft.spelling));
+                let default = compile_or_postpone_default(&expr, ty, AllowedSteps::Sql(source.rules))
+                    .and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
                 draft.default_text = text_of_computation(&expr)?;
             }
@@ -167,13 +168,13 @@ fn default_scope(form: AllowedSteps) -> Scope<'static> {
 }
 
 /// Like `compile_default`, for the parser, which must postpone a default that calls users' functions.
-fn compile_or_postpone_default(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
+fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
     if nextval_of(expr).is_none()
-        && let Some(program) = postponed(expr, default_scope(AllowedSteps::Sql))?
+        && let Some(program) = postponed(expr, default_scope(form))?
     {
         return Ok(DefaultDraft::Generated(Generated::Computed(program)));
     }
-    compile_default(expr, ty, AllowedSteps::Sql)
+    compile_default(expr, ty, form)
 }
 
 /// Compiles the DEFAULT expression of a column of this type.
@@ -195,7 +196,8 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
     let (mut program, mut class) = compile_for_column(computed, Some(ty), default_scope(form))?;
     // A call of a user's function keeps its text, which records the dependency.
     if program.is_constant() && inlined_form(expr).is_none() {
-        return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
+        let value = convert_for_assignment(program.evaluate(&NoRow)?, ty, form.rules().dialect.time_zone)?;
+        return text::assignment_cast(value, ty).map(DefaultDraft::Constant);
     }
     // A string column takes any value as its text, such as that of `gen_random_uuid()`.
     if text::is_text(ty) && !matches!(class, TypeClass::Null | TypeClass::Text) && inlined_form(expr).is_none() {

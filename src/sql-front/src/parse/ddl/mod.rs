@@ -444,8 +444,12 @@ impl CreateTableBuilder<'_, '_> {
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
-            let program =
-                check_text::compile_or_postpone(&calls::resolve_calls(self.source, expr)?, &self.name.text, &columns)?;
+            let program = check_text::compile_or_postpone(
+                &calls::resolve_calls(self.source, expr)?,
+                &self.name.text,
+                &columns,
+                self.source.rules,
+            )?;
             let name = match name {
                 Some(name) => name.text,
                 None => {

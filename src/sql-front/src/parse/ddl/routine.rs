@@ -70,6 +70,7 @@ pub(crate) fn create_routine(
         body,
         place,
         named_in_format: None,
+        rules: None,
         aggregate: None,
         depends_on: Vec::new(),
         as_owner: attributes.as_owner == Some(true),
@@ -176,7 +177,7 @@ impl Signature {
             parameter.default = Some(model::Value::Null);
         } else if let Some(mut default) = default {
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
-            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql)) {
+            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
                 Some(Err(error)) if is_invalid_value(&error) => return Err(error),
                 // The default of a column cannot call all functions, but that of a parameter can.

@@ -19,6 +19,7 @@ pub mod nextval;
 pub mod operators;
 pub mod parameter;
 pub mod parts;
+pub mod patterns;
 pub mod position;
 pub mod printing;
 pub mod search_and_cycle;

@@ -46,9 +46,10 @@ impl<'e> Search<'e> {
             Expr::ScalarFunction(call) if call.args.len() >= 2 => {
                 let is_number = |argument: &Expr| argument.as_literal().is_some_and(|n| n.data_type().is_integer());
                 let flags_at = match call.func.name() {
+                    "regexp_replace" if call.args.len() > 4 || call.args.get(3).is_some_and(is_number) => 5,
                     "regexp_replace" | "regexp_count" => 3,
                     "regexp_instr" if call.args.get(4).is_some_and(is_number) => 5,
-                    "regexp_instr" => 4,
+                    "regexp_instr" | "regexp_substr" => 4,
                     _ => 2,
                 };
                 (&call.args[0], &call.args[1], call.args.get(flags_at))
@@ -66,7 +67,7 @@ impl<'e> Search<'e> {
     ///
     /// Errors: `InvalidStatement` for an invalid pattern; `Unsupported` for one that is too large.
     pub fn size(&self) -> Result<PatternSize> {
-        PatternSize::of(self.pattern, self.flags.is_some_and(|flags| flags.contains('x')))
+        PatternSize::of(self.pattern, self.flags.unwrap_or_default())
     }
 
     /// Returns the kernel that replaces `kernel`, whose expression is `body` and contains this search.

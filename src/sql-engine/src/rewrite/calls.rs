@@ -73,6 +73,7 @@ impl QueryRewriter<'_> {
         if let ("array_fill" | "width_bucket", _) | ("enum_range", 2) = (name.as_str(), plain.len()) {
             self.require_format_14(&format!("this call of {name}"))?;
         }
+        self.check_pattern_call(&name, &plain)?;
         if let Some(other) = self.rewrite_session_call(&name, &plain)? {
             return Ok(Some(other));
         }

@@ -34,6 +34,7 @@ mod lateral;
 mod named_casts;
 mod newlines;
 mod numeric_casts;
+mod patterns;
 mod quantified;
 mod rows;
 mod session;
@@ -199,7 +200,7 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        newlines::let_dot_match_newline(expr);
+        self.rewrite_pattern(expr);
         let digits = time_precision::take_precision(expr);
         if let Some(other) = typed::rewrite_expr(expr) {
             *expr = other;
@@ -244,7 +245,7 @@ impl QueryRewriter<'_> {
             Expr::AnyOp { left, compare_op, right, .. } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
-                    let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
+                    let compare = |item: &Expr| self.compare_with_item(left, compare_op, item);
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
                 None => match self.rewrite_row_any(left, compare_op, right)? {
@@ -255,7 +256,7 @@ impl QueryRewriter<'_> {
             Expr::AllOp { left, compare_op, right } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
-                    let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
+                    let compare = |item: &Expr| self.compare_with_item(left, compare_op, item);
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
                 None => match self.rewrite_row_all(left, compare_op, right)? {

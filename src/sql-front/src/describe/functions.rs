@@ -57,6 +57,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("split_part overlay", &[TEXT, TEXT, INT4], TEXT),
     ("chr to_hex", &[INT4], TEXT),
     ("starts_with regexp_like", &[TEXT], BOOL),
+    ("regexp_substr", &[TEXT, TEXT, INT4, INT4, TEXT, INT4], TEXT),
     ("regexp_count", &[TEXT, TEXT, INT4, TEXT], INT4),
     ("regexp_instr", &[TEXT, TEXT, INT4, INT4, TEXT, INT4], INT4),
     ("regexp_match regexp_matches regexp_split_to_array string_to_array", &[TEXT], Type::TEXT_ARRAY),

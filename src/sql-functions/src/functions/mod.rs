@@ -43,6 +43,7 @@ pub mod matches;
 pub mod name_subscripts;
 mod numeric;
 pub mod ordered_set;
+mod posix;
 pub mod quantified;
 mod quoting;
 pub mod ranks;
@@ -51,6 +52,7 @@ mod rows;
 pub mod series;
 pub mod server;
 pub mod session;
+pub mod similar;
 mod sliding;
 pub mod sort_keys;
 pub mod sorted;
@@ -204,6 +206,8 @@ impl ScalarUDFImpl for Function {
             name if extension_calls::INTERNAL_FUNCTIONS.contains(&name) => {
                 wrong_types_error(extension_calls::written_name(name))
             }
+            matches::OPERATOR => wrong_types_error("~"),
+            matches::TEST => wrong_types_error("regexp_like"),
             NUMBERED_ROWS => wrong_types_error(set_functions::UNNEST),
             name => wrong_types_error(
                 set_functions::set_function_of_array_function(name)
@@ -273,6 +277,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         user_types::functions(),
         ordered_set::functions(),
         matches::functions(),
+        similar::functions(),
         quoting::functions(),
         ages::functions(),
         series::functions(),

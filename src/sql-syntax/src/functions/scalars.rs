@@ -69,8 +69,9 @@ regexp_instr | text, pattern [, start [, n [, flags [, group]]]] | INTEGER | the
 regexp_like | text, pattern [, flags] | BOOLEAN | whether the regular expression matches
 regexp_match | text, pattern [, flags] | TEXT[] | the groups of the first match, or the whole match if the pattern has no groups
 regexp_matches | text, pattern [, flags] | TEXT[] | like `regexp_match`, for the SELECT list; with flag `g`, one row per match
-regexp_replace | text, pattern, replacement [, flags] | TEXT | replaces the first match, or all matches with flag `g`; `\\1` refers to a group
+regexp_replace | text, pattern, replacement [, start [, n]] [, flags] | TEXT | replaces the first or the nth match, or all matches with flag `g`; `\\1` refers to a group
 regexp_split_to_array | text, pattern [, flags] | TEXT[] | splits the string at the matches
+regexp_substr | text, pattern [, start [, n [, flags [, group]]]] | TEXT | the text of a match; NULL if there is none
 repeat | text, n | TEXT | repeats the string n times
 replace | text, part, replacement | TEXT | replaces every occurrence of the substring
 reverse | text | TEXT | reverses the characters

@@ -70,7 +70,8 @@ use std::sync::Arc;
 const ROUNDS_MAX: usize = 8;
 
 /// Functions whose CHAR(n) arguments keep their padding.
-const KEEP_PADDING: [&str; 5] = ["domain_value", "octet_length", "convert_to", "only_row", "trim_padding"];
+const KEEP_PADDING: [&str; 6] =
+    ["regex_operator", "domain_value", "octet_length", "convert_to", "only_row", "trim_padding"];
 
 /// Functions whose arguments are all of one type.
 const SAME_TYPE_FUNCTIONS: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];

@@ -136,12 +136,6 @@ impl Current {
     }
 }
 
-/// Runs a step that must not be interrupted, such as the initialization of a static.
-pub fn exempt<T>(step: impl FnOnce() -> T) -> T {
-    let _outer = Outer(CURRENT.take());
-    step()
-}
-
 /// Checks the current budget. It reads the clock, so a tight loop uses a `Meter`.
 pub fn check() -> Result<(), Exceeded> {
     check_room(0)

@@ -18,7 +18,6 @@ fn a_checkpoint_unwinds_only_where_it_is_caught() {
     assert_eq!(budget.run(pass_checkpoints), Ok(()));
     budget.stop.set();
     assert_eq!(budget.run(|| catch_panic(checkpoint).is_ok()), Err(Exceeded::Cancelled));
-    assert_eq!(budget.run(|| exempt(checkpoint)), Ok(()));
     budget.enter(checkpoint);
     assert_eq!(budget.enter(check), Err(Exceeded::Cancelled));
     assert_eq!(check(), Ok(()));

@@ -240,7 +240,7 @@ impl From<budget::Exceeded> for Error {
             budget::Exceeded::Cancelled => Self::new(Code::Cancelled, "the statement was cancelled"),
             budget::Exceeded::Timeout => Self::new(Code::Timeout, "the query timed out"),
             budget::Exceeded::Memory => {
-                Self::new(Code::LimitExceeded, "the statement needs more memory than it may use")
+                Self::new(Code::LimitExceeded, "the query exceeds its memory limit in one step")
                     .with_hint("simplify it, select shorter values, or raise the setting sql_memory_max_mb")
             }
         }

@@ -1,6 +1,7 @@
 //! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::distribution::{ChooseBuildSides, ReorderJoins};
+use crate::plan::interruptible::{InterruptibleRule, check_costly_operators};
 use crate::plan::large_constants::guard_constants;
 use crate::plan::physical::early_stop::StopAtLimits;
 use crate::plan::physical::partitions::CoalesceToOnePartition;
@@ -30,7 +31,7 @@ use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
 use crate::resolve::{Output, resolve};
 use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
-use crate::run::cancellation::{Cancellation, make_windows_cancellable};
+use crate::run::cancellation::make_windows_cancellable;
 use crate::run::provider::CatalogContext;
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
@@ -57,7 +58,7 @@ use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::arithmetic::OperatorPlanner;
 use sql_functions::functions::catalog::QueryCatalog;
 use sql_functions::functions::name_subscripts;
-use sql_functions::functions::ranks::with_signed_result;
+use sql_functions::functions::ranks::adapt_window_function;
 use sql_functions::functions::{aggregate_functions, scalar_functions};
 use sql_functions::limits::function_memory::FunctionMemory;
 use sql_functions::limits::memory::QueryPool;
@@ -124,7 +125,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             _ => rule,
         });
     }
-    rules
+    rules.into_iter().map(|rule| Arc::new(InterruptibleRule(rule)) as _).collect()
 }
 
 /// Returns only the physical rules that a plan needs; the logical plan already has its filters and limits in place.
@@ -168,7 +169,7 @@ impl Session {
         functions.iter_mut().for_each(|function| *function = with_size_limit(function));
         functions.extend(scalar_functions());
         let windows = builder.window_functions().get_or_insert_default();
-        windows.iter_mut().for_each(|function| *function = with_signed_result(function));
+        windows.iter_mut().for_each(|function| *function = adapt_window_function(function));
         builder.aggregate_functions().get_or_insert_default().extend(aggregate_functions());
         // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
         builder.expr_planners().get_or_insert_default().insert(0, Arc::new(OperatorPlanner));
@@ -301,19 +302,16 @@ impl Session {
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
-    pub async fn physical_plan(
-        &self,
-        plan: &LogicalPlan,
-        cancellation: &Cancellation,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = with_folding_budget(|| self.state.optimize(plan))
+    pub async fn physical_plan(&self, plan: &LogicalPlan, schema: &dyn Schema) -> Result<Arc<dyn ExecutionPlan>> {
+        let optimised = check_costly_operators(plan.clone(), schema.supports_format_17())
+            .and_then(|plan| with_folding_budget(|| self.state.optimize(&plan)))
             .and_then(functional_dependencies::unwrap_hidden_expressions);
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
-        let plan = make_windows_cancellable(plan, cancellation).map_err(from_datafusion_error)?;
+        let plan = make_windows_cancellable(plan).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }
@@ -326,7 +324,7 @@ impl Session {
     /// Creates DataFusion's task context for running a plan in this process, with the query's share of the instance's
     /// memory.
     pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
-        let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
+        let account = FunctionMemory::new(pool.clone(), site.budget());
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
         let runtime = RuntimeEnv { memory_pool: pool.clone(), ..self.runtime.clone() };
         let config = self.state.config().clone().with_extension(site).with_extension(Arc::new(account));

@@ -118,6 +118,7 @@ impl Dialect for PicodataDialect {
 
     /// Accepts the names of the standard's special functions as column names when no parenthesis follows.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        model::budget::checkpoint();
         let is_name = matches!(&parser.peek_token_ref().token, Token::Word(word) if names_function(word.keyword))
             && parser.peek_nth_token_ref(1).token != Token::LParen;
         if is_name {
@@ -133,6 +134,7 @@ impl Dialect for PicodataDialect {
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+        model::budget::checkpoint();
         operators::parse_infix_operator(parser, left, precedence)
     }
 

@@ -5,6 +5,7 @@
 //! procedures of the process.
 
 use light::{Abort, Budget};
+use model::budget;
 use model::expression::Evaluator;
 use model::{ColumnType, Error, Result, Value};
 use sql_cluster::expression::{ExpressionPlanner, PlannedExpression};
@@ -12,7 +13,6 @@ use sql_cluster::rules::Rules;
 use sql_engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
 use sql_engine::{STACK_BYTES, with_row_limits};
 use std::collections::BTreeMap;
-use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The cache is emptied when it exceeds either limit. Tables and procedures keep the plans that they have used.
@@ -59,8 +59,11 @@ fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<Li
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
     }
-    let lowered = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan_expression(text, inputs, rules)))
-        .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
+    let lowered =
+        stacker::grow(STACK_BYTES, || budget::catch_panic(|| expression::plan_expression(text, inputs, rules)))
+            .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
+    // The outcome of interrupted planning must not be cached.
+    budget::check()?;
     let mut cache = lock();
     cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
     let planned = lowered

@@ -16,7 +16,7 @@ use crate::plan::semantics::materialize;
 use crate::plan::server_calls::{is_interpreted, is_notify, is_server_call, plan_calls};
 use crate::plan::{scalar_subqueries, unnest};
 use crate::resolve::Output;
-use crate::run::cancellation::{Cancellation, make_joins_cancellable};
+use crate::run::cancellation::make_joins_cancellable;
 use crate::run::frames::{ReadPartitionRequest, RunFragmentRequest};
 use crate::run::read_views::SharedReadViews;
 use crate::run::shuffle::ShuffleOutputs;
@@ -34,6 +34,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use model::budget::Budget;
 use model::{Code, Error, Result, Table, TableId, Value};
 use postgres::types::Field;
 use sql_cluster::result::ResultColumn;
@@ -49,6 +50,7 @@ use sql_syntax::parameter::Parameters;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -228,12 +230,11 @@ impl Engine {
 
     /// Runs a query. Dropping the future cancels it everywhere.
     pub async fn query(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<QueryOutput> {
-        let limits = input.limits;
         let query = async {
             let mut running = self.start(cluster, &input, false);
             Ok(self.run(&mut running, &input).await?.0)
         };
-        with_deadline(limits.deadline, query).await
+        with_budget(&input, query).await
     }
 
     /// Resolves the names of a query in place, and returns the columns of its result.
@@ -307,7 +308,6 @@ impl Engine {
 
     /// Describes the plan of a query. Its scalar subqueries do run, since the plan depends on their values.
     pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
-        let limits = input.limits;
         let explain = async {
             let mut running = self.start(cluster, &input, false);
             let (logical, _) = self.logical_plan(&mut running, &input)?;
@@ -323,12 +323,12 @@ impl Engine {
                 if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) };
             Ok([lines, running.describe_light_rows()].concat())
         };
-        with_deadline(limits.deadline, explain).await
+        with_budget(&input, explain).await
     }
 
     /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
     pub async fn explain_analyze(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
-        let (limits, began) = (input.limits, Instant::now());
+        let began = Instant::now();
         let analyze = async {
             let mut running = self.start(cluster, &input, true);
             let (output, plan) = self.run(&mut running, &input).await?;
@@ -341,7 +341,7 @@ impl Engine {
             lines.extend(running.describe_light_rows());
             Ok(lines)
         };
-        with_deadline(limits.deadline, analyze).await
+        with_budget(&input, analyze).await
     }
 
     /// Starts a fragment on its storage, or the reading of a shuffle's partition. Errors during execution are returned
@@ -538,7 +538,7 @@ impl Engine {
         logical: &LogicalPlan,
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = self.session.physical_plan(logical, &Cancellation::of(&running.site)).await?;
+        let plan = self.session.physical_plan(logical, &*running.site.schema).await?;
         self.session
             .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
     }
@@ -553,7 +553,7 @@ impl Engine {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
             .map_err(from_datafusion_error)?;
-        let plan = make_joins_cancellable(plan, &Cancellation::of(&running.site)).map_err(from_datafusion_error)?;
+        let plan = make_joins_cancellable(plan).map_err(from_datafusion_error)?;
         spill::enable_spilling(plan, &running.site).map_err(from_datafusion_error)
     }
 
@@ -621,11 +621,14 @@ fn result_columns(outputs: Vec<Output>, schema: &datafusion::arrow::datatypes::S
     columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect()
 }
 
-/// Stops `work` at the deadline, and turns a panic into an error.
-async fn with_deadline<T>(deadline: Instant, work: impl Future<Output = Result<T>>) -> Result<T> {
+/// Stops `work` when it exceeds the query's budget, and turns a panic into an error.
+async fn with_budget<T>(input: &QueryInput<'_>, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let Limits { deadline, memory_bytes_max, .. } = input.limits;
+    let (budget, work) = (Budget { stop: input.stop.clone(), deadline, memory_bytes_max }, pin!(work));
+    let work = budget.run_future(work);
     match tokio::time::timeout_at(deadline.into(), AssertUnwindSafe(work).catch_unwind()).await {
         Err(_) => Err(Error::new(Code::Timeout, "the query timed out")),
         Ok(Err(_)) => Err(Error::internal("the query engine panicked")),
-        Ok(Ok(result)) => result,
+        Ok(Ok(result)) => result?,
     }
 }

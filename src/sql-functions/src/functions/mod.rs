@@ -36,6 +36,7 @@ pub mod json_build;
 mod json_rows;
 pub mod jsonb;
 mod jsonpath;
+pub mod like;
 pub mod local_time;
 mod make_date;
 pub mod markers;
@@ -71,7 +72,7 @@ pub mod zones;
 
 use crate::errors::to_datafusion_error;
 use crate::limits::function_memory;
-use crate::limits::value_size::{LimitedStringBuilder, check_function_result as check_bounds};
+use crate::limits::value_size::{LimitedStringBuilder, call_in_parts};
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -147,7 +148,6 @@ impl Function {
         let rows = if is_constant { 1 } else { args.number_rows };
         // A call that was decoded from another instance's plan has not been type-checked.
         self.coerce_types(&args.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
-        check_bounds(self.name, &args)?;
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
         let result = (self.run)(&arrays, &args)?;
         if is_constant {
@@ -229,11 +229,14 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        model::budget::checkpoint();
         (self.returns)(&args).map(|field| Arc::new(field.with_name(self.name)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_with_memory_accounting(args, |args| self.call(args))
+        function_memory::call_with_memory_accounting(args, |args| {
+            call_in_parts(self.name, args, &|args| self.call(args))
+        })
     }
 }
 
@@ -248,6 +251,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         concat::functions(),
         growing_strings::functions(),
         regex::functions(),
+        like::functions(),
         bytes::functions(),
         digests::functions(),
         arrays::functions(),

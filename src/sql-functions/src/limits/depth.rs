@@ -1,7 +1,7 @@
 //! Limits the depth of expressions, and the length of select lists, before a query is planned.
 //!
 //! DataFusion's planning time is cubic in the depth of an expression (0.1 s at 128 levels, 8 s at 500, a minute at
-//! 1,000), and quadratic in the number of columns. Planning cannot be cancelled.
+//! 1,000), and quadratic in the number of columns.
 
 use super::value_size::check_column_limit;
 use model::{Code, Error, Result};

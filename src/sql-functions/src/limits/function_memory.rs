@@ -26,6 +26,7 @@ use datafusion::scalar::ScalarValue;
 use futures::future::BoxFuture;
 use futures::stream::poll_fn;
 use futures::{FutureExt, StreamExt};
+use model::budget::Budget;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -40,6 +41,8 @@ const SWEEP_BYTES: usize = 16 << 20;
 #[derive(Debug)]
 pub struct FunctionMemory {
     account: Mutex<Account>,
+    /// Is current whenever the account is.
+    budget: Budget,
 }
 
 #[derive(Debug)]
@@ -52,11 +55,11 @@ struct Account {
 }
 
 impl FunctionMemory {
-    /// Creates a memory tracker for one query's function results, limited to `bytes_max` within the instance's pool.
-    pub fn new(instance: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
-        let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, bytes_max));
+    /// Creates a memory tracker for one query's function results, limited by its budget within the instance's pool.
+    pub fn new(instance: Arc<dyn MemoryPool>, budget: Budget) -> Self {
+        let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, budget.memory_bytes_max));
         let counted = MemoryConsumer::new("values of functions").register(&pool);
-        Self { account: Mutex::new(Account { buffers: HashMap::new(), reservation: counted, new_bytes: 0 }) }
+        Self { account: Mutex::new(Account { buffers: HashMap::new(), reservation: counted, new_bytes: 0 }), budget }
     }
 
     fn account(&self) -> MutexGuard<'_, Account> {
@@ -158,7 +161,7 @@ fn with_account<T>(made: &Arc<FunctionMemory>, step: impl FnOnce() -> T) -> T {
         }
     }
     let _outer = Outer(CURRENT_ACCOUNT.replace(Some(made.clone())));
-    step()
+    made.budget.enter(step)
 }
 
 /// Returns the function memory tracker of the query that is running on this thread; None during planning.
@@ -214,6 +217,7 @@ pub fn call_with_memory_accounting(
     args: ScalarFunctionArgs,
     call: impl FnOnce(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
 ) -> DfResult<ColumnarValue> {
+    super::check_budget()?;
     let Some(made) = current_function_memory() else { return call(args) };
     let rows = args.number_rows;
     if is_same_for_all(&args) {
@@ -270,7 +274,9 @@ mod tests {
     const LONG: usize = 20 << 20;
 
     fn account() -> Arc<FunctionMemory> {
-        Arc::new(FunctionMemory::new(Arc::new(GreedyMemoryPool::new(usize::MAX)), 8 * LONG))
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(3_600);
+        let budget = Budget { stop: Default::default(), deadline, memory_bytes_max: 8 * LONG };
+        Arc::new(FunctionMemory::new(Arc::new(GreedyMemoryPool::new(usize::MAX)), budget))
     }
 
     fn counted(made: &FunctionMemory) -> usize {

@@ -4,6 +4,7 @@ pub mod depth;
 pub mod function_memory;
 pub mod memory;
 mod null_arrays;
+mod pairwise;
 pub mod value_size;
 
 use crate::errors::to_datafusion_error;

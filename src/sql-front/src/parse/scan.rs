@@ -177,6 +177,10 @@ struct Level {
     intervals: usize,
     /// The number of dots so far in the current qualified name.
     dots: usize,
+    /// The number of pairs of brackets that directly follow one another.
+    subscripts: usize,
+    /// The value of `chain` after the last CASE. Its branches lie side by side, so each begins there again.
+    case_start: Option<usize>,
 }
 
 /// Upper bounds on the depth of the tree, derived from the tokens.
@@ -232,6 +236,9 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
     let (mut now, mut highest) = (TreeDepth::default(), TreeDepth::default());
     let mut before = &Token::EOF;
     for token in tokens {
+        if token.token != Token::LBracket {
+            now.parentheses -= std::mem::take(&mut level.subscripts);
+        }
         match &token.token {
             Token::LParen | Token::LBracket | Token::LBrace => {
                 let inner = opened(&level, before);
@@ -246,6 +253,11 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
                     now.links -= level.links;
                     now.forks -= usize::from(level.fork) + level.intervals + level.dots;
                     level = outer;
+                    // Each pair of brackets nests a type or a subscript one level deeper.
+                    if token.token == Token::RBracket {
+                        level.subscripts += 1;
+                        now.parentheses += 1;
+                    }
                 }
             }
             // The next statement of a transaction.
@@ -258,7 +270,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
                 if *before != Token::Period && *other != Token::Period {
                     now.forks -= std::mem::take(&mut level.dots);
                 }
-                count(other, &mut level, &mut now);
+                count(other, ends_operand(before), &mut level, &mut now);
             }
         }
         before = &token.token;
@@ -274,7 +286,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
 }
 
 /// Updates the counters for a token that is not a parenthesis.
-fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
+fn count(token: &Token, follows_operand: bool, level: &mut Level, now: &mut TreeDepth) {
     let keyword = match token {
         Token::Word(word) => word.keyword,
         _ => Keyword::NoKeyword,
@@ -314,6 +326,20 @@ fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
             level.sets += 1;
             now.chain += 1;
         }
+        (_, Keyword::CASE) => {
+            more(level, now);
+            level.case_start = Some(level.chain);
+        }
+        (_, Keyword::WHEN | Keyword::THEN) if follows_operand => {
+            let branch = level.case_start.map_or(0, |start| level.chain.saturating_sub(start));
+            level.chain -= branch;
+            now.chain -= branch;
+        }
+        // `OPERATOR(+)` ends with a parenthesis, but is no operand.
+        (_, Keyword::OPERATOR) => {
+            more(level, now);
+            level.case_start = None;
+        }
         (_, Keyword::BETWEEN) => {
             level.betweens += 1;
             more(level, now);
@@ -326,6 +352,16 @@ fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
         Keyword::FROM | Keyword::JOIN => level.in_from = true,
         Keyword::SELECT | Keyword::WHERE | Keyword::GROUP | Keyword::ORDER | Keyword::ON => level.in_from = false,
         _ => {}
+    }
+}
+
+/// Whether a token surely ends an operand. After an operator, the parser would take WHEN or THEN for a name.
+fn ends_operand(token: &Token) -> bool {
+    use Keyword as K;
+    match token {
+        Token::Word(word) => matches!(word.keyword, K::NoKeyword | K::NULL | K::TRUE | K::FALSE | K::END),
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
+        token => matches!(token, Token::RParen | Token::RBracket),
     }
 }
 
@@ -500,6 +536,8 @@ mod tests {
         assert_eq!(fails(&format!("SELECT a{}", " BETWEEN 1 AND 2".repeat(5_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT a FROM t WHERE a = 1{}", " OR a = 1".repeat(30_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT 1{}", " UNION SELECT 1, 2".repeat(5_000))), Code::LimitExceeded);
+        assert_eq!(fails(&format!("SELECT NULL::int{}", "[]".repeat(8_000))), Code::LimitExceeded);
+        assert_eq!(fails(&format!("SELECT CASE WHEN 1{}", " + when".repeat(8_000))), Code::LimitExceeded);
         assert_eq!(fails(&"x".repeat(2 << 20)), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT a IN ({}1)", "1,".repeat(300_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT CAST(a AS {}", "ARRAY<".repeat(10_000))), Code::Syntax);
@@ -519,6 +557,7 @@ mod tests {
         assert!(
             scan(&format!("BEGIN{}; COMMIT", "; UPDATE t SET v = v + 1 WHERE id = 1".repeat(1_000)), &limits).is_ok()
         );
+        assert!(scan(&format!("SELECT CASE{} END", " WHEN a = 1 THEN b[1]".repeat(10_000)), &limits).is_ok());
         assert!(scan(")))", &limits).is_ok(), "unbalanced parentheses are left to the parser");
     }
 }

@@ -371,6 +371,14 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
     if !are_intervals && !are_numbers {
         return Ok(None);
     }
+    // CASE repeats the value, so each level of nested calls would double the plan.
+    if l.is_signed_integer()
+        && r.is_signed_integer()
+        && generics::Tree::exists(value, &mut |it| Ok(matches!(it, Expr::Case(_))))?
+    {
+        let widened = |arg: &Expr| cast(arg.clone(), DataType::Int64);
+        return Ok(Some(cast(nullif(widened(value), widened(other)), l)));
+    }
     if value.is_volatile() || has_subquery(value) {
         // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
         // REAL.

@@ -22,6 +22,7 @@ pub mod parts;
 pub mod patterns;
 pub mod position;
 pub mod printing;
+mod quoted_names;
 pub mod search_and_cycle;
 pub mod server_functions;
 pub mod set_functions;

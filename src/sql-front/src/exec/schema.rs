@@ -24,7 +24,7 @@ use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Re
 use sql_cluster::result::{ResultColumn, StatementResult};
 use sql_cluster::{Cluster, Schema};
 use sql_syntax::Name;
-use sql_syntax::parts::{quoted, quoted_text};
+use sql_syntax::parts::quoted_text;
 use sql_syntax::types::{column_type, is_plain_numeric};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
@@ -241,7 +241,7 @@ impl Execution<'_> {
             return Ok(());
         }
         let mut probe =
-            query_of(&format!("SELECT * FROM {}.{} LIMIT 0", sql_syntax::PUBLIC_SCHEMA, quoted(&view.name)))?;
+            query_of(&format!("SELECT * FROM {}.{} LIMIT 0", sql_syntax::PUBLIC_SCHEMA, quoted_text(&view.name)))?;
         let planned = async {
             self.cluster.authorize(&[RequiredRights {
                 on: PrivilegeTarget::Table(view.name.clone()),
@@ -320,7 +320,7 @@ impl Execution<'_> {
     pub(super) async fn has_rows(&self, table: &str) -> Result<bool> {
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
-        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", sql_syntax::PUBLIC_SCHEMA, quoted(table)))?;
+        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", sql_syntax::PUBLIC_SCHEMA, quoted_text(table)))?;
         let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         while let Some(rows) = stream.next_values().await? {
             if !rows.is_empty() {
@@ -449,7 +449,7 @@ fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)
             let message = format!("the type of \"{name}\" cannot be used for a table column");
             Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
         })?;
-        Ok(format!("{} {ty}", quoted(name)))
+        Ok(format!("{} {ty}", quoted_text(name)))
     };
     let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
     Ok(format!("CREATE TABLE {table} ({}) {clauses}", columns.join(", ")))

@@ -160,7 +160,7 @@ pub enum ParameterMode {
 
 impl Parameter {
     pub fn is_named(&self) -> bool {
-        !self.name.starts_with('$')
+        self.name.strip_prefix('$').is_none_or(|number| number.parse::<usize>().is_err())
     }
 
     pub fn has_default(&self) -> bool {

@@ -7,6 +7,7 @@ use crate::ddl::aggregates;
 use crate::ddl::constraints::version_checked_batch;
 use crate::ddl::triggers::drop_triggers_calling;
 use crate::names::{NameResolver, usage_of_schema};
+use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
 use crate::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
 use model::routine::{Routine, RoutineKind};
@@ -42,6 +43,9 @@ pub(crate) fn complete_definition(
     });
     routine.row_types().try_for_each(|table| check_row_type(table, schema))?;
     change_settings(&mut routine, &deferred.settings, schema)?;
+    if deferred.binds_names {
+        routine.body = with_bound_names(&routine, schema)?;
+    }
     aggregates::complete(&mut routine, schema)?;
     routine.validate()?;
     let named = schema.routines_named(&parsed.name);

@@ -12,6 +12,7 @@
 //! | `search_path` | parses an expression or a statement again, in the search path with which it runs |
 //! | `sql` | expressions, SQL statements, INTO and EXECUTE |
 
+pub(crate) mod bound_names;
 mod control;
 mod cursors;
 mod declarations;

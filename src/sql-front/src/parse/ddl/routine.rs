@@ -43,7 +43,8 @@ pub(crate) fn create_routine(
     in_parentheses(source, |source| signature.parse_parameter(source))?;
     let returns = signature.parse_result(source, kind)?;
     let RoutineClauses { mut language, mut body, place, attributes } = parse_clauses(source)?;
-    if body.is_none() && language.is_none_or(|language| language == Language::Sql) {
+    let binds_names = body.is_none() && language.is_none_or(|language| language == Language::Sql);
+    if binds_names {
         (body, language) = (parse_standard_body(source)?, Some(Language::Sql));
     }
     let is_strict = attributes.is_strict == Some(true);
@@ -90,7 +91,8 @@ pub(crate) fn create_routine(
     if signature.column_types.is_empty() {
         routine.validate()?;
     }
-    let deferred = DeferredDefinition { column_types: signature.column_types, settings: attributes.settings };
+    let deferred =
+        DeferredDefinition { column_types: signature.column_types, settings: attributes.settings, binds_names };
     finish_statement(source, SchemaAction::CreateRoutine { routine, replace, deferred })
 }
 

@@ -263,6 +263,7 @@ pub(crate) fn routine(name: String) -> Routine {
         volatility: None,
         settings: Vec::new(),
         is_interpreted: false,
+        as_reader: false,
     }
 }
 

@@ -58,11 +58,13 @@ impl Authorization<'_> {
             return Ok(());
         }
         let owner = state.caller_identity(state.access.owner(&object))?;
+        let is_as_reader =
+            matches!(object, Object::Routine(id) if state.schema.routine_by_id(id).is_some_and(|it| it.as_reader));
         let inner = match (&object, is_as_owner) {
             (Object::View(_), _) => EffectiveRoles { acting: &owner, ..roles },
             (_, true) => EffectiveRoles { acting: &owner, caller: &owner },
             // A function's owner can replace its body, and must not gain the privileges of a view's owner that way.
-            (_, false) if owner.is_admin() || owner.has_role(roles.acting.role) => roles,
+            (_, false) if !is_as_reader && (owner.is_admin() || owner.has_role(roles.acting.role)) => roles,
             (_, false) => EffectiveRoles { acting: roles.caller, ..roles },
         };
         let checked = needs.iter().try_for_each(|need| {

@@ -105,7 +105,7 @@ impl QueryRewriter<'_> {
             }
             ("pg_notification_queue_usage", []) => cast(text(&queue_usage().to_string()), DataType::DoublePrecision),
             ("pg_postmaster_start_time", []) => instant(server_start_us()),
-            ("user", []) => text(&identity.user),
+            ("user", []) => text(self.schema.path_overrides().owner.as_deref().unwrap_or(&identity.user)),
             ("statement_timestamp", _) => match &self.client_time_placeholder {
                 Some(name) => return Ok(Some(Expr::value(sqlparser::ast::Value::Placeholder(name.clone())))),
                 None => instant(client.activity.statement_start_us()),

@@ -7,6 +7,7 @@
 use crate::expand::aggregates;
 use crate::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::expand::calls::{TableCall, WrittenCall};
+use crate::expand::current_role::depends_on_current_role;
 use crate::expand::function_tables::result_columns;
 use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::expand::overloads::{self, CallSite};
@@ -23,7 +24,7 @@ use sql_syntax::call::{
 };
 use sql_syntax::extension_calls::ExtensionCall;
 use sql_syntax::functions;
-use sql_syntax::interpreted::{self, InterpretedCall};
+use sql_syntax::interpreted::InterpretedCall;
 use sql_syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
 use sql_syntax::variadic::variadic_array;
@@ -403,7 +404,7 @@ impl<'a> Expansion<'a> {
         self.depth += 1;
         walk::change(&mut body, self)?;
         self.depth -= 1;
-        if function.as_owner && self.calls_interpreter(function, &body)? {
+        if function.as_owner && self.acts_as_caller(&body)? {
             return Ok(None);
         }
         // Qualify the function's tables, so that a WITH of the calling statement cannot hide them.
@@ -414,22 +415,11 @@ impl<'a> Expansion<'a> {
         Ok(Some(body))
     }
 
-    /// Whether the expanded query of a function, or a view that it reads, has a call that is left to the interpreter.
-    fn calls_interpreter(&mut self, function: &Routine, body: &Query) -> Result<bool> {
-        struct Finder(bool);
-        impl walk::ReadingVisitor for Finder {
-            fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-                self.0 |= matches!(expr, Expr::Function(call) if interpreted::is_call(&call.name));
-                Ok(())
-            }
-        }
-        if !reaches_routine(&function.needs, self.schema, &|_| true) {
-            return Ok(false);
-        }
-        let (mut whole, mut finder) = (body.clone(), Finder(false));
+    /// Whether the expanded query of a function, or a view that it reads, would act as the calling statement's role.
+    fn acts_as_caller(&mut self, body: &Query) -> Result<bool> {
+        let mut whole = body.clone();
         views::expand_views(&mut whole, self.schema, self.budget)?;
-        walk::read(&whole, &mut finder)?;
-        Ok(finder.0)
+        depends_on_current_role(&mut whole, self.schema)
     }
 }
 

@@ -156,6 +156,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         volatility: None,
         settings: Vec::new(),
         is_interpreted: false,
+        as_reader: false,
     }
 }
 

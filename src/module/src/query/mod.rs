@@ -454,7 +454,7 @@ fn run_on_threads(
         row_sink: channel.clone().map(sink),
         call: Arc::default(),
     };
-    let retry_cause = context.retry_cause.clone();
+    let (retry_cause, call) = (context.retry_cause.clone(), Arc::clone(&context.call));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
@@ -466,6 +466,9 @@ fn run_on_threads(
         }
     });
     let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
+    if call.has_tried_write() {
+        crate::access::audited::record_write_of_query(session, text);
+    }
     result.map_err(|error| {
         let has_timed_out = error.code == Code::Timeout && deadline.has_passed();
         let error = retry_cause.explain(last_timeout.take().filter(|_| has_timed_out).unwrap_or(error));

@@ -16,7 +16,7 @@ use crate::routine::typed::walk_whole_statement;
 use crate::statement::{Delete, Part, Statement, Update};
 use crate::triggered::fires_triggers;
 use futures::future::BoxFuture;
-use model::{Code, Error, LockMode, LockWait, Result, Value, text};
+use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
 use sqlparser::ast::{Expr, Query};
@@ -207,6 +207,14 @@ impl Execution<'_> {
             return Ok(());
         }
         let Some((table, written)) = fixed_keys(query, &*self.cluster.schema()) else { return Ok(()) };
+        // A user who may only read the table must not be able to keep its writers waiting.
+        let may = |rights| {
+            let on = PrivilegeTarget::Table(table.name.clone());
+            self.cluster.schema().authorize(&[RequiredRights { on, rights }]).is_ok()
+        };
+        if !self.cluster.is_admin() && ![Rights::UPDATE, Rights::DELETE, Rights::INSERT].into_iter().any(may) {
+            return Ok(());
+        }
         let mut keys = Vec::with_capacity(written.len());
         for exprs in written {
             let mut key = Vec::with_capacity(exprs.len());

@@ -119,7 +119,7 @@ impl State {
     }
 
     /// Errors: `AccessDenied` without USAGE on the schema.
-    pub(crate) fn check_usage(&self, by: &Identity, schema: &str) -> Result<()> {
+    pub fn check_usage(&self, by: &Identity, schema: &str) -> Result<()> {
         let object = match schema {
             // The system's own view of tasks is in `public` even after that was dropped.
             PUBLIC_SCHEMA => Object::Schema,

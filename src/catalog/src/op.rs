@@ -302,6 +302,7 @@ impl Op {
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => {
                 FORMAT_WITH_PROGRAMS
             }
+            Op::ChangeAccess { change, .. } if change.valid_until_us().is_some() => FORMAT_17,
             Op::ChangeAccess { change: AccessChange::SetSessionDefaults(_), .. } => FORMAT_14,
             Op::ChangeAccess { change, .. } if change.names_temporary() => FORMAT_14,
             Op::ChangeAccess { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,

@@ -186,7 +186,13 @@ fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChan
     match b % 6 {
         0 | 1 => {
             let name = format!("r{}", a % 4);
-            AccessChange::CreateRole { name, can_log_in: b > 99, verifier: None, if_not_exists: b > 199 }
+            AccessChange::CreateRole {
+                name,
+                can_log_in: b > 99,
+                verifier: None,
+                if_not_exists: b > 199,
+                valid_until_us: None,
+            }
         }
         2 => AccessChange::DropRoles { names: vec![role(a)], if_exists: false },
         3 => AccessChange::Grant { rights: Rights::ALL, on: vec![on], to: vec![role(a)], grantable: b > 99 },

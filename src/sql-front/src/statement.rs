@@ -213,6 +213,8 @@ pub struct AccessStatement {
     pub change: AccessChange,
     /// The password from which the verifiers of `change` are computed.
     pub password: Option<Password>,
+    /// The text of VALID UNTIL, which is read in the session's time zone.
+    pub valid_until: Option<String>,
     /// Set for DROP OWNED, which drops the roles' objects before `change`; true with CASCADE.
     pub drops_owned: Option<bool>,
     /// The routines that `change` names, whose parameter types have to match.
@@ -230,6 +232,7 @@ impl From<AccessChange> for AccessStatement {
         Self {
             change,
             password: None,
+            valid_until: None,
             drops_owned: None,
             routines: Vec::new(),
             ignored_privileges: Vec::new(),

@@ -84,6 +84,9 @@ pub struct Role {
     pub grants: BTreeMap<Object, BTreeMap<RoleId, GrantedRights>>,
     #[serde(default, skip_serializing_if = "AuditScope::is_none")]
     pub audited: AuditScope,
+    /// The Unix time at which the password expires. From format 17 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_until_us: Option<i64>,
 }
 
 /// All users and roles, and the owners of objects that `admin` does not own.
@@ -122,6 +125,7 @@ impl Default for Access {
             member_of: BTreeMap::new(),
             grants: BTreeMap::new(),
             audited: AuditScope::default(),
+            valid_until_us: None,
         };
         Self {
             version: 0,
@@ -581,11 +585,14 @@ impl State {
 
     fn apply_access_change(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
         match change {
-            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists } => {
-                roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)
+            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists, valid_until_us } => {
+                let valid_until_us = valid_until_us.filter(|_| access.find_role(name).is_none());
+                roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)?;
+                roles::set_expiry(access, by, name, valid_until_us)
             }
-            AccessChange::AlterRole { name, can_log_in, verifier } => {
-                roles::alter(access, by, name, *can_log_in, verifier.as_ref())
+            AccessChange::AlterRole { name, can_log_in, verifier, valid_until_us } => {
+                roles::alter(access, by, name, *can_log_in, verifier.as_ref())?;
+                roles::set_expiry(access, by, name, *valid_until_us)
             }
             AccessChange::SetAudit { name, audited } => roles::set_audit(access, by, name, *audited),
             AccessChange::RenameRole { name, to } => roles::rename(access, by, name, to),

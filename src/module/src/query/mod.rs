@@ -213,6 +213,7 @@ fn dispatch(
         run_statement(Execution { sql, session, statement, deadline, tally }, text, params, channel)
     };
     let control = control::parse(text.raw).map(|control| match read_params(params)?.len() {
+        0 if matches!(control, Ok(Control::Commit)) => crate::access::check_not_locked_out(session).and(control),
         0 => control,
         count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
     });

@@ -117,6 +117,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (admin::usage::SIZES_RPC, admin::usage::serve_peer_sizes),
     (governor::report::REPORT_RPC, governor::report::serve_instance_report),
     (governor::APPLY_SCHEMA_RPC, governor::serve_apply_schema),
+    (schema::provisional_indexes::BUILD_INDEX_RPC, schema::provisional_indexes::serve_build_index),
     (schema::resharding::RESHARD_RPC, schema::resharding::serve_reshard),
     (router::stopping::SHUTDOWN_NOTICE_RPC, router::stopping::serve_shutdown_notice),
     (router::tasks::TASKS_RPC, tasks::requests::serve_task_requests),

@@ -100,7 +100,7 @@ trampolines! {
     batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     statements statements_reset rotate reshard activity advisory notifications analyze sample_rows confirm_replicated
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua vshard
-    tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
+    tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write build_index
 }
 
 /// The entry point of `require('picodata')`, which loads the facade. The facade's Lua file cannot be named `picodata`

@@ -1,7 +1,7 @@
 //! Prepares a pending schema change for commit: checks rows and builds spaces and indexes. A master does the work; a
 //! replica waits for it to arrive by replication.
 
-use super::{reconciler, resharding, rows};
+use super::{provisional_indexes, reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
 use crate::node::Node;
 use crate::replication::acks;
@@ -63,7 +63,8 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");
-    let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update(table));
+    let build_index = |index, row: &[u8]| provisional_indexes::build(pending.id, table, index, row);
+    let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update_with(table, build_index));
     watching::remove_unused_trigger(table.id);
     built
 }

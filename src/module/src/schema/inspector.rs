@@ -3,7 +3,7 @@
 
 use super::reconciler::{self, TABLES_PER_YIELD};
 use crate::access::logins;
-use crate::host::{WorkSignal, fiber, space};
+use crate::host::{WorkSignal, fiber, local_writes, space};
 use crate::node::{self, Node, SchemaInspection};
 use crate::router;
 use crate::storage::{self, spaces};
@@ -62,6 +62,7 @@ pub fn on_catalog_change(state: &State) {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn schema_changed(_: *mut lua_State) -> c_int {
+    local_writes::end();
     if let Ok(node) = node::get() {
         node.storage_changed.notify_all();
         node.raft.retry_deferred_writes();

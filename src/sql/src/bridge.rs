@@ -79,7 +79,7 @@ impl EngineWithLimits {
 
     /// Waits for the slot of a query.
     async fn admit(&self, request: &QueryRequest<'_>) -> Result<HeldSlot<'_>> {
-        // Waits for advisory locks must not take all slots: their holders could not release them any more.
+        // Releasing a lock or cancelling a query must be possible while all slots are taken.
         let slots = (!has_side_effects_without_from(&request.query)?).then_some(&self.limits.slots);
         let held = HeldSlot { slots, slot: Mutex::new(None), deadline: request.deadline };
         held.take().await?;
@@ -185,7 +185,8 @@ impl HeldSlot<'_> {
     }
 }
 
-/// Frees a query's slot while its functions run. Their queries take slots too, and could else wait for it forever.
+/// Frees a query's slot while its functions run or wait for a lock. Their queries, and those of the lock's holder,
+/// take slots too, and could else wait for it forever.
 struct SlotReleasingCaller<'a, 's> {
     caller: &'a dyn FunctionCaller,
     slot: &'a HeldSlot<'s>,
@@ -205,6 +206,10 @@ impl FunctionCaller for SlotReleasingCaller<'_, '_> {
 
     fn before_notification(&self) {
         self.caller.before_notification();
+    }
+
+    async fn pause_query(&self) {
+        self.slot.release().await;
     }
 
     async fn resume_query(&self) -> Result<()> {

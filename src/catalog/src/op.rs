@@ -290,6 +290,7 @@ impl Op {
                 FORMAT_WITH_TRANSACTIONS
             }
             Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,
+            Op::SchemaPrepare { change, .. } if change.creates_ordered_sequence() => FORMAT_17,
             Op::SchemaPrepare { change, .. } if change.needs_format_14() => FORMAT_14,
             Op::SchemaPrepare { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,

@@ -168,6 +168,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (access::change::ACCESS_APPLIED_RPC, access::change::serve_access_applied),
     (node::raft::messages::RAFT_RPC, node::raft::messages::serve_raft_message),
     (node::propose::PROPOSE_RPC, node::propose::serve_proposal),
+    (router::ordered_sequences::SEQUENCE_VALUES_RPC, router::ordered_sequences::serve_sequence_values),
     (router::global::GLOBAL_WRITE_RPC, router::global::serve_global_write),
     (node::schema_change::CATCH_UP_RPC, node::schema_change::serve_catalog_catch_up),
     (node::schema_change::SCHEMA_APPLIED_RPC, node::schema_change::serve_wait_schema_applied),

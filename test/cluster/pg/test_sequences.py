@@ -22,7 +22,7 @@ def value(connection, text):
 )
 def test_no_instance_uses_an_older_lease_after_a_change(pg_cluster, conn, change):
     insert = "INSERT INTO leased DEFAULT VALUES RETURNING id"
-    conn.execute("CREATE TABLE leased (id INT GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
+    conn.execute("CREATE TABLE leased (id INT GENERATED ALWAYS AS IDENTITY (CACHE 100) PRIMARY KEY)")
     try:
         with pg.connect(pg_cluster[1]) as other:
             assert (value(conn, insert), value(other, insert)) == (1, 101)

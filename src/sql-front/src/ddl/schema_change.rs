@@ -53,10 +53,11 @@ pub(crate) async fn run(
         super::json_formats::check(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
-    let change = match checked {
+    let mut change = match checked {
         Err(error) if if_exists::is_skipped(action, error.code, &*schema) => return Ok(None),
         checked => checked?,
     };
+    sequences::restrict_ordering(&mut change, &*schema);
     let change = if schema.supports_format_14() { change } else { change.without_default_texts() };
     match cluster.change_schema(change.clone(), deadline).await {
         Err(error) if if_exists::is_skipped_after_refusal(action, &change, error.code, &*schema) => Ok(None),

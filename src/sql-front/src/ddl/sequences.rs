@@ -2,8 +2,10 @@
 
 use crate::ddl::constraints;
 use crate::names::NameResolver;
-use model::sequence_change::SequenceChange;
-use model::{Code, Error, Result, SchemaChange, Sequence, sqlstate};
+use model::sequence_change::{IdentityChange, SequenceChange};
+use model::temporary::is_temporary;
+use model::{Code, Error, Generated, Result, SchemaChange, Sequence, sqlstate};
+use sql_cluster::Schema;
 use sql_syntax::Name;
 
 pub(super) fn create(
@@ -45,4 +47,29 @@ pub(super) fn restart_owned(table: &Name, cascade: bool, names: NameResolver<'_>
         truncation.parts().iter().map(|part| restart(part.object_name())).collect(),
         names.schema,
     ))
+}
+
+/// The parser makes every new sequence without CACHE an ordered one. This keeps that only for PostgreSQL clients, and
+/// not for temporary sequences, which one instance uses alone.
+pub(super) fn restrict_ordering(change: &mut SchemaChange, schema: &dyn Schema) {
+    if let SchemaChange::Batch { changes, .. } = change {
+        return changes.iter_mut().for_each(|part| restrict_ordering(part, schema));
+    }
+    if schema.dialect().is_some() && schema.supports_format_17() && !is_temporary(change.object_name()) {
+        return;
+    }
+    match change {
+        SchemaChange::CreateSequence { sequence, .. } => sequence.is_ordered = false,
+        SchemaChange::Sequence(SequenceChange::Identity { change: IdentityChange::Add { options, .. }, .. }) => {
+            options.is_ordered = false;
+        }
+        SchemaChange::CreateTable { table } => {
+            for column in &mut table.columns {
+                if let Some(Generated::Identity { sequence, .. }) = &mut column.generated {
+                    sequence.is_ordered = false;
+                }
+            }
+        }
+        _ => {}
+    }
 }

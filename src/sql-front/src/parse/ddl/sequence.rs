@@ -17,7 +17,7 @@ const SET_WORDS: [&str; 8] = ["GENERATED", "INCREMENT", "MINVALUE", "MAXVALUE", 
 
 /// The sequence of an identity column in a column's definition, from the parser's options.
 pub(crate) fn identity_sequence(ty: ColumnType, written: &[ast::SequenceOptions]) -> Result<Sequence> {
-    let mut options = SequenceOptions { ty: Some(ty), ..SequenceOptions::default() };
+    let mut options = SequenceOptions { ty: Some(ty), ..SequenceOptions::ordered() };
     let limit = |value: &Option<Expr>| value.as_ref().map(|value| integer(value).map(OptionValue::Given)).transpose();
     for option in written {
         match option {
@@ -38,7 +38,7 @@ pub(crate) fn create_sequence(source: &mut StatementParser, is_temporary: bool) 
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let written = source.parse_with(|parser| parser.parse_object_name(false))?;
     let name = source.new_relation_name(&written, is_temporary)?;
-    let (mut options, mut owned_by) = (SequenceOptions::default(), None);
+    let (mut options, mut owned_by) = (SequenceOptions::ordered(), None);
     loop {
         if source.take_word("OWNED") {
             owned_by = owning_column(source)?;
@@ -110,7 +110,7 @@ fn add_identity(source: &mut StatementParser) -> Result<IdentityChange> {
     let always = is_generated_always(source)?;
     source.expect_word("AS")?;
     source.expect_word("IDENTITY")?;
-    let (mut name, mut options) = (None, SequenceOptions::default());
+    let (mut name, mut options) = (None, SequenceOptions::ordered());
     if source.parser.consume_token(&Token::LParen) {
         while !source.parser.consume_token(&Token::RParen) {
             if source.take_word("SEQUENCE") {

@@ -140,17 +140,30 @@ impl ReadView {
 
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
     pub fn record_change(&mut self, change: &Change) {
-        let Some(rows) = self.tables.get_mut(&change.table).filter(|_| self.invalidated_by.is_none()) else { return };
+        let is_valid = self.invalidated_by.is_none() && self.invalid_tables.iter().all(|(it, _)| *it != change.table);
+        let Some(rows) = self.tables.get_mut(&change.table).filter(|_| is_valid) else { return };
         if change.at > self.timestamp && !(self.read_once_bytes_max.is_some() && rows.is_passed(change)) {
             self.bytes += rows.remember(change);
         }
         let bytes_max = self.read_once_bytes_max.unwrap_or(BYTES_MAX);
         if self.bytes > bytes_max {
             let message = format!("more than {} MiB of rows changed while a query read them", bytes_max >> 20);
-            self.invalidate(
+            self.give_up_largest_table(
                 Error::new(Code::Conflict, message).with_hint("try again, or read fewer rows in one query"),
             );
         }
+    }
+
+    /// Frees the old versions of the table that has most, so that the other tables stay readable. A view that is read
+    /// once needs all of its tables.
+    fn give_up_largest_table(&mut self, cause: Error) {
+        let largest = self.tables.iter().map(|(table, rows)| (rows.old_versions.borrow().bytes(), *table)).max();
+        let Some((bytes, table)) = largest.filter(|_| self.read_once_bytes_max.is_none()) else {
+            return self.invalidate(cause);
+        };
+        self.tables.remove(&table);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.invalidate_table(table, cause);
     }
 
     /// Invalidates the read view: its scans return `cause` from now on.

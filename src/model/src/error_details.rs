@@ -88,6 +88,11 @@ impl Error {
         }
     }
 
+    /// Whether the SQLSTATE was chosen for this error, and does not just follow from its code.
+    pub fn has_own_sqlstate(&self) -> bool {
+        self.details.as_ref().and_then(|it| it.sqlstate.as_ref()).is_some_and(|(code, _)| *code == self.code as u32)
+    }
+
     pub fn position(&self) -> Option<u32> {
         self.details.as_ref()?.position
     }

@@ -87,6 +87,10 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
         return Ok(true);
     }
     let can_repair = findings.differs.len() > findings.lost;
+    if can_repair && !has_taken_role(node, &state) {
+        *last = None;
+        return Ok(false);
+    }
     findings.differs.truncate(REPORTED_MAX);
     let found = SchemaInspection {
         version: version(&state),
@@ -107,6 +111,17 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
         reconciler::force_reconcile(node).and(logins::force_sync_users(node))?;
     }
     Ok(!can_repair)
+}
+
+/// Whether this instance is a writable master, or follows the current one. Until then it may lack what a master creates
+/// at its start, such as the functions of a new release.
+fn has_taken_role(node: &Node, state: &State) -> bool {
+    let record = state.topology.instances.get(&node.me.name);
+    let term = record.and_then(|it| state.topology.replicasets.get(&it.replicaset)).map(|it| it.master_term);
+    match node.master_term() {
+        Some(_) => !space::is_read_only(),
+        None => node.status.follows.borrow().as_ref().is_some_and(|(of, peers)| Some(*of) == term && !peers.is_empty()),
+    }
 }
 
 #[derive(Default)]

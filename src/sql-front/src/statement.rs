@@ -389,6 +389,7 @@ pub enum SchemaAction {
     DropSequence {
         name: Name,
         if_exists: bool,
+        cascade: bool,
     },
     RenameIndex {
         name: Name,
@@ -458,30 +459,98 @@ pub enum CommentDraft {
 /// A change of a table whose names have not been looked up yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableAlterationDraft {
-    AddColumn { column: Column, if_not_exists: bool, constraints_after: usize },
-    DropColumn { column: Name, if_exists: bool, cascade: bool },
-    RenameColumn { from: Name, to: Name },
-    RenameTable { to: Name },
-    SetDefault { column: Name, value: Expr },
-    DropDefault { column: Name },
-    Identity { column: Name, change: IdentityChange },
-    SetNotNull { column: Name },
-    DropNotNull { column: Name },
-    AddCheck { name: Option<Name>, condition: Expr },
-    AddUnique { name: Option<Name>, columns: Vec<Name> },
-    AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
-    ValidateConstraint { name: Name },
-    AlterConstraint { name: Name, deferral: model::Deferral },
-    DropConstraint { name: Name, if_exists: bool, cascade: bool },
-    RenameConstraint { from: Name, to: Name },
-    AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
-    AddKeyUsingIndex { name: Option<Name>, index: Name, is_primary: bool },
-    SetDurability { durability: Durability },
+    AddColumn {
+        column: Column,
+        if_not_exists: bool,
+        constraints_after: usize,
+    },
+    DropColumn {
+        column: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameColumn {
+        from: Name,
+        to: Name,
+    },
+    RenameTable {
+        to: Name,
+    },
+    SetDefault {
+        column: Name,
+        value: Expr,
+    },
+    DropDefault {
+        column: Name,
+    },
+    Identity {
+        column: Name,
+        change: IdentityChange,
+    },
+    /// SEQUENCE NAME of an identity column that an earlier action of the statement has created.
+    NameSequence {
+        column: Name,
+        schema: Option<String>,
+        name: Name,
+    },
+    SetNotNull {
+        column: Name,
+    },
+    DropNotNull {
+        column: Name,
+    },
+    AddCheck {
+        name: Option<Name>,
+        condition: Expr,
+    },
+    AddUnique {
+        name: Option<Name>,
+        columns: Vec<Name>,
+    },
+    AddForeignKey {
+        key: ForeignKeyDraft,
+        not_valid: bool,
+    },
+    ValidateConstraint {
+        name: Name,
+    },
+    AlterConstraint {
+        name: Name,
+        deferral: model::Deferral,
+    },
+    DropConstraint {
+        name: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameConstraint {
+        from: Name,
+        to: Name,
+    },
+    AddPrimaryKey {
+        name: Option<String>,
+        columns: Vec<Name>,
+    },
+    AddKeyUsingIndex {
+        name: Option<Name>,
+        index: Name,
+        is_primary: bool,
+    },
+    SetDurability {
+        durability: Durability,
+    },
     // A new trigger has its function as it was written, and nothing yet about the names in its condition.
     Trigger(TriggerChange),
-    SetStorageParameters { names: Vec<String> },
+    SetStorageParameters {
+        names: Vec<String>,
+    },
     // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
-    SetType { column: Name, to: DeclaredType, using: Option<Expr>, actions_before: usize },
+    SetType {
+        column: Name,
+        to: DeclaredType,
+        using: Option<Expr>,
+        actions_before: usize,
+    },
 }
 
 /// The type of a column as a definition names it.

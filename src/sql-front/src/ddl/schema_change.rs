@@ -134,12 +134,12 @@ fn change(
             names.require_view(name)?;
             SchemaChange::RenameView { view: name.text.clone(), to: to.text.clone() }
         }
-        SchemaAction::CreateSequence { name, sequence, owned_by, .. } => {
-            sequences::create(name, sequence, owned_by.as_ref(), names)
+        SchemaAction::CreateSequence { name, sequence, owned_by, if_not_exists } => {
+            sequences::create(name, sequence, owned_by.as_ref(), *if_not_exists, names)
         }
         SchemaAction::AlterSequence { change, if_exists } => sequences::alter(change, *if_exists, names)?,
         SchemaAction::RestartSequences { table, cascade, .. } => sequences::restart_owned(table, *cascade, names)?,
-        SchemaAction::DropSequence { name, .. } => SchemaChange::DropSequence { name: name.text.clone() },
+        SchemaAction::DropSequence { name, cascade, .. } => sequences::drop(&name.text, *cascade, names.schema),
         SchemaAction::RenameIndex { name, to, .. } => rename_index(name, to, names)?,
         SchemaAction::CreateRoutine { routine, replace, .. } => {
             SchemaChange::CreateRoutine { routine: routine.clone(), replace: *replace }
@@ -197,6 +197,9 @@ fn alter(
             set_default(column(name)?, Some(value), names.schema)?
         }
         TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, names.schema)?,
+        TableAlterationDraft::NameSequence { column, schema, name } => {
+            return sequences::name_identity(table, column, schema.as_deref(), name, names.schema);
+        }
         TableAlterationDraft::Identity { column, change } => {
             let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
             return Ok(SchemaChange::Sequence(SequenceChange::Identity { table, column, change }));

@@ -161,7 +161,7 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
                 tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade })
             }
             PrivilegeTarget::Sequence(text) => {
-                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
+                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true, cascade: false })
             }
             PrivilegeTarget::Routine(text) => routines.push(text),
             PrivilegeTarget::NamedSchema(name) => {

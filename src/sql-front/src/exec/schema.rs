@@ -118,7 +118,7 @@ impl Execution<'_> {
             if at < next {
                 continue;
             }
-            next = at + 1 + skipped_constraints(action, &*schemas[at]);
+            next = at + 1 + skipped_constraints(action, &*schemas[at]) + skipped_namings(&actions[at..], &*schemas[at]);
             if let Some(parent) = dropped_table(action) {
                 // Tables that are dropped together may reference each other, in any order.
                 let later = actions[at + 1..].iter().map_while(dropped_table);
@@ -418,6 +418,16 @@ fn skipped_constraints(action: &SchemaAction, schema: &dyn Schema) -> usize {
     };
     let exists = schema.table(&table.text).is_some_and(|table| table.column_position(&column.name).is_some());
     if exists { *constraints_after } else { 0 }
+}
+
+/// The number of actions for SEQUENCE NAME that are skipped with the first action, a CREATE TABLE IF NOT EXISTS.
+fn skipped_namings(actions: &[SchemaAction], schema: &dyn Schema) -> usize {
+    let [SchemaAction::CreateTable { table, if_not_exists: true, .. }, rest @ ..] = actions else { return 0 };
+    let is_naming = |action: &&SchemaAction| {
+        matches!(action, SchemaAction::AlterTable { alteration, .. }
+            if matches!(**alteration, TableAlterationDraft::NameSequence { .. }))
+    };
+    if schema.has_relation(&table.name) { rest.iter().take_while(is_naming).count() } else { 0 }
 }
 
 fn dropped_table(action: &SchemaAction) -> Option<&str> {

@@ -425,7 +425,7 @@ impl StatementParser<'_> {
     }
 
     /// Errors: `InvalidStatement` or `Unsupported` for a schema of the system; those of `check_database`.
-    fn schema_and_name(&self, written: &ObjectName) -> Result<(Option<String>, Name)> {
+    pub fn schema_and_name(&self, written: &ObjectName) -> Result<(Option<String>, Name)> {
         let parts: Vec<&Ident> = written.0.iter().filter_map(ObjectNamePart::as_ident).collect();
         let (schema, name) = match &parts[..] {
             [schema, name] => (*schema, *name),

@@ -168,7 +168,8 @@ fn add_column(
     let key = key.map(|name| TableAlterationDraft::AddPrimaryKey { name, columns: vec![draft.name.clone()] });
     let checks = draft.checks.drain(..).map(|(name, condition)| TableAlterationDraft::AddCheck { name, condition });
     let foreign = draft.foreign_keys.drain(..).map(|key| TableAlterationDraft::AddForeignKey { key, not_valid: false });
-    let constraints: Vec<TableAlterationDraft> = checks.chain(key).chain(unique).chain(foreign).collect();
+    let naming = super::sequence::sequence_naming(source, definition)?;
+    let constraints: Vec<TableAlterationDraft> = checks.chain(key).chain(unique).chain(foreign).chain(naming).collect();
     let added = TableAlterationDraft::AddColumn {
         column: draft.finish(false),
         if_not_exists,

@@ -4,6 +4,7 @@ use crate::parse::StatementParser;
 use crate::parse::ddl::calls::resolve_calls;
 use crate::parse::ddl::constraint;
 use crate::parse::ddl::sequence::identity_sequence;
+use crate::parse::tokens::identity_options::moved_sequence_name;
 use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
 use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
@@ -97,6 +98,7 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
                 draft.default = Some(identity(ty, *generated_as, sequence_options.as_deref())?);
                 draft.nullable = Some(false);
             }
+            named if moved_sequence_name(named).is_some() => {}
             ColumnOption::Collation(collation) => check_collation(collation).map_err(in_column)?,
             ColumnOption::Generated { generated_as: GeneratedAs::ExpStored, generation_expr: Some(expr), .. } => {
                 check_no_default(source, &draft)?;

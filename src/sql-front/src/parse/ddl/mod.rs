@@ -209,13 +209,10 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     if !cascade {
         source.take_word("RESTRICT");
     }
-    if cascade && kind == "SEQUENCE" {
-        return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
-    }
     let action = |name| match kind {
         "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists, cascade },
         "VIEW" => SchemaAction::DropView { name, if_exists, cascade },
-        "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
+        "SEQUENCE" => SchemaAction::DropSequence { name, if_exists, cascade },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
     let routines = routines.into_iter().map(|name| SchemaAction::DropRoutine { name, if_exists, cascade });
@@ -287,7 +284,8 @@ fn create_table(source: &mut StatementParser, is_temporary: bool) -> Result<Sche
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
     }
-    let TableElements { mut columns, constraints, indexes, copied_tables, notices } = parse_elements(source, &name)?;
+    let TableElements { mut columns, constraints, sequence_names, indexes, copied_tables, notices } =
+        parse_elements(source, &name)?;
     let mut foreign_keys: Vec<_> = columns.iter_mut().flat_map(|column| column.foreign_keys.drain(..)).collect();
     for constraint in &constraints {
         if let TableConstraint::ForeignKey(key) = constraint {
@@ -300,7 +298,7 @@ fn create_table(source: &mut StatementParser, is_temporary: bool) -> Result<Sche
     let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
     let created = SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists };
     Ok(SchemaStatement {
-        actions: std::iter::once(created).chain(indexes).collect(),
+        actions: std::iter::once(created).chain(sequence_names).chain(indexes).collect(),
         copied_tables,
         notices,
         timeout_ms,

@@ -3,6 +3,7 @@
 use crate::parse::StatementParser;
 use crate::parse::ddl::{finish_multi_action_statement, finish_statement};
 use crate::parse::name_scope::NameKind;
+use crate::parse::tokens::identity_options::moved_sequence_name;
 use crate::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
 use model::sequence_change::{IdentityChange, OptionValue, SequenceChange, SequenceOptions};
 use model::{Code, ColumnType, Error, Result, Sequence, Value};
@@ -31,6 +32,16 @@ pub(crate) fn identity_sequence(ty: ColumnType, written: &[ast::SequenceOptions]
         }
     }
     Ok(Sequence { ty: None, ..options.create()? })
+}
+
+/// Returns the alteration for SEQUENCE NAME, if a column's definition has that.
+pub(super) fn sequence_naming(
+    source: &StatementParser,
+    column: &ast::ColumnDef,
+) -> Result<Option<TableAlterationDraft>> {
+    let Some(written) = column.options.iter().find_map(|it| moved_sequence_name(&it.option)) else { return Ok(None) };
+    let (schema, name) = source.schema_and_name(&written)?;
+    Ok(Some(TableAlterationDraft::NameSequence { column: fold_case(&column.name), schema, name }))
 }
 
 /// Parses what follows `CREATE SEQUENCE`: options in any order.

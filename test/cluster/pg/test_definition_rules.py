@@ -90,10 +90,12 @@ def test_old_definitions_keep_their_results_and_are_listed(factory):
     function = """CREATE OR REPLACE FUNCTION parts(tags TEXT) RETURNS INT LANGUAGE plpgsql AS $$
         BEGIN RETURN array_length(string_to_array(tags, ','), 1); END $$"""
     with pg.connect(db) as session:
-        session.execute(f"""CREATE TABLE sale (id INT PRIMARY KEY CHECK (id > 0), day DATE, note TEXT, most INT DEFAULT 1,
-            quarter INT GENERATED ALWAYS AS ({QUARTER}) STORED, CONSTRAINT early CHECK ({QUARTER} <= most))""")
+        session.execute(f"""CREATE TABLE sale (id INT PRIMARY KEY CHECK (id > 0), day DATE, note TEXT,
+            most INT DEFAULT 1, quarter INT GENERATED ALWAYS AS ({QUARTER}) STORED,
+            CONSTRAINT early CHECK ({QUARTER} <= most))""")
         session.execute(f"CREATE INDEX by_quarter ON sale (({QUARTER})); CREATE INDEX by_note ON sale (lower(note))")
         session.execute(function)
+        session.execute(r"CREATE VIEW word AS SELECT 'a b' ~ 'a\b' AS is_found")
         session.execute(SALES)
         assert column(session, first_quarter) == [1, 2, 3]
     upgrade(db)
@@ -101,7 +103,7 @@ def test_old_definitions_keep_their_results_and_are_listed(factory):
         session.execute("ALTER TABLE sale ALTER most TYPE BIGINT")
         assert column(session, "INSERT INTO sale VALUES (6, '2025-04-01') RETURNING quarter") == [1]
         assert column(session, first_quarter) == [1, 2, 3]
-        assert column(session, "SELECT parts('')") == [0]
+        assert session.execute(r"SELECT parts(''), is_found, 'a b' ~ 'a\b' FROM word").fetchall() == [(0, True, False)]
         assert "by_note" in str(column(session, "EXPLAIN SELECT id FROM sale WHERE lower(note) = 'a'"))
         listed = "SELECT kind || ' ' || name FROM _pico_outdated_definition ORDER BY 1"
         assert column(session, listed) == [
@@ -109,6 +111,7 @@ def test_old_definitions_keep_their_results_and_are_listed(factory):
             "function parts",
             "generated column quarter",
             "index by_quarter",
+            "view word",
         ]
         session.execute(function)
         assert column(session, "SELECT parts('')") == [None]

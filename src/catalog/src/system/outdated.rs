@@ -8,6 +8,7 @@ use super::{Rows, SystemTable, TEXT, optional, text};
 use crate::state::State;
 use model::expression::SqlExpression;
 use model::routine::{Language, RoutineKind};
+use model::rules::SqlRules;
 use model::user_type::UserType;
 use model::{CompiledExpression, Generated, Table, Value};
 
@@ -45,6 +46,16 @@ fn rows_of_table(table: &Table) -> Rows {
     found.into_iter().map(|(kind, name)| row(kind, Some(&table.name), name)).collect()
 }
 
+/// Whether a view or a routine has earlier rules. Those of format 10 are recorded only where they matter.
+fn is_old(rules: Option<SqlRules>, may_differ: bool) -> bool {
+    rules.map_or(may_differ, |rules| !rules.has_format_17())
+}
+
+fn may_have_pattern(sql: &str) -> bool {
+    let sql = sql.to_ascii_lowercase();
+    ["~", "regexp_", "substring"].iter().any(|word| sql.contains(word))
+}
+
 fn other_rows(state: &State) -> Rows {
     let mut rows = Vec::new();
     for ty in state.schema.types.values() {
@@ -55,11 +66,11 @@ fn other_rows(state: &State) -> Rows {
             rows.push(row("domain", None, &domain.name));
         }
     }
-    let views = state.schema.views.values().filter(|view| view.rules.is_some_and(|rules| !rules.has_format_17()));
+    let views = state.schema.views.values().filter(|view| is_old(view.rules, may_have_pattern(&view.text)));
     rows.extend(views.map(|view| row("view", None, &view.name)));
     for routine in state.schema.routines.values().filter(|routine| routine.language != Language::Lua) {
         let has_own_expressions = routine.kind == RoutineKind::Procedure || routine.is_interpreted;
-        if routine.rules.map_or(has_own_expressions, |rules| !rules.has_format_17()) {
+        if is_old(routine.rules, has_own_expressions || may_have_pattern(&routine.body)) {
             rows.push(row(&routine.kind.to_string(), None, routine.sql_name()));
         }
     }

@@ -58,6 +58,7 @@ pub struct Body {
 #[derive(Debug)]
 pub struct WrittenBody {
     pub text: String,
+    /// See `parse::old_rules::rules_of_body`.
     pub rules: Option<SqlRules>,
     /// The names of built-in functions that mean user-defined ones.
     pub shadowed: BTreeSet<String>,

@@ -7,7 +7,7 @@
 use crate::expand::function::{self, ExpansionBudget};
 use crate::expand::{cast_calls, nextval, overloads};
 use crate::names::Relation;
-use crate::parse::old_rules::keep_meaning;
+use crate::parse::old_rules::keep_meaning_of_view;
 use crate::parse::parse_stored_with;
 use crate::parse::template::parse_query_template;
 use crate::statement::Statement;
@@ -187,6 +187,7 @@ impl Expansion<'_> {
     /// `SELECT inner AS outer, ... FROM (the view's query) AS name`
     fn query_of(&mut self, view: &View, depth: usize) -> Result<Box<Query>> {
         let mut inner = parse_view_query(view)?;
+        keep_meaning_of_view(&mut inner, view.rules, Rules::of_query(self.schema).recorded)?;
         function::expand_in_view(&mut inner, view, self.schema, self.budget)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = parse_query_template("SELECT 1 FROM (SELECT 1) AS v")?;
@@ -242,8 +243,7 @@ fn parse_view_query(view: &View) -> Result<Box<Query>> {
         is_callable_by_users(name)
             && !view.text.replace('"', "").to_lowercase().contains(&format!("{PUBLIC_SCHEMA}.{name}("))
     };
-    let parsed = parse_stored_with(&view.text, &view.calls.iter().filter(is_unqualified).cloned().collect())?;
-    match keep_meaning(parsed, view.rules)? {
+    match parse_stored_with(&view.text, &view.calls.iter().filter(is_unqualified).cloned().collect())? {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("a view must be a query, not {}", other.kind()))),
     }

@@ -27,6 +27,7 @@ use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
 use crate::body::{
     Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
 };
+use crate::parse::old_rules::rules_of_body;
 use crate::parse::scan::{TextLimits, scan};
 use crate::parse::shadowing;
 use crate::parse::tokens::current_user::CURRENT_USER;
@@ -258,7 +259,7 @@ impl<'a> BodyParser<'a> {
         let written = Some(WrittenBody {
             text,
             shadowed,
-            rules: self.routine.rules,
+            rules: rules_of_body(self.routine),
             has_used_path: self.types.is_some(),
             creates_temporary: self.creates_temporary,
         });

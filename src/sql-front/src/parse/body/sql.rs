@@ -4,7 +4,7 @@ use super::reader::{is_any_word, name_of};
 use super::{BodyParser, scalar_variable};
 use crate::body::{Action, Destination, Expression, Fragment, Source, has_returning};
 use crate::parse::name_scope::creates_temporary_object;
-use crate::parse::old_rules::keep_meaning;
+use crate::parse::old_rules::{keep_meaning, rules_of_body};
 use crate::parse::tokens::current_user;
 use crate::parse::{TextKind, parse_tokens, word_is};
 use crate::statement::{SchemaAction, Statement};
@@ -118,7 +118,7 @@ impl BodyParser<'_> {
     fn parsed(&self, tokens: &[TokenWithSpan]) -> Result<Statement> {
         let parsed =
             parse_tokens(self.text, tokens.to_vec(), TextKind::General, self.shadowed, self.types, Rules::newest())?;
-        keep_meaning(parsed, self.routine.rules)
+        keep_meaning(parsed, rules_of_body(self.routine))
     }
 
     /// Rewrites the tokens of a statement for the SQL parser, which knows neither records nor the users' names.

@@ -42,6 +42,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -145,6 +146,11 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     ]
 }
 
+/// Results over IPROTO and Lua keep the scales of exact products.
+fn rounds_products(schema: &dyn Schema) -> bool {
+    schema.supports_format_17() && schema.has_postgres_types()
+}
+
 fn parser_options() -> ParserOptions {
     ParserOptions {
         parse_float_as_decimal: true,
@@ -171,8 +177,6 @@ impl Session {
         let windows = builder.window_functions().get_or_insert_default();
         windows.iter_mut().for_each(|function| *function = adapt_window_function(function));
         builder.aggregate_functions().get_or_insert_default().extend(aggregate_functions());
-        // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
-        builder.expr_planners().get_or_insert_default().insert(0, Arc::new(OperatorPlanner));
         Self { state: builder.build(), runtime }
     }
 
@@ -210,7 +214,7 @@ impl Session {
             std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
         });
         let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
-        let planners = &name_subscripts::planners(&catalog, self.state.expr_planners());
+        let planners = &name_subscripts::planners(&catalog, &self.expr_planners(&**schema));
         let (plan, outputs) = loop {
             let mut query = Box::new(query.clone());
             let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
@@ -256,6 +260,13 @@ impl Session {
         Ok((self.apply_value_rules(plan, &**schema).map_err(from_datafusion_error)?, outputs))
     }
 
+    /// Our planners go first, so that DataFusion's get only the expressions that they decline.
+    fn expr_planners(&self, schema: &dyn Schema) -> Vec<Arc<dyn ExprPlanner>> {
+        let mut planners = self.state.expr_planners().to_vec();
+        planners.insert(0, Arc::new(OperatorPlanner { rounds_products: rounds_products(schema) }));
+        planners
+    }
+
     /// Runs the passes that decide what expressions compute.
     fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
         let plan = marked_types::rewrite_marked_types(plan, schema)?;
@@ -278,8 +289,8 @@ impl Session {
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
     fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
         let apply_type_rules = |plan: LogicalPlan| match schema.has_old_rules() {
-            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?),
-            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan)?),
+            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?, rounds_products(schema)),
+            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan, rounds_products(schema))?),
         };
         let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
         let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;

@@ -49,6 +49,7 @@ pub mod quantified;
 mod quoting;
 pub mod ranks;
 pub mod regex;
+pub mod rounded_product;
 mod rows;
 pub mod series;
 pub mod server;
@@ -244,6 +245,7 @@ impl ScalarUDFImpl for Function {
 pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
     [
         arithmetic::functions(),
+        rounded_product::functions(),
         numeric::functions(),
         convert::functions(),
         exact_numeric::functions(),

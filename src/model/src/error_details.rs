@@ -29,6 +29,9 @@ pub struct ErrorDetails {
     location: Option<(u64, u64)>,
     #[serde(skip)]
     is_partly_applied: bool,
+    /// Whether the PostgreSQL port must send the message as it is.
+    #[serde(skip)]
+    pub has_postgres_wording: bool,
 }
 
 /// The number of elements in the MessagePack array of `ErrorDetails::write`.
@@ -109,6 +112,10 @@ impl Error {
 
     pub fn with_location(self, location: (u64, u64)) -> Self {
         self.with(|details| details.location = Some(location))
+    }
+
+    pub fn mark_postgres_wording(self) -> Self {
+        self.with(|details| details.has_postgres_wording = true)
     }
 
     pub fn mark_partly_applied(self) -> Self {

@@ -26,6 +26,7 @@ pub mod temporary;
 pub mod types;
 pub mod values;
 pub mod variables;
+pub mod wording;
 pub mod words;
 
 /// The alias of the table in the query of `COPY table TO`. Its `*` leaves out the generated columns.

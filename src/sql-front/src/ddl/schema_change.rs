@@ -89,10 +89,10 @@ fn change(
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::SetConstraints(_) => return Err(Error::internal("SET CONSTRAINTS is not a schema change")),
         SchemaAction::DropTable { table, cascade: true, .. } => {
-            routines::drop_table_with_functions(names.table(table)?.name.clone(), names.schema)
+            routines::drop_table_with_functions(names.table_to_drop(table)?.name.clone(), names.schema)
         }
         SchemaAction::DropTable { table, cascade, .. } => {
-            SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
+            SchemaChange::DropTable { table: names.table_to_drop(table)?.name.clone(), cascade: *cascade }
         }
         SchemaAction::Truncate { table, cascade: true, .. } => {
             constraints::truncate_with_children(names.table(table)?, names.schema)

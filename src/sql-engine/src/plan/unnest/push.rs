@@ -20,7 +20,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Distinct, Expr, ExprFunctionExt, Join, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr, SubqueryAlias, Union,
-    Values, cast, lit,
+    Values, WindowFrame, WindowFrameBound, WindowFrameUnits, cast, lit,
 };
 use generics::{Plan, Tree};
 use sql_functions::functions::ranks::row_number;
@@ -208,7 +208,11 @@ impl Unnester {
             .into_iter()
             .map(|key| Ok(SortExpr { expr: inside(key.expr)?, ..key }))
             .collect::<DfResult<Vec<_>>>()?;
-        let mut number = row_number().partition_by(column_exprs(&keys));
+        // DataFusion takes equal functions of adjacent windows for a common subexpression, which breaks the plan. A frame
+        // does not affect `row_number`, and this one makes it differ from the query's own.
+        let start = WindowFrameBound::Preceding(u64::from(u32::MAX - 1).into());
+        let frame = WindowFrame::new_bounds(WindowFrameUnits::Rows, start, WindowFrameBound::CurrentRow);
+        let mut number = row_number().partition_by(column_exprs(&keys)).window_frame(frame);
         if !order.is_empty() {
             number = number.order_by(order);
         }

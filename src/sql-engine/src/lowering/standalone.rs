@@ -33,7 +33,7 @@ thread_local! {
 
 // The functions whose time is linear in their arguments, by their names in plans, in addition to those in `functions`.
 const LINEAR: &str = "
-    arrow_field arrow_metadata arrow_typeof cardinality compare_with_elements convert_to_array date_format empty
+    arrow_field arrow_metadata arrow_typeof cardinality compare_with_elements convert_to_array empty
     factorial find_in_set from_unixtime get_field map_entries map_keys map_values msgpack_to_json overlay parse_ident
     json_strip_nulls jsonb_path_exists jsonb_path_exists_opr jsonb_path_match jsonb_path_match_opr jsonb_path_query_array
     jsonb_path_query_first jsonb_path_text jsonb_pretty jsonb_set_lax

@@ -449,7 +449,11 @@ impl ScalarUDFImpl for SizeLimitedFunction {
     }
 
     fn name(&self) -> &str {
-        self.0.inner().name()
+        match self.0.inner().name() {
+            // Our own `to_char` has taken this name, and another instance finds a function by its name.
+            "to_char" => "date_format",
+            name => name,
+        }
     }
 
     fn aliases(&self) -> &[String] {

@@ -57,6 +57,7 @@ use model::{Code, Error, Result, Value};
 use sql_cluster::Schema;
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::arithmetic::OperatorPlanner;
+use sql_functions::functions::byte_parts::OverloadPlanner;
 use sql_functions::functions::catalog::QueryCatalog;
 use sql_functions::functions::name_subscripts;
 use sql_functions::functions::ranks::adapt_window_function;
@@ -264,6 +265,9 @@ impl Session {
     fn expr_planners(&self, schema: &dyn Schema) -> Vec<Arc<dyn ExprPlanner>> {
         let mut planners = self.state.expr_planners().to_vec();
         planners.insert(0, Arc::new(OperatorPlanner { rounds_products: rounds_products(schema) }));
+        if schema.supports_format_17() {
+            planners.insert(0, Arc::new(OverloadPlanner));
+        }
         planners
     }
 

@@ -25,6 +25,7 @@ mod array_casts;
 mod arrays;
 mod calls;
 mod catalog_casts;
+mod composed_calls;
 mod frame_offsets;
 mod grouping;
 pub mod interpreted;
@@ -307,7 +308,10 @@ impl QueryRewriter<'_> {
                 let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
-            Expr::Function(function) => self.rewrite_call(function)?,
+            Expr::Function(function) => match self.compose_call(function)? {
+                None => self.rewrite_call(function)?,
+                composed => composed,
+            },
             Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {
                 let parentheses = text("()");

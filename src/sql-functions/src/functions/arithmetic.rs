@@ -527,6 +527,14 @@ impl ExprPlanner for OperatorPlanner {
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
+        if matches!(&expr.op, BinaryOperator::Custom(name) if name == super::periods::END_OPERATOR) {
+            return match right {
+                DataType::Interval(_) => {
+                    self.plan_binary_op(RawBinaryExpr { op: BinaryOperator::Plus, ..expr }, schema)
+                }
+                _ => Ok(PlannerResult::Planned(expr.right)),
+            };
+        }
         if let Some(planned) = crate::functions::jsonb::plan_operator(&expr, &left, &right)
             .or_else(|| super::inet::plan_operator(&expr, &left, &right))
             .or_else(|| super::bits::plan_operator(&expr, &left, &right))

@@ -12,6 +12,7 @@ mod array_rows;
 pub mod array_slices;
 pub mod arrays;
 pub mod bits;
+pub mod byte_parts;
 pub mod bytes;
 pub mod casts;
 pub mod catalog;
@@ -42,8 +43,10 @@ mod make_date;
 pub mod markers;
 pub mod matches;
 pub mod name_subscripts;
+mod null_counts;
 mod numeric;
 pub mod ordered_set;
+pub mod periods;
 mod posix;
 pub mod quantified;
 mod quoting;
@@ -255,6 +258,9 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         regex::functions(),
         like::functions(),
         bytes::functions(),
+        byte_parts::functions(),
+        null_counts::functions(),
+        periods::functions(),
         digests::functions(),
         arrays::functions(),
         array_assignment::functions(),

@@ -36,9 +36,18 @@ use sql_syntax::set_functions::SERIES_ARRAY;
 use sql_syntax::time_zone::CONVERT_IN_ZONE;
 use zones::TimeZone;
 
-/// Functions that return a string or a local time, which does not depend on the zone of their instants.
-const INDEPENDENT_FUNCTIONS: [&str; 6] =
-    [CONVERT_IN_ZONE, UUID_OF_TIME, "timezone", "arrow_typeof", "get_field", "with_metadata"];
+/// Functions whose result does not depend on the zone of their instants.
+const INDEPENDENT_FUNCTIONS: [&str; 9] = [
+    CONVERT_IN_ZONE,
+    UUID_OF_TIME,
+    "timezone",
+    "arrow_typeof",
+    "get_field",
+    "with_metadata",
+    "num_nulls",
+    "num_nonnulls",
+    "overlaps",
+];
 
 /// Applies the zone to a plan that has our type rules. `coerce` adds DataFusion's implicit casts to a plan.
 ///

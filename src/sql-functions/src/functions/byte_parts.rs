@@ -5,16 +5,16 @@
 
 use crate::errors::to_datafusion_error;
 use crate::functions::bytes::bytes_of;
-use crate::functions::{Function, is_text, nullable, wrong_types_error};
+use crate::functions::{Function, is_text, nullable, range_error, wrong_types_error};
 use crate::limits::value_size::check_allocation;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::error::Result as DfResult;
 use datafusion::functions::{core, unicode};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult};
 use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
-use model::{Code, Error, sqlstate};
+use model::{Error, sqlstate};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -127,10 +127,6 @@ fn map_to_bytes(args: &[ArrayRef], compute: fn(&[&[u8]], &[i64]) -> DfResult<Vec
         check_allocation(total_bytes)?;
         Ok(result)
     })
-}
-
-fn range_error(sqlstate: &str, message: impl Into<String>) -> DataFusionError {
-    to_datafusion_error(Error::precise(Code::ValueOutOfRange, sqlstate, message))
 }
 
 fn checked_index(value: &[u8], index: i64) -> DfResult<usize> {

@@ -342,6 +342,11 @@ fn wrong_value(message: impl Into<String>) -> DataFusionError {
     to_datafusion_error(Error::new(Code::ValueOutOfRange, message))
 }
 
+/// Like `wrong_value`, with a more precise SQLSTATE.
+fn range_error(sqlstate: &str, message: impl Into<String>) -> DataFusionError {
+    to_datafusion_error(Error::precise(Code::ValueOutOfRange, sqlstate, message))
+}
+
 /// Returns the error for a call with unsupported argument types.
 pub fn wrong_types_error<T>(name: &str) -> DfResult<T> {
     let message = format!("function \"{name}\" does not take values of these types");

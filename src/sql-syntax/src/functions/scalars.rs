@@ -149,7 +149,7 @@ array_concat, array_cat | array, ... | array | concatenates the arrays
 array_dims | array | BIGINT[] | the length of each dimension
 array_distance | array, array | DOUBLE | the Euclidean distance between two vectors
 array_distinct | array | array | removes duplicate elements
-array_element, array_extract | array, n | element | the n-th element, counted from 1; a negative n counts from the end
+array_element, array_extract | array, n | element | the n-th element, counted from 1, like `array[n]`; NULL if there is none
 array_except | array, array | array | the elements of the first array that are not in the second
 array_fill | element, ARRAY[length] | array | repeats the element; not in constraints, defaults and indexes
 array_has, array_contains | array, element | BOOLEAN | whether the array contains the element

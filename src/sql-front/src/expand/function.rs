@@ -8,6 +8,7 @@ use crate::expand::aggregates;
 use crate::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::expand::calls::{TableCall, WrittenCall};
 use crate::expand::current_role::depends_on_current_role;
+use crate::expand::first_row::limit_to_first_row;
 use crate::expand::function_tables::result_columns;
 use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::expand::overloads::{self, CallSite};
@@ -399,6 +400,9 @@ impl<'a> Expansion<'a> {
         let chosen = overloads::choose(&mut query, CallSite::Body(function), schema, self.budget)?;
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);
+        }
+        if matches!(function.returns, Returns::Value(_)) {
+            limit_to_first_row(&mut query, function, schema);
         }
         let mut body = as_body_of_call(query, function)?;
         self.depth += 1;

@@ -105,7 +105,7 @@ pub fn precedence(parser: &Parser) -> Option<u8> {
             K::OVERLAPS => Some(level(Precedence::DoubleColon)),
             K::MEMBER if keyword(parser, 1) == K::OF => None,
             K::OPERATOR | K::MEMBER | K::MATCH | K::DIV => Some(LOWEST),
-            K::XOR | K::REGEXP | K::RLIKE if ends_item() => Some(LOWEST),
+            K::BETWEEN | K::XOR | K::REGEXP | K::RLIKE if ends_item() => Some(LOWEST),
             _ => None,
         },
         _ => None,

@@ -13,6 +13,8 @@ pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
 mod excluded_features;
+#[cfg(test)]
+mod keyword_tests;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
@@ -20,6 +22,7 @@ mod notifications;
 pub(crate) mod old_rules;
 mod query_names;
 pub mod redact;
+mod respelling;
 pub mod scan;
 pub mod secrets;
 mod session_defaults;
@@ -253,6 +256,7 @@ pub(super) fn parse_tokens(
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
+    tokens::key_storage::remove_storage_clauses(&mut tokens);
     normalize_locking_clauses(&mut tokens);
     tokens::search_and_cycle::move_into_queries(&mut tokens);
     tokens::fetch_counts::counts_to_limits(&mut tokens);

@@ -5,7 +5,8 @@
 //! that they can form. It also identifies flat statements, which a fiber may parse. The parser gets the same tokens
 //! that were checked, so the two cannot disagree about what is a string or a comment.
 
-use crate::parse::tokens::{parentheses, question_marks};
+use crate::parse::respelling::respell;
+use crate::parse::tokens::{parentheses, plain_names, question_marks};
 use model::{Code, Error, Result};
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::position::{Position, error_at, from_parser_error, syntax_error};
@@ -75,10 +76,11 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<TokenizedSql<'a>> 
         let message = format!("the statement has {} bytes; at most {} are allowed", text.len(), limits.bytes_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("pass long values and long lists as parameters"));
     }
-    let raw = Tokenizer::new(&PicodataDialect, text)
+    let raw = Tokenizer::new(&PicodataDialect, &respell(text))
         .tokenize_with_location()
         .map_err(|e| from_parser_error(e.into(), text, None))?;
     let mut tokens = join_strings(raw, text)?;
+    plain_names::unmark_keywords(&mut tokens);
     parentheses::add_parentheses(&mut tokens);
     if tokens.len() > limits.tokens_max {
         let message = format!("the statement has {} tokens; at most {} are allowed", tokens.len(), limits.tokens_max);

@@ -51,7 +51,9 @@ pub(super) struct LexedSql<'a> {
 impl<'a> LexedSql<'a> {
     pub fn new(text: &'a str) -> Self {
         let mut all = Vec::new();
-        let is_whole = Tokenizer::new(&PicodataDialect, text).tokenize_with_location_into_buf(&mut all).is_ok();
+        let is_whole = Tokenizer::new(&PicodataDialect, &super::respelling::respell(text))
+            .tokenize_with_location_into_buf(&mut all)
+            .is_ok();
         let (mut chars, mut place) = (text.chars(), Location::new(1, 1));
         let mut offset = |of: Location| {
             while place < of

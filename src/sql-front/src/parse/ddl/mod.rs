@@ -16,7 +16,7 @@ mod extension;
 pub(crate) mod index;
 mod like;
 pub(crate) mod namespace;
-mod options;
+pub(super) mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
 pub(crate) mod routine_attributes;
@@ -331,7 +331,7 @@ fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
         } else if source.is_word("ON") {
             let action = temporary::parse_on_commit(source)?;
             set_once(source, &mut clauses.on_commit, action, "ON COMMIT")?;
-        } else if !take_wait_or_timeout_clause(source, &mut clauses)? {
+        } else if !options::take_tablespace(source)? && !take_wait_or_timeout_clause(source, &mut clauses)? {
             return Ok(clauses);
         }
     }

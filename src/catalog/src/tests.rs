@@ -269,7 +269,6 @@ pub(crate) fn routine(name: String) -> Routine {
         volatility: None,
         settings: Vec::new(),
         is_interpreted: false,
-        as_reader: false,
     }
 }
 

@@ -46,10 +46,6 @@ pub struct Routine {
     pub place: Option<OnTableClause>,
     /// SECURITY DEFINER: the routine runs with its owner's privileges.
     pub as_owner: bool,
-    /// Whether a function without `as_owner` has the privileges of a view's reader in any case, and never those of the
-    /// view's owner. Since format 17.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub as_reader: bool,
     /// STRICT: the function returns NULL, or no rows, if an argument is NULL. Since format 11.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_strict: bool,

@@ -5,7 +5,7 @@ use super::{Identity, Object, quoted};
 use crate::state::State;
 use model::access::ADMIN;
 use model::namespace::{PUBLIC_SCHEMA, missing_error};
-use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Routine, Table, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that a statement was authorized for, with the privileges that were checked on each.
@@ -58,8 +58,7 @@ impl Authorization<'_> {
             return Ok(());
         }
         let owner = state.caller_identity(state.access.owner(&object))?;
-        let is_as_reader =
-            matches!(object, Object::Routine(id) if state.schema.routine_by_id(id).is_some_and(|it| it.as_reader));
+        let is_as_reader = matches!(object, Object::Routine(id) if state.schema.routine_by_id(id).is_some_and(|it| has_postgres_rules(it)));
         let inner = match (&object, is_as_owner) {
             (Object::View(_), _) => EffectiveRoles { acting: &owner, ..roles },
             (_, true) => EffectiveRoles { acting: &owner, caller: &owner },
@@ -83,6 +82,11 @@ impl Authorization<'_> {
             false => error,
         })
     }
+}
+
+/// In PostgreSQL, a view lends its privileges to no function. Programs of the other protocols rely on it to do so.
+fn has_postgres_rules(function: &Routine) -> bool {
+    function.rules.is_some_and(|rules| rules.is_postgres)
 }
 
 impl State {

@@ -43,8 +43,6 @@ pub(crate) fn complete_definition(
     });
     routine.row_types().try_for_each(|table| check_row_type(table, schema))?;
     change_settings(&mut routine, &deferred.settings, schema)?;
-    // Programs of the other protocols rely on a view to lend its privileges to the functions that its owner trusts.
-    routine.as_reader = schema.supports_format_17() && schema.client_session().is_some();
     if deferred.binds_names {
         routine.body = with_bound_names(&routine, schema)?;
     }

@@ -157,7 +157,6 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         volatility: None,
         settings: Vec::new(),
         is_interpreted: false,
-        as_reader: false,
     }
 }
 

@@ -82,7 +82,6 @@ pub(crate) fn create_routine(
         volatility: (kind == RoutineKind::Function).then_some(attributes.volatility.unwrap_or(Volatility::Volatile)),
         settings: Vec::new(),
         is_interpreted: false,
-        as_reader: false,
     };
     let takes_row_outputs = language == Language::Plpgsql && matches!(routine.returns, Returns::Record { .. });
     if routine.has_row_outputs() && !(takes_row_outputs && routine.outputs().count() > 1) {

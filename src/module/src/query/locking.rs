@@ -7,8 +7,8 @@
 use super::prepared::{self, Attempt};
 use super::recheck::KeptSnapshot;
 use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema, search_path};
+use crate::access;
 use crate::host::{Deadline, Session};
-use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{Claim, LockingText, Step, may_have_locks};
@@ -164,7 +164,8 @@ fn rewrite(
         return Ok(known);
     }
     let owned = text.to_owned();
-    let rewritten = Arc::new(bridge::run(deadline, async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) })?);
+    let work = async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) };
+    let rewritten = Arc::new(super::workers::plan(session, text, deadline, work)?);
     REWRITTEN.with_borrow_mut(|cache| cache.insert(&key, version, Arc::clone(&rewritten)));
     Ok(rewritten)
 }

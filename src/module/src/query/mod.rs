@@ -39,9 +39,9 @@ pub mod statistics;
 pub mod table_statistics;
 pub mod temporary;
 mod transaction_tables;
+mod workers;
 
 use crate::access;
-use crate::bridge;
 use crate::crud::atomic;
 use crate::host::{Call, Deadline, Session};
 use crate::interactive;
@@ -54,6 +54,7 @@ use channel::{ChannelSink, ResultChannel};
 use cluster::ClusterAdapter;
 pub use cluster::MigrationStatementGuard;
 pub use descriptions::describe;
+use model::budget::Budget;
 use model::msgpack::Reader;
 use model::{Code, Error, ExecutorChoice, Result, Value};
 use postgres::control::{self, Control};
@@ -248,7 +249,9 @@ fn dispatch(
 pub fn keeps_transaction(session: &Session, text: Arc<str>) -> Result<bool> {
     let sql = SqlRuntime::get()?;
     let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_planning(session)?);
-    bridge::run(deadline_of(session), async move { sql.executor.keeps_transaction(&cluster, &text) })
+    workers::plan(session, &Arc::clone(&text), deadline_of(session), async move {
+        sql.executor.keeps_transaction(&cluster, &text)
+    })
 }
 
 /// Runs a statement as a transaction by itself.
@@ -459,14 +462,17 @@ fn run_on_threads(
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
+    let budget = workers::budget_of(session, &context)?;
+    let first_rows = first_rows_by.map(|deadline| Budget { deadline, ..budget.clone() });
     let (_running, work) = RunningQuery::register(session, text, &context.clone(), async move {
         let statement = sql.executor.execute(&cluster, &shared_text, &params, &context);
         match channel {
-            Some(channel) => channel.run(first_rows_by, statement).await,
+            Some(channel) => channel.run(first_rows, statement).await,
             None => statement.await,
         }
     });
-    let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
+    let result = workers::run(session, text, budget, deadline, work)
+        .and_then(|result| has_read.await_replication().map(|()| result));
     if call.has_tried_write() {
         crate::access::audited::record_write_of_query(session, text);
     }

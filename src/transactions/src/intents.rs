@@ -13,16 +13,11 @@ use crud::ordered_key::KeyFormat;
 use crud::overlay::{SharedOverlay, Version};
 use crud::references::{NEWER_DUPLICATE_HINT, required_parents};
 use crud::row::bucket_of_stored;
-use model::{
-    BucketId, Code, Durability, Engine, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack,
-};
+use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
 use std::cell::RefCell;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The approximate memory of a memtx row beyond its data: its header and its index entries.
-const ROW_OVERHEAD_BYTES: usize = 64;
 
 /// The committed rows of a master. Any method may yield.
 pub trait CommittedRows {
@@ -260,10 +255,6 @@ impl<C: CommittedRows> Attempt<'_, C> {
         let participant = participants.active(self.id).map_err(|error| self.fail(error))?;
         let position = participant.position().intents;
         let version = Version { tuple, exists: new.is_some() };
-        let size = |tuple: &Option<Rc<[u8]>>| tuple.as_ref().map_or(0, |tuple| ROW_OVERHEAD_BYTES + tuple.len());
-        if table.engine == Engine::Memtx {
-            participant.added_bytes += size(&new).saturating_sub(size(&old));
-        }
         participant
             .write(&row.layout, row.truncation, row.key[..].into(), version)
             .map_err(|error| self.fail(error))?;

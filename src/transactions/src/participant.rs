@@ -68,8 +68,6 @@ pub struct Participant {
     /// Whether some of its rows are in their tables and others are not.
     pub is_partly_applied: bool,
     pub intents: BTreeMap<TableId, TableIntents>,
-    /// An upper bound of the memtx memory that its rows will add.
-    pub added_bytes: usize,
     /// Copies of its uncommitted rows of global tables, on an instance other than the coordinator.
     pub global_rows: BTreeMap<TableId, SharedOverlay>,
     pub held_tables: HeldTables,

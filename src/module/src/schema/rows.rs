@@ -8,10 +8,11 @@ use crate::node::Node;
 use crate::router;
 use crate::storage;
 use crate::storage::transactions::snapshots;
+use boot::memtx::Priority;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
-use model::{Code, Engine, Error, Result};
+use model::{Code, Error, Result};
 use sharding::MovePhase;
 use std::sync::Arc;
 
@@ -122,7 +123,7 @@ fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
         let Some(row) = space.get(0, key)?.map(|row| row.to_vec()) else { continue };
         let completed = layout.prepare_tuple(&row)?;
         if *completed != row {
-            memory::check_row_fits(completed.len(), || layout.table.engine == Engine::Vinyl)?;
+            memory::charge_row(layout.table.id, completed.len(), Priority::Growth)?;
             space.replace(&completed)?;
         }
     }

@@ -18,12 +18,14 @@ mod probe;
 pub mod reads;
 pub mod records;
 pub mod recovery;
+mod reservation;
 pub mod snapshots;
 mod validation;
 mod work;
 
 use crate::host::failpoint::BatchSize;
 use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
+use crate::local::memory;
 use crate::node;
 use foldhash::HashMap;
 use host::{FiberHost, TIMEOUTS, run};
@@ -270,6 +272,7 @@ impl Transactions {
     fn end(&self, id: TransactionId) {
         self.waits.fail(id, None, transactions::participant::lost_error());
         self.snapshots.unpin(id, 0..=u32::MAX);
+        memory::release(id);
         let epoch = self.epoch.get();
         let was_committing = self.tracked.borrow_mut().remove(&id).is_some_and(|tracked| tracked.in_flight.is_some());
         while self.epoch.get() == epoch && !self.step(|participants| participants.end(id, ROWS_PER_SLICE.get())) {
@@ -310,6 +313,7 @@ impl Transactions {
         self.epoch.update(|epoch| epoch + 1);
         let forgotten = self.participants.take();
         for (id, _) in forgotten.iter() {
+            memory::release(id);
             self.waits.fail(id, None, transactions::participant::lost_error());
             self.snapshots.unpin(id, 0..=u32::MAX);
         }

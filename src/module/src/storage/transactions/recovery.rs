@@ -95,6 +95,8 @@ impl Transactions {
             // The space may not exist yet, and then nothing can write to it.
             _ = self.snapshots.watch(layout.table.id);
         }
+        let intents: Vec<_> = self.participants.borrow_mut().get(id)?.sharded_intents().cloned().collect();
+        super::reservation::restore(id, &intents)?;
         restore_prepared_state(&mut self.participants.borrow_mut(), id, head)?;
         let in_flight = Some(storage.in_flight.begin_transaction());
         self.track(id, |tracked| (tracked.check_at, tracked.in_flight) = (Deadline::after_ms(0), in_flight));

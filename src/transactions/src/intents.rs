@@ -29,6 +29,10 @@ pub trait CommittedRows {
     fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>>;
     /// Checks that box would accept the tuple, because a commit must not fail for that later.
     fn check_storable(&self, layout: &Layout, tuple: &[u8]) -> Result<()>;
+    /// Called before a write that evaluates expressions of its table. May yield, as a read of vinyl does.
+    fn before_row_checks(&self) -> Result<()> {
+        Ok(())
+    }
     /// Called after a lock is taken. Waits for writes outside transactions that began before it.
     fn on_lock(&self, name: &[u8]) -> Result<()>;
     /// Whether the transaction may write a bucket that is closed for a move.
@@ -370,7 +374,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         Ok(())
     }
 
-    fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        if is_write && layout.has_constraints() {
+            self.committed.before_row_checks().map_err(|error| self.fail(error))?;
+        }
         Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
     }
 

@@ -32,6 +32,7 @@ pub use clock::Deadline;
 pub use endpoint::Call;
 pub use fiber::{Event, WaitOutcome, Waiter};
 pub use scheduling::fiber_mutex::FiberMutex;
+pub use scheduling::time_slice::TimeSlice;
 pub use scheduling::work_signal::WorkSignal;
 pub use session::Session;
 pub use space::{IteratorKind, Space, TupleIterator};

@@ -2,7 +2,7 @@
 //!
 //! Writes continue between slices. They are already checked against the new definition, so a validated row stays valid.
 
-use crate::host::{Deadline, IteratorKind, Space, Transaction, failpoint, fiber};
+use crate::host::{Deadline, IteratorKind, Space, TimeSlice, Transaction, failpoint, fiber};
 use crate::local::memory;
 use crate::node::Node;
 use crate::router;
@@ -38,8 +38,8 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
     let mut has_more = true;
     while has_more {
-        let (mut short, mut bytes) = (Vec::new(), 0);
-        while bytes < SLICE_BYTES {
+        let (mut short, mut bytes, mut slice) = (Vec::new(), 0, TimeSlice::default());
+        while bytes < SLICE_BYTES && !slice.is_over() {
             let mut row = Vec::new();
             has_more = rows.copy_next(&mut row)?;
             if !has_more {

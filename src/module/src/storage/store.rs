@@ -4,7 +4,7 @@ use super::transactions::locks::{self, VinylWrite};
 use super::undo::{self, UndoRecord};
 use super::{constraints, index_build};
 use crate::host::txn::Savepoint;
-use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logical_clock, tuple};
+use crate::host::{IteratorKind, Space, TimeSlice, Transaction, TupleIterator, fiber, logical_clock, tuple};
 use crate::local::memory;
 use crate::replication::acks;
 use boot::memtx::Priority;
@@ -33,6 +33,8 @@ pub struct BoxStore {
     /// Whether the rows come from a backup, and are not checked against other rows.
     is_restoring: bool,
     vinyl_writes: Vec<VinylWrite>,
+    /// Limits the time of CHECK constraints and computed columns, if a router can send the write again.
+    slice: Option<TimeSlice>,
     /// The table of the running operation, if it has constraints between rows.
     constrained: Option<Arc<Layout>>,
 }
@@ -106,6 +108,10 @@ impl Store for BoxStore {
             self.constrained =
                 super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();
             self.constrained.as_ref().ok_or_else(|| constraints::needs_transaction_error(&layout.table.name))?;
+        }
+        if is_write && layout.has_constraints() && self.slice.as_mut().is_some_and(TimeSlice::is_over) {
+            // With this code, the router sends the operation again as a transaction, which can yield.
+            return Err(Error::new(Code::RowLocked, "the rows take too long to check without locks"));
         }
         locks::check_access(layout, row, is_write)?;
         if is_write && layout.table.engine == Engine::Vinyl {

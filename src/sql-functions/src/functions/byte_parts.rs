@@ -103,7 +103,7 @@ fn integer(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 /// Calls `compute` with the strings and the integers of each row that has no NULL.
 fn map_rows<A: Array + FromIterator<Option<T>> + 'static, T>(
     args: &[ArrayRef],
-    mut compute: impl FnMut(&[&[u8]], &[i64]) -> DfResult<T>,
+    compute: impl Fn(&[&[u8]], &[i64]) -> DfResult<T>,
 ) -> DfResult<ArrayRef> {
     let strings =
         args.iter().filter(|arg| !arg.data_type().is_integer()).map(bytes_of).collect::<DfResult<Vec<_>>>()?;
@@ -120,13 +120,9 @@ fn map_rows<A: Array + FromIterator<Option<T>> + 'static, T>(
 
 /// Like `map_rows`, for results that are bytes and so count as memory.
 fn map_to_bytes(args: &[ArrayRef], compute: fn(&[&[u8]], &[i64]) -> DfResult<Vec<u8>>) -> DfResult<ArrayRef> {
-    let mut total_bytes = 0;
-    map_rows::<BinaryViewArray, _>(args, |strings, integers| {
-        let result = compute(strings, integers)?;
-        total_bytes += result.len();
-        check_allocation(total_bytes)?;
-        Ok(result)
-    })
+    let results = map_rows::<BinaryViewArray, _>(args, compute)?;
+    check_allocation(results.as_binary_view().iter().flatten().map(<[u8]>::len).sum())?;
+    Ok(results)
 }
 
 fn checked_index(value: &[u8], index: i64) -> DfResult<usize> {

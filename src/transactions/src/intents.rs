@@ -5,7 +5,7 @@
 //! operation's intents, waits, and runs it again on the newest rows.
 
 use crate::locks::LockName;
-use crate::participant::{Horizon, Participants, ReadScope, UndoPosition};
+use crate::participant::{Horizon, Participants, ReadScope, StuckCommits, UndoPosition};
 use crud::Layout;
 use crud::batch::{RowRef, Store};
 use crud::compare::field_of;
@@ -162,7 +162,13 @@ impl<C: CommittedRows> Attempt<'_, C> {
             return Ok(own.row().cloned());
         }
         let table = row.layout.table.id;
-        if let Some(commit) = self.participants.borrow().awaited_commit(table, ReadScope::Key(&row.key), self.horizon) {
+        let (participants, scope) = (self.participants.borrow(), ReadScope::Key(&row.key));
+        let awaited = participants.find_awaited_commit(table, scope, self.horizon, StuckCommits::Overlay);
+        let stuck = participants
+            .stuck_rows(table, row.truncation, self.horizon)
+            .find_map(|it| it.borrow().get(&row.key).cloned());
+        drop(participants);
+        if let Some(commit) = awaited {
             // Fail now, rather than after the wait, if the snapshot cannot read the table.
             self.old_version(row)?;
             return Err(self.interrupt(Interruption::Commit(commit)));
@@ -172,7 +178,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         }
         // Read the newest row before the snapshot's version: the read may yield, and the row may change meanwhile.
         let newest = self.committed.get(table, 0, &row.stored_key)?;
-        Ok(self.old_version(row)?.map_or(newest, |old| old.row().cloned()))
+        Ok(stuck.or(self.old_version(row)?).map_or(newest, |version| version.row().cloned()))
     }
 
     /// Takes a lock, or interrupts the operation.

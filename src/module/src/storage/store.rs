@@ -1,6 +1,7 @@
 //! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `IndexCursor` for an index.
 
 use super::transactions::locks::{self, VinylWrite};
+use super::transactions::stuck;
 use super::undo::{self, UndoRecord};
 use super::{constraints, index_build};
 use crate::host::txn::Savepoint;
@@ -10,6 +11,7 @@ use crate::replication::acks;
 use boot::memtx::Priority;
 use crud::Layout;
 use crud::batch::{RowRef, Store, duplicate_key_error, duplicate_row_error};
+use crud::overlay::Version;
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::FIRST_FIELD_NUMBER;
@@ -37,6 +39,8 @@ pub struct BoxStore {
     slice: Option<TimeSlice>,
     /// The table of the running operation, if it has constraints between rows.
     constrained: Option<Arc<Layout>>,
+    /// The row of the running read, if it belongs to a stuck commit.
+    stuck_row: Option<Version>,
 }
 
 /// A state of a `BoxStore` that it can be rolled back to.
@@ -113,7 +117,11 @@ impl Store for BoxStore {
             // With this code, the router sends the operation again as a transaction, which can yield.
             return Err(Error::new(Code::RowLocked, "the rows take too long to check without locks"));
         }
-        locks::check_access(layout, row, is_write)?;
+        self.stuck_row = None;
+        if let Err(locked) = locks::check_access(layout, row, is_write) {
+            let stuck = if is_write { None } else { stuck::version(layout, row)? };
+            self.stuck_row = Some(stuck.ok_or(locked)?);
+        }
         if is_write && layout.table.engine == Engine::Vinyl {
             self.vinyl_writes.push(VinylWrite::begin(layout, row)?);
         }
@@ -121,6 +129,9 @@ impl Store for BoxStore {
     }
 
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        if let Some(version) = self.stuck_row.take() {
+            return Ok(version.row().inspect(|tuple| out.extend_from_slice(tuple)).is_some());
+        }
         append(Space(space).get(0, key).map_err(translate_error)?, out)
     }
 

@@ -3,7 +3,7 @@
 use super::commit::{WrittenBuckets, apply_all, on_failed_write};
 use super::{ROWS_PER_SLICE, Transactions, await_applied, messages, records, recovery, reservation};
 use crate::host::{Deadline, clock, failpoint, fiber, logical_clock};
-use crate::local::{headroom, memory};
+use crate::local::{disk_full, headroom, memory};
 use crate::node;
 use crate::replication::acks;
 use crate::storage::{self, BoxStore};
@@ -188,6 +188,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn delete_prepared(&self, id: TransactionId) -> Result<()> {
+        disk_full::check_not_full()?;
         records::delete_prepared(id, |_| Ok(()))
     }
 
@@ -200,6 +201,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn delete_decisions(&self, ids: &[TransactionId]) -> Result<()> {
+        disk_full::check_not_full()?;
         records::delete_decisions(ids)
     }
 
@@ -224,7 +226,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn apply_prepared(&self, id: TransactionId, at: Timestamp, written: &mut WrittenBuckets) -> Result<()> {
-        headroom::retry(headroom::STEPS_MAX, || logical_clock::with_stamp(at, || self.0.apply_prepared(id, written)))
+        self.0.apply_committed(id, at, written)
     }
 
     fn check_in_sync(&self) -> Result<()> {

@@ -1,4 +1,6 @@
--- Statistics of memtx and vinyl, which Tarantool reports only in Lua.
+-- Statistics of memtx and vinyl, which Tarantool reports only in Lua, and a probe of the disk.
+
+local digest = require('digest')
 
 jit.off(true, true)
 
@@ -54,6 +56,12 @@ function memory.space(id)
     end
     for _ in pairs(fields) do stats.offsets = stats.offsets + 1 end
     return {stats}
+end
+
+--- Writes this many bytes that cannot be compressed to the WAL, and takes no memory for them: they are added to the row
+--- with the key and removed again by one update.
+function memory.write_to_wal(space_id, key, bytes)
+    box.space[space_id]:update(key, {{'!', -1, digest.urandom(bytes)}, {'#', -1, 1}})
 end
 
 return memory

@@ -519,7 +519,8 @@ impl Engine {
         logical: &LogicalPlan,
     ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
         let (plan, domains) =
-            unnest::unnest(logical.clone(), running.light_rows.is_some()).map_err(from_datafusion_error)?;
+            unnest::unnest(logical.clone(), running.light_rows.is_some(), running.site.schema.supports_format_17())
+                .map_err(from_datafusion_error)?;
         let (mut computed, mut reservations) = (Vec::new(), Vec::new());
         for domain in domains {
             running.share_read_views();

@@ -7,6 +7,7 @@
 pub mod ages;
 pub mod arithmetic;
 mod array_assignment;
+pub mod array_digest;
 mod array_fill;
 mod array_rows;
 pub mod array_slices;
@@ -264,6 +265,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         digests::functions(),
         arrays::functions(),
         array_assignment::functions(),
+        array_digest::functions(),
         array_fill::functions(),
         width_bucket::functions(),
         array_rows::functions(),

@@ -169,10 +169,9 @@ enum Growth {
 fn growth_of(function: &str) -> Growth {
     match function {
         "substr" | "left" | "right" | "btrim" | "ltrim" | "rtrim" | "trim_padding" | "md5" | "sha224" | "sha256"
-        | "sha384" | "sha512" | "digest" | "json_part" | "json_part_text" | "json_extract_path" | "array_element"
-        | "convert_to" | "as_written" | "only_row" | "repeat" | "replace" | "lpad" | "rpad" | "regexp_replace" => {
-            Growth::None
-        }
+        | "sha384" | "sha512" | "digest" | "digest_of_array" | "json_part" | "json_part_text" | "json_extract_path"
+        | "array_element" | "convert_to" | "as_written" | "only_row" | "repeat" | "replace" | "lpad" | "rpad"
+        | "regexp_replace" => Growth::None,
         "string_to_array" => Growth::ElementPerCharacter,
         "array_to_string" | "array_replace" | "array_replace_n" | "array_replace_all" => Growth::StringPerElement,
         _ => Growth::SumOfArguments,

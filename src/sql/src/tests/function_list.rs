@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 /// Internal functions that users cannot call: they take special arguments, or types that no column can have.
 const INTERNAL: &str = "
+checked_like digest_of_array
 assign_array_part round_time bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply

@@ -15,7 +15,6 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::coalesce;
-use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
@@ -34,12 +33,20 @@ pub struct DistinctOuterValues {
     pub plan: LogicalPlan,
     /// The work tables of the enclosing recursive queries. Their rows depend on the outer values too.
     pub work_tables: Vec<KeyedWorkTable>,
+    /// The positions in `outer` of the arrays that a digest may replace, each with the number of its uses.
+    pub array_uses: Vec<(usize, usize)>,
+    /// Whether an empty array expands to one NULL.
+    pub keeps_empty: bool,
 }
 
 /// An uncorrelated plan, and its columns that hold the outer values.
 pub type DecorrelatedPlan = (LogicalPlan, Vec<Column>);
 
 impl DistinctOuterValues {
+    pub fn new(outer: Vec<OuterColumn>, plan: LogicalPlan) -> Self {
+        Self { outer, plan, work_tables: Vec::new(), array_uses: Vec::new(), keeps_empty: false }
+    }
+
     fn position(&self, column: &Column) -> Option<usize> {
         self.outer.iter().position(|(_, known)| known == column)
     }
@@ -163,10 +170,7 @@ impl Unnester {
             LogicalPlan::Values(values) => self.push_values(values, domain),
             // This node wraps an UNNEST that is the first table of a FROM. Decorrelate the plan inside it.
             LogicalPlan::Subquery(lateral) => self.push_dependent_join(&lateral.subquery, domain),
-            LogicalPlan::Unnest(unnest) => {
-                let (input, keys) = self.push_dependent_join(&unnest.input, domain)?;
-                Ok((unnest_with_options(input, unnest.exec_columns.clone(), unnest.options.clone())?, keys))
-            }
+            LogicalPlan::Unnest(unnest) => self.push_unnest(unnest, domain),
             LogicalPlan::RecursiveQuery(query) => self.push_recursive(query, domain),
             LogicalPlan::TableScan(scan) => {
                 let keyed = domain.work_tables.iter().find(|table| table.replaces(scan));

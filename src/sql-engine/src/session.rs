@@ -13,9 +13,11 @@ use crate::plan::semantics::evaluation_order;
 use crate::plan::semantics::expressions;
 use crate::plan::semantics::json_values;
 use crate::plan::semantics::marked_types;
+use crate::plan::semantics::materialize::SharedSubplan;
 use crate::plan::semantics::recursive_types::WidenedColumns;
 use crate::plan::semantics::shared_values;
 use crate::plan::semantics::time_zones;
+use crate::plan::server_calls::{is_server_call, plan_calls};
 use crate::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
 use crate::plan::workarounds::date_comparisons;
 use crate::plan::workarounds::filter_pushdown::GuardedFilterPushdown;
@@ -30,11 +32,12 @@ use crate::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
 use crate::resolve::{Output, resolve};
-use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
+use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, shared_queries, untyped, volatile};
 use crate::run::cancellation::make_windows_cancellable;
 use crate::run::provider::CatalogContext;
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ParamValues;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -201,22 +204,24 @@ impl Session {
         self.state.aggregate_functions().contains_key(name) || is_rewritten_aggregate(name)
     }
 
-    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result. The
-    /// placeholders get the values of `params`, unless `placeholders` gives them types.
+    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result and the WITH
+    /// queries that must run first. The placeholders get the values of `params`, unless `placeholders` gives them
+    /// types.
     pub fn logical_plan(
         &self,
         schema: &Arc<dyn Schema>,
         query: &Query,
         params: &[Value],
         placeholders: Option<&Parameters>,
-    ) -> Result<(LogicalPlan, Vec<Output>)> {
+    ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
         let fields = placeholders.map_or_else(Vec::new, |parameters| {
             let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
             std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
         });
         let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
         let planners = &name_subscripts::planners(&catalog, &self.expr_planners(&**schema));
-        let (plan, outputs) = loop {
+        let finish = |plan| self.finish_plan(plan, &**schema, &catalog, placeholders.is_none().then_some(params));
+        loop {
             let mut query = Box::new(query.clone());
             let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
             if has_calls && placeholders.is_some() {
@@ -226,6 +231,7 @@ impl Session {
             let functions = if has_calls { interpreted::lower_calls(&mut query)? } else { Vec::new() };
             let scans = Arc::new(AtomicU32::new(0));
             let names = CatalogContext {
+                shared: &[],
                 state: &self.state,
                 schema: schema.clone(),
                 catalog: &catalog,
@@ -241,24 +247,45 @@ impl Session {
             })?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
-            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
-                .map_err(from_datafusion_error)?;
+            let build = |query: Query, shared: &[SharedSubplan]| {
+                let (names, statement) = (CatalogContext { shared, ..names.clone() }, Statement::Query(query.into()));
+                generics::logical_plan(&names, parser_options(), statement, fields.clone())
+                    .map_err(from_datafusion_error)
+            };
+            let shared = shared_queries::extract(&mut query, &|query, earlier| {
+                // A correlated query fails here. Any other error recurs when the whole statement is planned.
+                let plan = build(query, earlier).ok()?;
+                // Rows and the catalog's types change their form in a result.
+                let has_rows = plan.schema().fields().iter().any(|it| matches!(it.data_type(), DataType::Struct(_)));
+                let is_plain = !has_rows && !catalog.is_used() && !plan_calls(&plan, is_server_call);
+                finish(plan).and_then(|plan| self.coerce_types(plan)).ok().filter(|_| is_plain)
+            })?;
+            let plan = build(*query, &shared)?;
             if !widened.record_narrow_columns(&plan)? {
-                break (plan, outputs);
+                return Ok((finish(plan)?, outputs, shared));
             }
-        };
-        let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
-        let plan = match placeholders {
-            Some(_) => plan,
-            None => plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?,
-        };
-        let plan = catalog_types::infer_catalog_types(plan, &catalog)
+        }
+    }
+
+    /// Applies our passes to a plan from DataFusion's planner. Without `params`, its placeholders stay.
+    fn finish_plan(
+        &self,
+        mut plan: LogicalPlan,
+        schema: &dyn Schema,
+        catalog: &Arc<QueryCatalog>,
+        params: Option<&[Value]>,
+    ) -> Result<LogicalPlan> {
+        if let Some(params) = params {
+            let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
+            plan = plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?;
+        }
+        let plan = catalog_types::infer_catalog_types(plan, catalog)
             .and_then(outer_columns::expose_outer_columns)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_value_rules(plan, &**schema).map_err(from_datafusion_error)?, outputs))
+        self.apply_value_rules(plan, schema).map_err(from_datafusion_error)
     }
 
     /// Our planners go first, so that DataFusion's get only the expressions that they decline.
@@ -282,7 +309,7 @@ impl Session {
     ///
     /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
     fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
-        let (plan, _) = self.logical_plan(schema, query, params, None)?;
+        let (plan, ..) = self.logical_plan(schema, query, params, None)?;
         let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
         let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
         let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());

@@ -249,7 +249,7 @@ impl Engine {
     /// Errors: name and type errors.
     pub fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {
         depth::check_depth(query)?;
-        let (plan, outputs) = self.session.logical_plan(schema, query, &[], None)?;
+        let (plan, outputs, _) = self.session.logical_plan(schema, query, &[], None)?;
         let plan = self.session.coerce_types(plan)?;
         let columns = outputs.into_iter().zip(plan.schema().fields());
         Ok(columns.map(|(output, field)| Field::new(output.name, types::postgres_type(field))).collect())
@@ -287,8 +287,8 @@ impl Engine {
         parameters: &Parameters,
     ) -> Result<(LogicalPlan, Vec<ResultColumn>)> {
         depth::check_depth(query)?;
-        let (plan, outputs) = self.session.logical_plan(schema, query, &[], Some(parameters))?;
-        if materialize::next_subplan(&plan).map_err(from_datafusion_error)?.is_some() {
+        let (plan, outputs, shared) = self.session.logical_plan(schema, query, &[], Some(parameters))?;
+        if !shared.is_empty() || materialize::next_subplan(&plan).map_err(from_datafusion_error)?.is_some() {
             return Err(light::planner::unsupported("a part of it must be computed once and read several times"));
         }
         let plan = self.session.coerce_types(plan)?;
@@ -310,7 +310,7 @@ impl Engine {
     pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
         let explain = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, _) = self.logical_plan(&mut running, &input)?;
+            let (logical, _) = self.logical_plan(&mut running, &input).await?;
             server_calls::check_explainable(&logical)?;
             let logical = match plan_calls(&logical, |call| is_interpreted(call) || is_notify(call)) {
                 true => self.keep_calls(&running, logical).await?,
@@ -405,7 +405,7 @@ impl Engine {
         running: &mut RunningQuery,
         input: &QueryInput<'_>,
     ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
-        let (logical, outputs) = self.logical_plan(running, input)?;
+        let (logical, outputs) = self.logical_plan(running, input).await?;
         let declared = Arc::clone(logical.schema().inner());
         let logical = self.run_first_parts(running, logical, input.caller).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
@@ -417,17 +417,34 @@ impl Engine {
         ))
     }
 
-    /// Builds the logical plan, with parameters replaced by literals.
-    fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput<'_>) -> Result<(LogicalPlan, Vec<Output>)> {
+    /// Builds the logical plan, with parameters replaced by literals, and shared WITH queries by their rows.
+    async fn logical_plan(
+        &self,
+        running: &mut RunningQuery,
+        input: &QueryInput<'_>,
+    ) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check_depth(&input.query)?;
-        let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
-        running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
+        let (plan, outputs, shared) =
+            self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
+        let plans = shared.iter().map(|part| &part.plan).chain([&plan]);
+        running.tables = provider::tables_of(plans).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.table_ids())?;
         if plan_calls(&plan, is_server_call) {
             // The calls could store values that the query has read.
             running.site.cluster.permit_replicas(false);
         }
-        Ok((plan, outputs))
+        let mut computed = Vec::new();
+        for part in shared {
+            running.share_read_views();
+            running.may_use_light = false;
+            let inner = materialize::replace_with_scans(part.plan.clone(), &computed).map_err(from_datafusion_error)?;
+            let inner = self.materialize_shared_subplans(running, inner, None).await?;
+            let inner = self.inline_scalar_subqueries(running, inner).await?;
+            let (rows, _) = self.execute(running, &inner, usize::MAX).await?;
+            computed.push(part.with_rows(&rows.batches).map_err(from_datafusion_error)?);
+            running.reservations.push(rows.reservation);
+        }
+        Ok((materialize::replace_with_scans(plan, &computed).map_err(from_datafusion_error)?, outputs))
     }
 
     /// Runs shared subplans and uncorrelated scalar subqueries, and puts their results into the plan.

@@ -30,7 +30,7 @@ impl Engine {
     ) -> Result<RowSet> {
         let query = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, outputs) = self.logical_plan(&mut running, &input)?;
+            let (logical, outputs) = self.logical_plan(&mut running, &input).await?;
             let declared = Arc::clone(logical.schema().inner());
             let logical = self.run_first_parts(&mut running, logical, input.caller).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;

@@ -39,6 +39,7 @@ mod patterns;
 mod quantified;
 mod rows;
 mod session;
+pub mod shared_queries;
 mod similar_substring;
 mod time_precision;
 mod typed;

@@ -41,6 +41,13 @@ ON_ROWS = [
     "SELECT amount / 0 FROM child WHERE id = {}",
 ]
 OTHERS = [
+    "SELECT sqrt(-1)",
+    "SELECT ln(0)",
+    "SELECT power(0, -1)",
+    "SELECT make_date(2025, 2, 30)",
+    "SELECT make_timestamp(2025, 2, 30, 0, 0, 0)",
+    "SELECT substr('a', 1, -1)",
+    "SELECT get_byte('a', 1)",
     "SELECT * FROM absent",
     "SELECT absent FROM parent",
     "SELECT absent(1)",

@@ -45,6 +45,8 @@ fn scale_and_dropped_digits(left: &DataType, right: &DataType) -> Option<(i8, u8
 
 /// Returns the function for a product of these types; None if the exact product leaves enough digits.
 pub(super) fn function_for(left: &DataType, right: &DataType) -> Option<&'static Arc<ScalarUDF>> {
+    // DataFusion would give NULL the type of the other factor.
+    let (left, right) = (if left.is_null() { right } else { left }, if right.is_null() { left } else { right });
     scale_and_dropped_digits(left, right).filter(|(_, dropped)| *dropped > 0).map(|_| &*FUNCTION)
 }
 

@@ -212,7 +212,7 @@ impl Execution<'_> {
             let on = PrivilegeTarget::Table(table.name.clone());
             self.cluster.schema().authorize(&[RequiredRights { on, rights }]).is_ok()
         };
-        if !self.cluster.is_admin() && ![Rights::UPDATE, Rights::DELETE, Rights::INSERT].into_iter().any(may) {
+        if !self.cluster.is_admin() && !may(Rights::UPDATE) && !may(Rights::DELETE) {
             return Ok(());
         }
         let mut keys = Vec::with_capacity(written.len());

@@ -19,6 +19,7 @@ pub const NULL_VALUE_NOT_ALLOWED: &str = "22004";
 pub const ERROR_IN_ASSIGNMENT: &str = "22005";
 pub const INVALID_DATETIME_FORMAT: &str = "22007";
 pub const DATETIME_FIELD_OVERFLOW: &str = "22008";
+pub const INVALID_TIME_ZONE_DISPLACEMENT_VALUE: &str = "22009";
 pub const SEQUENCE_GENERATOR_LIMIT_EXCEEDED: &str = "2200H";
 pub const SUBSTRING_ERROR: &str = "22011";
 pub const DIVISION_BY_ZERO: &str = "22012";

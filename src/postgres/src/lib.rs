@@ -7,6 +7,7 @@ pub mod conditions;
 pub mod console;
 pub mod control;
 pub mod copy;
+pub mod datetime;
 pub mod dialect;
 pub mod errors;
 pub mod excerpt;

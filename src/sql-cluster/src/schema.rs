@@ -288,6 +288,14 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn time_zone(&self) -> TimeZone {
         self.dialect().unwrap_or_default().time_zone
     }
+
+    /// Rewrites a PostgreSQL client's text of a date or a time, so that an assignment to the type can read it.
+    ///
+    /// Errors: `WrongType`, `ValueOutOfRange`.
+    fn prepare_assignment(&self, value: &mut model::Value, ty: model::ColumnType) -> Result<()> {
+        let dialect = postgres::datetime::is_date_or_time(ty).then(|| self.dialect()).flatten();
+        dialect.map_or(Ok(()), |dialect| dialect.date_context(Some(self.now_us())).prepare_assignment(value, ty))
+    }
     /// The value of `now()` in microseconds since 1970. For a PostgreSQL client it is constant in a transaction.
     fn now_us(&self) -> i64 {
         self.client_session().map_or_else(postgres::session::now_us, |client| client.variables().transaction_start_us())

@@ -8,6 +8,7 @@ use crate::plan::physical::partitions::CoalesceToOnePartition;
 use crate::plan::physical::sorts::PlaceSorts;
 use crate::plan::semantics::array_rules;
 use crate::plan::semantics::catalog_types;
+use crate::plan::semantics::date_input;
 use crate::plan::semantics::dialect;
 use crate::plan::semantics::evaluation_order;
 use crate::plan::semantics::expressions;
@@ -239,7 +240,7 @@ impl Session {
                 scans,
                 interpreted: &functions,
                 params,
-                apply_rules: &|plan| self.apply_value_rules(plan, &**schema),
+                apply_rules: &|plan| self.apply_value_rules(plan, &**schema, placeholders.is_some()),
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders, &|constant| {
@@ -299,10 +300,10 @@ impl Session {
     }
 
     /// Runs the passes that decide what expressions compute.
-    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
         let plan = marked_types::rewrite_marked_types(plan, schema)?;
         let plan = array_rules::apply_array_rules(plan, schema)?;
-        self.apply_semantics(plan, schema)
+        self.apply_semantics(plan, schema, is_cached)
     }
 
     /// Computes the only column of a query without tables, which has the type text.
@@ -318,13 +319,16 @@ impl Session {
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
-    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
         let apply_type_rules = |plan: LogicalPlan| match schema.has_old_rules() {
             true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?, rounds_products(schema)),
             false => json_values::embed_json_arguments(expressions::apply_type_rules(plan, rounds_products(schema))?),
         };
         let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
         let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
+        let context = || client.date_context((!is_cached).then(|| schema.now_us()));
+        let reads_all_dates = schema.has_postgres_types() && schema.supports_format_17();
+        let plan = if reads_all_dates { date_input::apply_date_input(plan, &context)? } else { plan };
         if client.time_zone.is_utc() {
             return Ok(plan);
         }

@@ -39,7 +39,7 @@ impl Session<'_> {
 
     async fn copy_in(&mut self, sql: &SqlStatement, table: String, options: CopyOptions) -> Result<u64> {
         let (variables, format) = (self.variables(), options.format);
-        let (feed, source, width) = source::copy_channel(table, options, variables.style());
+        let (feed, source, width) = source::copy_channel(table, options, self.input_style());
         self.client.offer_copy_source(Box::new(source));
         let (text, scope) = (Arc::clone(&sql.text), self.transaction.join());
         let request = Request { text, parameters: Parameters::default(), scope, variables, is_resumable: false };

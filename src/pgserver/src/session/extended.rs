@@ -98,7 +98,7 @@ impl Session<'_> {
         if count == 0 {
             return Ok(Vec::new());
         }
-        let (style, mut out) = (self.variables().style(), Vec::with_capacity(16 * count));
+        let (style, mut out) = (self.input_style(), Vec::with_capacity(16 * count));
         write_array_len(&mut out, count);
         for (at, (value, ty)) in bind.parameters.iter().zip(types).enumerate() {
             values::write_parameter(value.as_deref(), *ty, Format::of_column(&formats, at), &style, &mut out)

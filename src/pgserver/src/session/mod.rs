@@ -39,6 +39,7 @@ use portals::Portals;
 use postgres::activity::SessionState;
 use postgres::errors::ErrorSeverity;
 use postgres::session::{ClientSession, Notice, Severity};
+use postgres::values::Style;
 use postgres::variables::TypedVariables;
 use prepared::PreparedStatements;
 use std::pin::pin;
@@ -242,6 +243,12 @@ impl Session<'_> {
 
     fn variables(&self) -> TypedVariables {
         self.client.variables().current()
+    }
+
+    /// The style in which the client's values are read.
+    fn input_style(&self) -> Style {
+        let mut variables = self.client.variables();
+        Style { now_us: Some(variables.transaction_start_us()), ..variables.current().style() }
     }
 
     fn notify(&self, severity: Severity, sqlstate: &'static str, message: &str) {

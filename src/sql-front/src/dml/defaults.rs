@@ -156,6 +156,23 @@ impl DmlExecution<'_> {
         }
         complete_rows(table, columns, given, generated)
     }
+
+    /// Does the part of the assignment of given values that depends on the session.
+    ///
+    /// Errors: `WrongType`, `ValueOutOfRange`.
+    pub(crate) fn apply_dialect(
+        &self,
+        table: &Table,
+        columns: &[usize],
+        given: &mut [Vec<Option<Value>>],
+    ) -> Result<()> {
+        let Some(dialect) = self.cluster.schema().dialect() else { return Ok(()) };
+        let context = dialect.date_context(Some(self.now_us));
+        for (value, column) in given.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+            value.iter_mut().try_for_each(|value| context.prepare_assignment(value, table.columns[*column].ty))?;
+        }
+        apply_time_zone(table, columns, given, self.zone)
+    }
 }
 
 /// Does the part of the assignment of given values to their columns that depends on the session's time zone.

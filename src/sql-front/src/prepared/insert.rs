@@ -205,7 +205,7 @@ impl Insert {
         let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
         let abort = |error: model::Error| match &self.source {
-            Source::Values { computed: None, .. } => Abort::from(error),
+            Source::Values { computed: None, .. } if !postgres::datetime::is_format_error(&error) => Abort::from(error),
             _ => Abort::from_assignment_error(error),
         };
         let missing = dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)?;

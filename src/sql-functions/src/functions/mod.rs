@@ -20,6 +20,7 @@ pub mod catalog;
 pub mod catalog_values;
 pub mod concat;
 pub mod convert;
+pub mod date_input;
 mod date_trunc;
 mod digests;
 pub mod exact_numeric;
@@ -274,6 +275,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         identifiers::functions(),
         temporal::functions(),
         intervals::functions(),
+        date_input::functions(),
         date_trunc::functions(),
         make_date::functions(),
         time_precision::functions(),

@@ -146,7 +146,9 @@ impl Execution<'_> {
 
     /// Does the part of an assignment to the type `ty` that depends on the session's time zone.
     pub(in crate::exec) fn in_zone(&self, value: Value, ty: ColumnType) -> Result<Value> {
-        convert_for_assignment(value, ty, self.time_zone())
+        let (schema, mut value) = (self.cluster.schema(), value);
+        schema.prepare_assignment(&mut value, ty)?;
+        convert_for_assignment(value, ty, schema.time_zone())
     }
 
     /// `targets` are the types that the values are assigned to.

@@ -21,7 +21,7 @@ use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
-use postgres::local_time::read_instant;
+use postgres::datetime::{DateContext, is_date_or_time};
 use sql_syntax::{Name, fold_case};
 use sqlparser::ast::{CastKind, ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 
@@ -184,7 +184,7 @@ fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) 
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
 pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
     if let Some(value) = default_value(expr, ty) {
-        return value.or_else(|error| time_with_zone_name(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
+        return value.or_else(|error| time_in_other_form(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
     }
     if let Some(name) = nextval_of(expr) {
         if !ty.is_integer() {
@@ -214,15 +214,18 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
 }
 
-/// Reads a literal such as `'2024-01-01 00:00 UTC'`, which only the port's reader of values knows, as a TIMESTAMPTZ.
-fn time_with_zone_name(literal: &Expr, ty: ColumnType) -> Option<Value> {
-    let Some(Ok(Value::Text(written))) = constant_value(literal).filter(|_| ty == ColumnType::TimestampTz) else {
-        return None;
-    };
-    // A word alone, such as `now`, is not a constant.
-    let is_dated = written.starts_with(|first: char| first.is_ascii_digit());
-    let instant = read_instant(&written, zones::TimeZone::UTC).ok().filter(|_| is_dated)?;
-    Value::TimestampTz(instant).coerce(ty).ok()
+/// Reads a literal such as `'2024-01-01 00:00 UTC'` or `'epoch'::date`, which is not in ISO 8601.
+fn time_in_other_form(literal: &Expr, ty: ColumnType) -> Option<Value> {
+    let is_own = |data_type: &DataType| sql_syntax::types::column_type(data_type).is_ok_and(|own| own == ty);
+    let mut value = match literal {
+        Expr::Cast { expr, data_type, .. } if is_own(data_type) => constant_value(expr),
+        Expr::TypedString(typed) if is_own(&typed.data_type) => constant_value(&Expr::Value(typed.value.clone())),
+        _ => constant_value(literal),
+    }?
+    .ok()
+    .filter(|value| is_date_or_time(ty) && matches!(value, Value::Text(_)))?;
+    DateContext::default().prepare_assignment(&mut value, ty).ok()?;
+    value.coerce(ty).ok()
 }
 
 /// The SQL text of a default that is more than a constant with casts, which the catalog shows in place of its value.

@@ -9,6 +9,7 @@ pub mod control;
 pub mod copy;
 pub mod datetime;
 pub mod dialect;
+pub mod encoding;
 pub mod errors;
 pub mod excerpt;
 pub mod joined;

@@ -29,6 +29,8 @@ mod temporary;
 mod transaction;
 mod writes;
 
+pub(crate) use messages::write_report;
+
 use crate::Transport;
 use crate::backend::SessionBackend;
 use crate::error::{ReadError, protocol_violation};
@@ -223,7 +225,7 @@ impl Session<'_> {
         }
         let reports = self.client.variables().take_changed_parameters();
         for (name, value) in reports {
-            messages::write_parameter_status(self.transport.output(), name, &value);
+            messages::write_parameter_status(self.transport.encoding, self.transport.output(), name, &value);
         }
         let status = match self.transaction.block {
             BlockState::None => b'I',
@@ -255,9 +257,11 @@ impl Session<'_> {
         self.client.notify(Notice { severity, sqlstate, message: message.to_owned() });
     }
 
+    /// This follows every command, so it also applies a change of `client_encoding`.
     fn send_notices(&mut self) {
+        self.transport.encoding = self.variables().encoding;
         for notice in self.client.take_notices() {
-            messages::write_notice(self.transport.output(), &notice);
+            messages::write_notice(self.transport.encoding, self.transport.output(), &notice);
         }
     }
 

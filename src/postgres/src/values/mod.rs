@@ -22,7 +22,8 @@ pub use output::{write_field, write_row, write_value};
 pub(crate) use temporal::outside_calendar;
 
 use crate::datetime::DateOrder;
-use crate::types::Type;
+use crate::encoding::Encoding;
+use crate::types::{Format, Type};
 use model::text::quoted;
 use model::{Code, Error, sqlstate};
 use zones::TimeZone;
@@ -42,6 +43,7 @@ pub struct Style {
     pub extra_float_digits: i32,
     pub bytea_output: ByteaOutput,
     pub interval_style: IntervalStyle,
+    pub encoding: Encoding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,24 @@ impl Default for Style {
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
             interval_style: IntervalStyle::Postgres,
+            encoding: Encoding::UTF8,
         }
+    }
+}
+
+impl Style {
+    pub fn with_encoding(self, encoding: Encoding) -> Self {
+        Self { encoding, ..self }
+    }
+
+    /// Whether a value's bytes are text that needs a conversion. A binary array converts its elements one by one.
+    #[inline]
+    fn converts(&self, ty: Type, format: Format) -> bool {
+        !self.encoding.is_utf8()
+            && (format == Format::Text
+                || ty.is_string()
+                || ty.is_enum()
+                || matches!(ty, Type::JSON | Type::JSONB | Type::JSONPATH))
     }
 }
 

@@ -139,10 +139,9 @@ pub static DEFINITIONS: &[Definition] = &[
         "When joins, groups and windows send rows between replicasets."),
 
     // Parameters that take effect for some values, and refuse the others.
-    define("client_encoding", ValueKind::Encoding, "UTF8", Only(&["UTF8", "SQL_ASCII"]), "The client's encoding.")
-        .reported(),
+    define("client_encoding", ValueKind::Encoding, "UTF8", Any, "The client's encoding.").reported(),
     define("DateStyle", ValueKind::DateStyle, "ISO, MDY", Only(&["ISO, MDY", "ISO, DMY", "ISO, YMD"]),
-        "The text format of dates.").reported(),
+        "The text format of dates, and the order of their numbers in input.").reported(),
     define("IntervalStyle", Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]), "postgres",
         Only(&["postgres", "iso_8601"]), "The text format of intervals.").reported(),
     define("lc_monetary", Text, "C", C_LOCALE, "The locale of amounts of money."),

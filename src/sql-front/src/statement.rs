@@ -20,12 +20,12 @@ use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
 use model::{
-    AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
-    ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
+    AccessChange, Code, Column, ColumnType, Deferral, Distribution, Durability, Engine, Error, Extension, Generated,
+    ReferentialAction, Result, Routine, Sequence, Table, TransactionModes, Value,
 };
 use postgres::notifications::ChannelAction;
 use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
-use sql_cluster::PlacementStatement;
+use sql_cluster::{PlacementStatement, Schema};
 use sql_syntax::Name;
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -286,6 +286,17 @@ pub struct SchemaStatement {
 }
 
 impl SchemaStatement {
+    /// Refuses a DEFERRABLE key for a PostgreSQL client, which would rely on the clause. Other clients get a warning.
+    ///
+    /// Errors: `Unsupported`.
+    pub(crate) fn check_deferrable_keys(&self, schema: &dyn Schema) -> Result<()> {
+        if !self.has_deferrable_key || schema.client_session().is_none() {
+            return Ok(());
+        }
+        let error = Error::new(Code::Unsupported, "a DEFERRABLE primary key or UNIQUE constraint is not supported");
+        Err(error.with_hint("keys are checked as each row is written: leave the clause out"))
+    }
+
     /// Appends the next statement of the text. The longest timeout applies to all of them.
     pub(super) fn append(&mut self, next: SchemaStatement) {
         self.actions.extend(next.actions);

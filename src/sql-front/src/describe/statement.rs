@@ -105,7 +105,7 @@ impl<'s> StatementQueries<'s> {
             Statement::Call(call) => return self.add_call(call),
             Statement::Schema(change) => {
                 // Fail before the client's transaction is committed for the schema change.
-                crate::exec::no_effect::check_deferrable_keys(change, self.names.schema)?;
+                change.check_deferrable_keys(self.names.schema)?;
                 if let [SchemaAction::CreateTableAs { query, .. }] = &change.actions[..] {
                     self.add_query(query.clone(), Vec::new())?;
                 }

@@ -8,7 +8,7 @@ mod calls;
 mod compound;
 pub(crate) mod explain;
 mod locking;
-pub(crate) mod no_effect;
+mod no_effect;
 mod numbered_columns;
 mod placement;
 mod prepare;

@@ -8,22 +8,10 @@ use model::index::IndexMethod;
 use model::namespace::missing_error;
 use model::{Code, Error, Result, sqlstate};
 use postgres::session::{Notice, Severity};
-use sql_cluster::Schema;
 use sql_cluster::result::StatementResult;
 
 const DEFERRABLE_KEY_WARNING: &str =
     "DEFERRABLE has no effect on a primary key or UNIQUE constraint: it is checked as each row is written";
-
-/// Refuses a DEFERRABLE key for a PostgreSQL client, which would rely on the clause. Other clients get a warning.
-///
-/// Errors: `Unsupported`.
-pub(crate) fn check_deferrable_keys(statement: &SchemaStatement, schema: &dyn Schema) -> Result<()> {
-    if !statement.has_deferrable_key || schema.client_session().is_none() {
-        return Ok(());
-    }
-    let error = Error::new(Code::Unsupported, "a DEFERRABLE primary key or UNIQUE constraint is not supported");
-    Err(error.with_hint("keys are checked as each row is written: leave the clause out"))
-}
 
 impl Execution<'_> {
     /// Executes ANALYZE, or a statement such as VACUUM, which only checks its names.

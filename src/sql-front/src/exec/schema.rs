@@ -5,7 +5,6 @@ use crate::ddl::draft::DdlRecorder;
 use crate::ddl::format_10;
 use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
-use crate::exec::no_effect::check_deferrable_keys;
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
@@ -34,7 +33,7 @@ use std::time::{Duration, Instant};
 impl Execution<'_> {
     /// Applies all schema changes of the SQL text atomically.
     pub(crate) async fn execute_ddl(&self, schema: &SchemaStatement) -> Result<StatementResult> {
-        check_deferrable_keys(schema, &*self.cluster.schema())?;
+        schema.check_deferrable_keys(&*self.cluster.schema())?;
         let adapted =
             if self.cluster.schema().supports_jsonb() { None } else { Some(format_10::adapt_to_format_10(schema)?) };
         let schema = adapted.as_ref().unwrap_or(schema);

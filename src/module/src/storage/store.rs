@@ -180,6 +180,11 @@ impl Store for BoxStore {
 }
 
 impl BoxStore {
+    /// Returns a store for the operations of routers.
+    pub fn for_routers() -> Self {
+        Self { slice: Some(TimeSlice::default()), ..Self::default() }
+    }
+
     /// Returns a store for the rows and records of a commit, whose memory is not charged row by row.
     pub fn for_commit() -> Self {
         Self { is_charged: true, ..Self::default() }

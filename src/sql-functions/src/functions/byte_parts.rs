@@ -119,7 +119,7 @@ fn map_rows<A: Array + FromIterator<Option<T>> + 'static, T>(
 }
 
 /// Like `map_rows`, for results that are bytes and so count as memory.
-fn map_to_bytes(args: &[ArrayRef], compute: fn(&[&[u8]], &[i64]) -> DfResult<Vec<u8>>) -> DfResult<ArrayRef> {
+fn map_to_bytes(args: &[ArrayRef], compute: impl Fn(&[&[u8]], &[i64]) -> DfResult<Vec<u8>>) -> DfResult<ArrayRef> {
     let results = map_rows::<BinaryViewArray, _>(args, compute)?;
     check_allocation(results.as_binary_view().iter().flatten().map(<[u8]>::len).sum())?;
     Ok(results)

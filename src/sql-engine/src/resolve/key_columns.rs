@@ -16,6 +16,7 @@
 //! its expressions have the same plans under the rules of the query.
 
 use crate::resolve::scope::QueryLevel;
+use model::expression::SqlExpression;
 use model::program::Step;
 use model::{CompiledExpression, Index, Table};
 use sql_cluster::expression::computes_same;
@@ -32,7 +33,9 @@ pub fn use_key_columns(select: &mut Select, sorts: &mut [OrderByExpr], level: &Q
     if !level.relations().flat_map(|it| &it.table).any(|table| table.indexes.iter().any(Index::has_key_columns)) {
         return;
     }
-    let rules = Rules::of_query(schema);
+    let mut rules = Rules::of_query(schema);
+    // An index refuses the rows with a date that depends on this setting.
+    rules.dialect.date_order = None;
     let sorts_table_rows =
         select.distinct.is_none() && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let sorts = if sorts_table_rows { sorts } else { &mut [] };
@@ -124,5 +127,12 @@ fn rewrite_clauses(
 fn is_replaceable(program: &CompiledExpression, rules: Rules) -> bool {
     // The key column of a partial index reads that of the predicate first.
     let reads_row = program.columns().count() > usize::from(program.steps.last() == Some(&Step::OnlyIf));
-    reads_row && program.sql_step().is_none_or(|sql| computes_same(sql, rules))
+    reads_row && program.sql_step().is_none_or(|sql| computes_same(sql, rules) && !depends_on_other_columns(sql))
+}
+
+/// Whether the value in a query may depend on whether any of its tables has an array: see `semantics::array_rules`.
+fn depends_on_other_columns(sql: &SqlExpression) -> bool {
+    let text = sql.text().to_ascii_lowercase();
+    ["array_to_string", "array_join"].iter().any(|name| text.contains(name))
+        && sql.inputs().iter().all(|ty| ty.element().is_none())
 }

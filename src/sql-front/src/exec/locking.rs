@@ -33,8 +33,11 @@ impl Executor {
     /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
     /// invalid or needs a worker thread. Needs a deep stack.
     pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
-        let parsed =
-            if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
+        let parsed = if schema.has_plain_names() {
+            self.parse_cached(text, schema)
+        } else {
+            self.parse_for_caller(text, schema)
+        };
         let Parsed { statement, params_count, uses_current_user: false } = &*parsed.ok()? else { return None };
         self.locking_text(statement, *params_count, text, schema)
     }

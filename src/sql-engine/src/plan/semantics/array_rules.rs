@@ -3,7 +3,7 @@
 //! does.
 //!
 //! An expression with the old rules that reads no array column keeps DataFusion's results, because rows were checked and
-//! indexed with them. Before format 17, `array_to_string` prints in a query without an array column as it does there.
+//! indexed with them. Over IPROTO, `array_to_string` prints in a query without an array column as it does there.
 
 use crate::plan::replace::rewrite_expressions;
 use crate::plan::semantics::array_order::order_null_elements_last;
@@ -39,7 +39,7 @@ pub fn apply_array_rules(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<Log
         })
     })?;
     let has_all_rules = has_array_column || has_format_11 && !schema.has_old_rules();
-    let prints_as_cast = has_array_column || schema.supports_format_17();
+    let prints_as_cast = has_array_column || schema.supports_format_17() && schema.has_postgres_types();
     let rewrite = |expr: &Expr, columns: &DFSchema| rewrite(expr, columns, prints_as_cast);
     let plan = if has_all_rules { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
     if has_search && (has_array_column || has_format_11) { rewrite_expressions(plan, &unless_null) } else { Ok(plan) }

@@ -286,7 +286,7 @@ impl Session {
             .and_then(shared_values::compute_once_per_row)
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        self.apply_value_rules(plan, schema).map_err(from_datafusion_error)
+        self.apply_value_rules(plan, schema, params.is_none()).map_err(from_datafusion_error)
     }
 
     /// Our planners go first, so that DataFusion's get only the expressions that they decline.

@@ -11,7 +11,7 @@ use model::{Code, Error, Result, sqlstate};
 use sql_syntax::fold_case;
 use sql_syntax::parts::{alias, query};
 use sql_syntax::search_and_cycle::traversals;
-use sqlparser::ast::{Cte, CteAsMaterialized, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, With};
+use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, With};
 use std::cell::Cell;
 
 /// A common table expression.
@@ -39,10 +39,7 @@ impl Resolver<'_> {
                 let message = format!("WITH defines \"{name}\" more than once");
                 return Err(Error::new(Code::InvalidStatement, message).with_sqlstate(sqlstate::DUPLICATE_ALIAS));
             }
-            let is_requested = cte.materialized == Some(CteAsMaterialized::Materialized)
-                && !with.recursive
-                && !self.is_in_recursive_term;
-            let planned = match is_requested || materialize::is_nondeterministic(&cte.query)? {
+            let planned = match materialize::is_nondeterministic(&cte.query)? {
                 true => {
                     self.once_count += 1;
                     format!("{}{}", materialize::NAME_PREFIX, self.once_count)

@@ -182,7 +182,7 @@ impl Store for BoxStore {
 impl BoxStore {
     /// Returns a store for the operations of routers.
     pub fn for_routers() -> Self {
-        Self { slice: Some(TimeSlice::default()), ..Self::default() }
+        Self { slice: logical_clock::cluster_has_transactions().then(TimeSlice::default), ..Self::default() }
     }
 
     /// Returns a store for the rows and records of a commit, whose memory is not charged row by row.

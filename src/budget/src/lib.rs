@@ -143,7 +143,11 @@ pub fn check() -> Result<(), Exceeded> {
 
 /// Like `check`, before this many bytes are allocated.
 pub fn check_room(bytes: usize) -> Result<(), Exceeded> {
-    CURRENT.with_borrow(|current| current.as_ref().map_or(Ok(()), |current| current.check(bytes, true)))
+    CURRENT.with_borrow_mut(|current| {
+        let Some(current) = current else { return Ok(()) };
+        // A planner that computes a constant may ignore the error, so its next checkpoint must read the clock.
+        current.check(bytes, true).inspect_err(|_| current.checkpoints = CHECKPOINTS_PER_CLOCK_READ - 1)
+    })
 }
 
 /// Unwinds to `Budget::run` if the current budget is exceeded. This is no panic, and is not logged.

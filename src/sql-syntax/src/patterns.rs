@@ -6,7 +6,7 @@
 use crate::literal::{constant_value, expression};
 use crate::set_functions::MATCHES_ARRAY;
 use model::Value;
-use sqlparser::ast::{BinaryOperator as B, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sqlparser::ast::{BinaryOperator as B, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 /// The mark of PostgreSQL's dialect.
 pub const POSIX_MARK: &str = "***:";
@@ -39,11 +39,13 @@ pub fn has_mark(pattern: &Expr, mark: &str) -> bool {
 /// Marks the pattern of an operator or a call, unless it has a mark or needs none.
 pub fn mark_pattern(expr: &mut Expr, mark: &str) {
     let (pattern, is_test, has_common_flags) = match expr {
-        Expr::BinaryOp {
-            op: B::PGRegexMatch | B::PGRegexIMatch | B::PGRegexNotMatch | B::PGRegexNotIMatch,
-            right,
-            ..
-        } => (&mut **right, true, true),
+        Expr::BinaryOp { op, right, .. } if is_match(op) => (&mut **right, true, true),
+        Expr::AnyOp { compare_op, right, .. } | Expr::AllOp { compare_op, right, .. } if is_match(compare_op) => {
+            if let Expr::Array(patterns) = &mut **right {
+                patterns.elem.iter_mut().for_each(|pattern| add_mark(pattern, mark));
+            }
+            return;
+        }
         Expr::Substring { substring_from: Some(from), substring_for: None, shorthand: false, .. }
             if matches!(constant_value(from), Some(Ok(Value::Text(_)))) =>
         {
@@ -60,6 +62,13 @@ pub fn mark_pattern(expr: &mut Expr, mark: &str) {
                 | "regexp_substr" => 0,
                 "regexp_split_to_array" | "regexp_split_to_table" | MATCHES_ARRAY | SUBSTRING => 0,
                 "regexp_replace" => 1,
+                "substring"
+                    if rest.is_empty()
+                        && matches!(pattern, Expr::Cast { data_type: DataType::Text, .. })
+                        && text_of(pattern).is_some() =>
+                {
+                    0
+                }
                 _ => return,
             };
             let is_common = |option: &FunctionArg| {
@@ -71,7 +80,22 @@ pub fn mark_pattern(expr: &mut Expr, mark: &str) {
         _ => return,
     };
     let needs_none = has_common_flags && text_of(pattern).is_some_and(|text| is_read_alike(&text, is_test));
-    if needs_none || has_mark(pattern, POSIX_MARK) || has_mark(pattern, RUST_MARK) {
+    if !needs_none {
+        add_mark(pattern, mark);
+    }
+}
+
+fn is_match(op: &B) -> bool {
+    matches!(op, B::PGRegexMatch | B::PGRegexIMatch | B::PGRegexNotMatch | B::PGRegexNotIMatch)
+}
+
+fn add_mark(pattern: &mut Expr, mark: &str) {
+    if let Expr::Cast { expr, data_type: DataType::Text, .. } = pattern
+        && text_of(expr).is_some()
+    {
+        return add_mark(expr, mark);
+    }
+    if has_mark(pattern, POSIX_MARK) || has_mark(pattern, RUST_MARK) {
         return;
     }
     *pattern = match constant_value(pattern) {

@@ -101,5 +101,11 @@ pub const VARYING: &[(&str, &str)] = &[
     ("YEKT", "Asia/Yekaterinburg"),
 ];
 
+/// Those that builds before cluster format 17 know.
+pub const BEFORE_FORMAT_17: &str = "
+    ACDT ACST ADT AEDT AEST AST AWST BRT BST CDT CEST CET CST EAT EDT EEST EET EST GMT HKT ICT IDT IST JST KST MDT
+    MEST MESZ MET MEZ MST NZDT NZST PDT PHT PKT PST SAST UT UTC WET Z ZULU
+";
+
 /// Of `VARYING`, only this one excludes its zone's daylight saving time.
 pub const MOSCOW: &str = "MSK";

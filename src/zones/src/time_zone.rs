@@ -1,7 +1,7 @@
 //! Converts between instants and the local times of a zone, as PostgreSQL does. Times are microseconds since 1970.
 
 use crate::Zone;
-use crate::abbreviations::{DAYLIGHT_SAVING, FIXED, MOSCOW, VARYING};
+use crate::abbreviations::{BEFORE_FORMAT_17, DAYLIGHT_SAVING, FIXED, MOSCOW, VARYING};
 use chrono::{DateTime, Offset};
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -40,6 +40,10 @@ impl TimeZone {
     /// has no daylight saving time here.
     pub fn parse_with_abbreviations(name: &str) -> Option<Self> {
         let is_named = |known: &str| known.eq_ignore_ascii_case(name);
+        // Stored expressions have always read this as the zone, whose offset was different before 1947.
+        if is_named("HST") {
+            return Self::parse(name);
+        }
         if let Some((minutes, _)) = FIXED.iter().find(|(_, names)| names.split(' ').any(is_named)) {
             return Some(Self::Fixed(minutes * 60 * MICROS_PER_SECOND));
         }
@@ -47,6 +51,13 @@ impl TimeZone {
             Some(&(known, zone)) => Some(Self::Named(known, crate::find(zone)?)),
             None => Self::parse(name),
         }
+    }
+
+    /// Whether a name is an abbreviation that builds before cluster format 17 do not know.
+    pub fn needs_format_17(name: &str) -> bool {
+        !BEFORE_FORMAT_17.split_whitespace().any(|known| known.eq_ignore_ascii_case(name))
+            && Self::parse(name).is_none()
+            && Self::parse_with_abbreviations(name).is_some()
     }
 
     /// The abbreviations that values can have, each with its offset at an instant in microseconds east of Greenwich,

@@ -202,6 +202,9 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::AtTimeZone { time_zone, .. } = expr {
+            self.check_arguments_known("timezone", std::slice::from_ref(&**time_zone))?;
+        }
         self.rewrite_pattern(expr);
         let digits = time_precision::take_precision(expr);
         if let Some(other) = typed::rewrite_expr(expr) {

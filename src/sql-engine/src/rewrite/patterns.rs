@@ -8,7 +8,6 @@
 
 use crate::rewrite::calls::arguments;
 use crate::rewrite::{QueryRewriter, binary, call, is_text_literal, negated_if, newlines, text};
-use model::{Code, Error, Result};
 use sql_functions::functions::{matches, similar};
 use sql_syntax::patterns::{POSIX_MARK, SUBSTRING, has_mark, mark_pattern};
 use sqlparser::ast::{BinaryOperator as B, Expr, Function, ObjectNamePart};
@@ -20,17 +19,6 @@ fn is_named(function: &Function, name: &str) -> bool {
 impl QueryRewriter<'_> {
     fn has_posix_patterns(&self) -> bool {
         self.schema.has_postgres_types() && self.schema.supports_format_17()
-    }
-
-    /// Errors: `Unsupported` for a call that an instance of an earlier build could not evaluate.
-    pub(super) fn check_pattern_call(&self, name: &str, args: &[Expr]) -> Result<()> {
-        if matches!((name, args.len()), ("regexp_substr", _) | ("regexp_replace", 5..))
-            && !self.schema.supports_format_17()
-        {
-            let error = Error::new(Code::Unsupported, format!("this call of {name} needs cluster format 17"));
-            return Err(error.with_hint("upgrade all instances"));
-        }
-        Ok(())
     }
 
     pub(super) fn rewrite_pattern(&self, expr: &mut Expr) {
@@ -53,7 +41,7 @@ impl QueryRewriter<'_> {
     /// Builds one comparison of `left op ANY (ARRAY[...])`, or of ALL.
     pub(super) fn compare_with_item(&self, left: &Expr, op: &B, item: &Expr) -> Expr {
         let mut comparison = binary(left.clone(), op.clone(), item.clone());
-        if self.has_posix_patterns() {
+        if self.has_posix_patterns() || has_mark(item, POSIX_MARK) {
             self.rewrite_pattern(&mut comparison);
         }
         comparison

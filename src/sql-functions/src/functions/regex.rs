@@ -203,6 +203,8 @@ impl Pattern {
             Some(pattern) => compile_posix(pattern, flags)
                 .map(Engine::Posix)
                 .or_else(|error| compile_rust(pattern, flags).map(Engine::Rust).ok_or(error)),
+            // Only `regexp_like` has these flags, and it gets here only with a mark.
+            None if flags.contains(['R', 'U']) => Err(invalid_pattern()),
             None => compile_rust(pattern, flags).map(Engine::Rust).ok_or_else(invalid_pattern),
         };
         Ok(Self { engine: engine.map_err(to_datafusion_error)?, is_global: flags.contains('g') })

@@ -336,7 +336,7 @@ fn similar_to_match(value: &Expr, pattern: &Expr, escape: Option<Expr>, negated:
 impl QueryRewriter<'_> {
     /// Errors: `Unsupported` where an instance of an earlier build may have to plan or evaluate `what`.
     fn require_format_14(&self, what: &str) -> Result<()> {
-        if self.schema.has_old_rules() {
+        if self.schema.is_for_stored_expression() {
             return Err(Error::new(Code::Unsupported, format!("{what} is supported only in queries")));
         }
         if !self.schema.supports_format_14() {

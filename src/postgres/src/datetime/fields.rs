@@ -100,9 +100,11 @@ impl Fields {
         Ok(fields)
     }
 
-    /// Returns the days since 1970; None without a whole date.
+    /// Returns the days since 1970; None without a date.
     pub fn days(&self) -> Result<Option<i64>> {
-        let (Some(year), Some(month), Some(day)) = (self.year, self.month, self.day) else { return Ok(None) };
+        let (Some(year), Some(month), Some(day)) = (self.year, self.month, self.day) else {
+            return self.year.or(self.month).or(self.day).map_or(Ok(None), |_| Err(Problem::Format));
+        };
         let year = match year {
             _ if self.is_bc == Some(true) => return Err(Problem::OutsideCalendar),
             _ if self.has_short_year => year + if year < 70 { 2000 } else { 1900 },

@@ -211,6 +211,12 @@ impl<'a> Compiler<'a> {
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
         let scope = scope(row, &types, frame.routine, self.schema);
+        if let Some(to) = to.filter(|to| postgres::datetime::is_date_or_time(*to))
+            && frame.routine.rules.is_some_and(|rules| rules.is_postgres)
+            && matches!(sql_syntax::literal::default_value(&expr, to), Some(Err(_)))
+        {
+            return Err(not_on_keys("a date or a time is not written in ISO 8601"));
+        }
         let (program, _) = compile(&with_assignment_cast(expr, to, scope)?, scope)?;
         Ok(self.relocate(program, frame))
     }

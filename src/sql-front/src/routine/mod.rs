@@ -72,6 +72,12 @@ impl Procedure {
             _ if counts.writes == 0 && counts.statements != 1 => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
+            // Only the interpreter knows the session, and so can read all forms of dates.
+            Err(error)
+                if postgres::datetime::is_format_error(&error) && routine.rules.is_some_and(|it| it.is_postgres) =>
+            {
+                None
+            }
             Err(error) if error.code == Code::Unsupported => None,
             result => Some(result?),
         };

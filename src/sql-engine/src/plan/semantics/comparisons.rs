@@ -179,11 +179,15 @@ pub fn coerce_literals(values: &mut [Expr], schema: &DFSchema) -> Option<()> {
 }
 
 /// Converts the string literals among the results of a CASE to the type of another result, if that is an array, an
-/// interval or a timestamp. DataFusion converts them to other types itself.
+/// interval or a timestamp. DataFusion converts them to other types itself, but knows few forms of dates and times.
 pub fn coerce_case_literals(case: &mut Case, schema: &DFSchema) {
     let thens = case.when_then_expr.iter_mut().map(|(_, then)| &mut **then);
     let mut results: Vec<&mut Expr> = thens.chain(case.else_expr.as_deref_mut()).collect();
-    let needs_conversion = |ty| matches!(ty, DataType::List(_) | DataType::Interval(_) | DataType::Timestamp(..));
+    let literals = || results.iter().filter_map(|result| result.as_literal());
+    let needs_conversion = |ty: DataType| match ty {
+        DataType::Date32 | DataType::Time64(_) => literals().any(|literal| literal.cast_to(&ty).is_err()),
+        _ => matches!(ty, DataType::List(_) | DataType::Interval(_) | DataType::Timestamp(..)),
+    };
     let has_literal = results.iter().any(|result| literal_fraction_digits(result).is_some());
     if has_literal && results.iter().any(|result| result.get_type(schema).is_ok_and(needs_conversion)) {
         let mut values: Vec<Expr> = results.iter_mut().map(|result| std::mem::take(&mut **result)).collect();

@@ -12,7 +12,7 @@ use generics::{Plan, Tree};
 use model::ColumnType;
 use postgres::datetime::{DateContext, is_date_or_time};
 use sql_functions::functions::{arrays, convert, date_input};
-use sql_functions::types::parse_type;
+use sql_functions::types::{column_type_of, parse_type};
 
 /// `context` is called only if the plan needs it.
 pub fn apply_date_input(plan: LogicalPlan, context: &dyn Fn() -> DateContext) -> DfResult<LogicalPlan> {
@@ -36,6 +36,12 @@ fn string_literal(expr: &Expr) -> Option<&str> {
 
 /// Returns the type of a conversion that may need a rewrite.
 fn target_type(expr: &Expr) -> Option<ColumnType> {
+    // Only a set operation still converts a string by a CAST of DataFusion.
+    if let Expr::Cast(cast) = expr
+        && matches!(*cast.expr, Expr::Column(_))
+    {
+        return column_type_of(cast.field.data_type()).filter(|ty| is_date_or_time(*ty));
+    }
     let Expr::ScalarFunction(call) = expr else { return None };
     let (convert::NAME | arrays::NAME, [value, ty, ..]) = (call.name(), &call.args[..]) else { return None };
     let ty = parse_type(string_literal(ty)?).filter(|ty| is_date_or_time(*ty))?;
@@ -50,13 +56,17 @@ fn target_type(expr: &Expr) -> Option<ColumnType> {
 }
 
 fn rewritten(expr: &Expr, schema: &DFSchema, context: DateContext) -> Option<Expr> {
-    let (Expr::ScalarFunction(call), ty) = (expr, target_type(expr)?) else { return None };
-    let (value, mut args) = (&call.args[0], call.args.clone());
+    let (ty, mut conversion) = (target_type(expr)?, expr.clone());
+    let value = match &mut conversion {
+        Expr::ScalarFunction(call) => call.args.first_mut()?,
+        Expr::Cast(cast) => &mut *cast.expr,
+        _ => return None,
+    };
     let from = value.get_type(schema).ok().filter(date_input::has_strings)?;
-    args[0] = match string_literal(value).map(|text| context.to_iso(text, ty)) {
+    *value = match string_literal(value).map(|text| context.to_iso(text, ty)) {
         Some(Ok(iso)) => lit(iso?),
         // An invalid literal is an error only if it is evaluated.
         _ => date_input::to_iso(value.clone(), if from.is_string() { ty } else { ty.scalar() }, context),
     };
-    Some(call.func.call(args))
+    Some(conversion)
 }

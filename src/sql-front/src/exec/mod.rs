@@ -18,7 +18,7 @@ mod row_arrays;
 pub(crate) mod schema;
 mod search_path;
 mod session_defaults;
-pub(crate) mod slots;
+pub mod slots;
 pub(crate) mod submit;
 mod table_locks;
 mod temporary;

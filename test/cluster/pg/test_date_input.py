@@ -70,6 +70,18 @@ def test_the_order_applies_in_each_place(pair, zone):
     assert_same(pair, statements)
 
 
+def test_a_conversion_a_key_in_a_procedure_and_a_result_read_other_forms(conn):
+    for statement in (
+        "CREATE TABLE shift (day DATE PRIMARY KEY, until TEXT)",
+        """DO $$ BEGIN INSERT INTO shift VALUES ('2021-03-04');
+            UPDATE shift SET until = '5 March 2021' WHERE day = '3/4/21'; END $$""",
+        "ALTER TABLE shift ALTER until TYPE DATE USING until::date",
+        "CREATE FUNCTION origin() RETURNS date LANGUAGE plpgsql AS $$ BEGIN LOOP RETURN 'epoch'; END LOOP; END $$",
+    ):
+        conn.execute(statement)
+    assert outcome(conn, "SELECT until, origin() FROM shift") == [[b"2021-03-05", b"1970-01-01"]]
+
+
 def test_now_is_the_start_of_each_transaction(conn):
     conn.execute("SET TIME ZONE 'Pacific/Kiritimati'; CREATE TABLE visit (at TIMESTAMPTZ, day DATE DEFAULT 'epoch')")
     for _ in range(3):

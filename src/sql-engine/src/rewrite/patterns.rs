@@ -10,7 +10,7 @@ use crate::rewrite::calls::arguments;
 use crate::rewrite::{QueryRewriter, binary, call, is_text_literal, negated_if, newlines, text};
 use sql_functions::functions::{matches, similar};
 use sql_syntax::patterns::{POSIX_MARK, SUBSTRING, has_mark, mark_pattern};
-use sqlparser::ast::{BinaryOperator as B, Expr, Function, ObjectNamePart};
+use sqlparser::ast::{BinaryOperator as B, DataType, Expr, Function, ObjectNamePart};
 
 fn is_named(function: &Function, name: &str) -> bool {
     matches!(&function.name.0[..], [ObjectNamePart::Identifier(own)] if own.value.eq_ignore_ascii_case(name))
@@ -27,7 +27,7 @@ impl QueryRewriter<'_> {
             return;
         }
         if self.has_posix_patterns() {
-            if let Some(other) = without_similar(expr) {
+            if let Some(other) = as_regex_search(expr) {
                 *expr = other;
             }
             mark_pattern(expr, POSIX_MARK);
@@ -48,8 +48,8 @@ impl QueryRewriter<'_> {
     }
 }
 
-/// Converts the patterns of SIMILAR TO to regular expressions.
-fn without_similar(expr: &Expr) -> Option<Expr> {
+/// Converts the patterns of SIMILAR TO to regular expressions, and SUBSTRING with a pattern to a call.
+fn as_regex_search(expr: &Expr) -> Option<Expr> {
     let regex = |pattern: &Expr, escape: Option<Expr>| {
         call(similar::NAME, vec![pattern.clone(), escape.unwrap_or_else(|| text("\\"))])
     };
@@ -62,6 +62,11 @@ fn without_similar(expr: &Expr) -> Option<Expr> {
             if is_text_literal(pattern) =>
         {
             call(SUBSTRING, vec![expr.as_ref().clone(), regex(pattern, Some(escape.as_ref().clone()))])
+        }
+        Expr::Substring { expr, substring_from: Some(pattern), substring_for: None, shorthand: false, .. }
+            if matches!(**pattern, Expr::Cast { data_type: DataType::Text, .. }) =>
+        {
+            call(SUBSTRING, vec![expr.as_ref().clone(), pattern.as_ref().clone()])
         }
         Expr::Function(function) if is_named(function, "similar_to_escape") => match &arguments(function)[..] {
             [pattern, escape @ ..] if escape.len() <= 1 => regex(pattern, escape.first().cloned()),

@@ -184,6 +184,10 @@ pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -
     // A cast to the new type only spells out the conversion, which rejects long strings instead of truncating them.
     // A bit string has no other way to change its length, so there the cast stays.
     let operand = operand_of_cast(expr, ty).filter(|_| !ty.scalar().is_bit_string());
+    // The conversion itself reads only ISO 8601.
+    let reads_dates =
+        postgres::datetime::is_date_or_time(ty) && scope.form.rules().recorded.is_some_and(|rules| rules.is_postgres);
+    let operand = operand.filter(|it| !(reads_dates && matches!(steps_of(it, None, scope), Ok((_, TypeClass::Text)))));
     let converted = operand.and_then(|operand| steps_of(operand, Some(ty), scope).ok());
     let (steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
     Ok(CompiledExpression { text: format!("{expr} as {ty}"), steps })

@@ -82,6 +82,13 @@ struct Row {
     columns: Vec<(String, usize, ColumnType)>,
 }
 
+/// Whether a literal is a date or a time that a script cannot read, but the PostgreSQL port may.
+fn needs_date_reader(expr: &Expr, ty: ColumnType, routine: &Routine) -> bool {
+    postgres::datetime::is_date_or_time(ty)
+        && routine.rules.is_some_and(|rules| rules.is_postgres)
+        && matches!(sql_syntax::literal::default_value(expr, ty), Some(Err(_)))
+}
+
 /// The reason why a body must be interpreted.
 fn not_on_keys(what: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, what)
@@ -211,10 +218,7 @@ impl<'a> Compiler<'a> {
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
         let scope = scope(row, &types, frame.routine, self.schema);
-        if let Some(to) = to.filter(|to| postgres::datetime::is_date_or_time(*to))
-            && frame.routine.rules.is_some_and(|rules| rules.is_postgres)
-            && matches!(sql_syntax::literal::default_value(&expr, to), Some(Err(_)))
-        {
+        if to.is_some_and(|to| needs_date_reader(&expr, to, frame.routine)) {
             return Err(not_on_keys("a date or a time is not written in ISO 8601"));
         }
         let (program, _) = compile(&with_assignment_cast(expr, to, scope)?, scope)?;
@@ -419,6 +423,7 @@ impl<'a> Compiler<'a> {
                         (None, part) => (part, a),
                     };
                     if let Some(part) = part.filter(|part| key[*part].is_none())
+                        && !needs_date_reader(value, table.columns[table.primary_key[part]].ty, frame.routine)
                         && let Ok((value, class)) = self.typed_program(value, None, frame)
                         && (class == TypeClass::Null || is_assignable(class, table.columns[table.primary_key[part]].ty))
                     {

@@ -29,7 +29,7 @@ const BOUNDED: &str = "
     age date_bin date_by_template date_part date_trunc justify_days justify_hours justify_interval make_date make_interval
     make_time make_timestamp moment_by_template read_interval to_char to_number to_unixtime date_add_days date_at_time
     date_days_between interval_divide interval_length interval_multiply time_add_interval time_between timestamp_between
-    add_in_zone convert_in_zone date_format overlaps round_time to_iso_8601
+    add_in_zone convert_in_zone date_format datepart datetrunc overlaps round_time to_iso_8601
 
     json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
     json_part_text json_typeof to_json json_joined json_member json_object_of json_value

@@ -449,8 +449,10 @@ impl ScalarUDFImpl for SizeLimitedFunction {
 
     fn name(&self) -> &str {
         match self.0.inner().name() {
-            // Our own `to_char` has taken this name, and another instance finds a function by its name.
+            // Our own functions have taken these names, and another instance finds a function by its name.
             "to_char" => "date_format",
+            "date_part" => "datepart",
+            "date_trunc" => "datetrunc",
             name => name,
         }
     }

@@ -223,13 +223,13 @@ impl Rules {
             _ if call.func.aliases().iter().any(|alias| alias == "date_format") => {
                 return Err(self.refusal("date_format of a TIMESTAMPTZ"));
             }
-            ("date_trunc" | "to_char" | templates::TO_TIMESTAMP, [_, _]) => {
+            ("date_trunc" | "datetrunc" | "to_char" | templates::TO_TIMESTAMP, [_, _]) => {
                 args.push(lit(self.zone.to_string()));
                 true
             }
             ("date_trunc", _) => false,
-            ("date_part", [field, _]) if string_literal(field).is_some_and(temporal::is_epoch) => false,
-            ("date_part", [_, value]) => {
+            ("date_part" | "datepart", [field, _]) if string_literal(field).is_some_and(temporal::is_epoch) => false,
+            ("date_part" | "datepart", [_, value]) => {
                 self.convert_all(std::slice::from_mut(value), ColumnType::Timestamp, schema)?
             }
             // The text of an array is split first, and then its elements are read.

@@ -36,6 +36,13 @@ def test_the_port_refuses_jsonb_beside_a_string_that_is_not_json(db):
         connection.execute(text)
 
 
+def test_the_printed_definition_of_such_a_view_works_on_the_port(db):
+    db.sql("CREATE VIEW labelled AS SELECT 'a ' || d || '2' AS label FROM doc")
+    with pg.connect(db) as connection:
+        (definition,) = connection.execute("SELECT pg_get_viewdef('labelled'::regclass)").fetchone()
+        assert connection.execute(definition).fetchall() == [("a [1]2",)]
+
+
 @pytest.mark.parametrize(
     "text",
     [

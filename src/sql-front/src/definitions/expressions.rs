@@ -182,7 +182,11 @@ impl Printer<'_> {
             "*" | "/" | "%" => Precedence::Product,
             _ => return None,
         };
-        let (own, other) = (operand_type(left.ty, sign, right.ty)?, operand_type(right.ty, sign, left.ty)?);
+        let type_of = |own: &Printed, other: &Printed| match (own.ty, sign, other.ty) {
+            (Type::UNKNOWN, "||", Type::JSONB) if !model::json::is_json(&own.text) => Some(Type::TEXT),
+            _ => operand_type(own.ty, sign, other.ty),
+        };
+        let (own, other) = (type_of(&left, &right)?, type_of(&right, &left)?);
         let (left, right) = (self.converted(left, own), self.converted(right, other));
         let (ty, for_left, for_right) = match precedence {
             Precedence::Comparison if sign == "||" => {

@@ -192,6 +192,8 @@ struct Expansion<'a> {
     query_depth: usize,
     /// Whether the current outermost query calls `pg_typeof`.
     has_type_of: bool,
+    /// Whether the statement has a WITH RECURSIVE so far. A correlated LIMIT cannot be planned there.
+    has_recursion: bool,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -200,6 +202,7 @@ impl RewritingVisitor for Expansion<'_> {
         if (self.depth, self.query_depth) == (0, 0) {
             overloads::choose(query, self.site, self.schema, self.budget)?;
         }
+        self.has_recursion |= query.with.as_ref().is_some_and(|with| with.recursive);
         self.query_depth += 1;
         Ok(())
     }
@@ -305,7 +308,7 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false }
+        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false, has_recursion: false }
     }
 
     /// Handles an expression that calls no user-defined function.
@@ -401,7 +404,7 @@ impl<'a> Expansion<'a> {
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);
         }
-        if matches!(function.returns, Returns::Value(_)) {
+        if matches!(function.returns, Returns::Value(_)) && !self.has_recursion {
             limit_to_first_row(&mut query, function, schema);
         }
         let mut body = as_body_of_call(query, function)?;

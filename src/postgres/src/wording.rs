@@ -45,6 +45,7 @@ const PHRASES: &[(Code, &str, &str)] = &[
     (Code::ValueOutOfRange, "a value of {count} characters is too long for char({length})",
         "value too long for type character({length})"),
     (Code::WrongType, r#""{text}" is not a value of type {type}"#, r#"invalid input syntax for type {type}: "{text}""#),
+    (Code::WrongType, r#""{text}" is not a UUID"#, r#"invalid input syntax for type uuid: "{text}""#),
     (Code::AccessDenied, r#"user "{user}" has no right to {rights} on {kind} "{name}""#,
         r#"permission denied for {kind} {name}: user "{user}" has no right to {rights} on {kind} "{name}""#),
     (Code::Conflict, "could not serialize access: ", "could not serialize access due to concurrent update: "),

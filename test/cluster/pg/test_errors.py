@@ -318,7 +318,7 @@ def test_set_not_null_beside_another_change_reports_a_null(both, other):
         "ALTER TABLE absent ADD a INT",
         "DROP TABLE absent",
         "SELECT p.absent FROM parent p",
-        "SELECT absent.id FROM parent",
+        "SELECT 'x'::uuid",
         "UPDATE parent SET absent = 1",
         "CREATE TABLE parent (id INT)",
         "CREATE VIEW parent AS SELECT 1",

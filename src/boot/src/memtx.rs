@@ -34,6 +34,10 @@ pub fn headroom_bytes(limit: i64) -> i64 {
     round_up_to_blocks(limit / 4).min(32 * BLOCK_BYTES) + 4 * BLOCK_BYTES
 }
 
+fn reserved_bytes(limit: i64) -> i64 {
+    (limit / RESERVED_SHARE).min(RESERVED_BYTES_MAX)
+}
+
 /// Rounds `bytes` up to whole blocks, at least one.
 fn round_up_to_blocks(bytes: i64) -> i64 {
     (bytes + BLOCK_BYTES - 1).div_euclid(BLOCK_BYTES).max(1) * BLOCK_BYTES
@@ -177,8 +181,8 @@ impl Forecast {
     /// `limit` is the option `memtx_memory`.
     pub fn new(allocator: Allocator, limit: i64, stats: MemtxStats, classes: &[ClassStats]) -> Self {
         // Tarantool prefers a new slab to one of which less than an eighth is free. If the slots of such slabs counted
-        // beyond the limit too, they would admit rows without end.
-        let is_over_limit = stats.taken() - stats.records > limit;
+        // when half of the reserve is gone, they would admit rows without end.
+        let is_over_limit = stats.taken() - stats.records > limit - reserved_bytes(limit) / 2;
         let free = |it: &ClassStats| {
             let skipped = if is_over_limit { it.tuples / 7 } else { 0 };
             (it.class, (it.slabs * slots_per_slab(it.class) - it.tuples - skipped).max(0))
@@ -189,7 +193,7 @@ impl Forecast {
     /// The bytes of new slabs and blocks that such writes may still take; negative if too many are taken.
     pub fn bytes_left(&self, priority: Priority) -> i64 {
         let (limit, headroom) = (self.limit, headroom_bytes(self.limit));
-        let reserved = (limit / RESERVED_SHARE).min(RESERVED_BYTES_MAX);
+        let reserved = reserved_bytes(limit);
         let records = self.stats.records.min(headroom / 2);
         let ceiling = match priority {
             Priority::Growth => (limit - reserved).min(limit / BLOCK_BYTES * BLOCK_BYTES - reserved / 2) + records,

@@ -6,6 +6,9 @@ jit.off(true, true)
 
 local memory = {}
 
+--- Tarantool lists the extents of indexes like a size class.
+local EXTENT_BYTES = 16384
+
 --- Returns the size and usage of memtx, in bytes.
 function memory.usage()
     local info, prepared = box.slab.info(), box.space._pico_prepared
@@ -28,8 +31,8 @@ end
 --- Returns the size classes that have slabs.
 function memory.classes()
     local classes = {}
-    for number, it in ipairs(box.slab.stats()) do
-        classes[number] = {it.item_size, it.slab_count, it.item_count}
+    for _, it in ipairs(box.slab.stats()) do
+        if it.item_size ~= EXTENT_BYTES then table.insert(classes, {it.item_size, it.slab_count, it.item_count}) end
     end
     return classes
 end

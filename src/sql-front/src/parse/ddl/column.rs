@@ -15,6 +15,7 @@ use sql_syntax::literal::{constant_value, default_value};
 use sql_syntax::nextval::nextval_of;
 use sql_syntax::position::error_at;
 use sql_syntax::printing::to_sql;
+use sql_syntax::time_zone::defer_instant_literal;
 
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
@@ -183,6 +184,11 @@ fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) 
 ///
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
 pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
+    let mut expr = expr.clone();
+    if ty != ColumnType::TimestampTz && matches!(constant_value(&expr), Some(Ok(Value::TimestampTz(_)))) {
+        defer_instant_literal(&mut expr, form.rules().dialect.time_zone);
+    }
+    let expr = &expr;
     if let Some(value) = default_value(expr, ty) {
         return value.or_else(|error| time_in_other_form(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
     }

@@ -33,6 +33,8 @@ pub struct CallScope<'a> {
     unqualified_at: BTreeSet<Location>,
     /// The names of built-in functions that mean user-defined ones there: see `parse::shadowing`.
     pub shadowed: BTreeSet<String>,
+    /// The WITH queries before a MERGE, whose parts are resolved one by one.
+    pub outer_ctes: Vec<String>,
     /// None if the text is parsed without the catalog.
     pub names: Option<&'a NameScope<'a>>,
 }
@@ -52,12 +54,13 @@ impl<'a> CallScope<'a> {
             is_stored,
             unqualified_at: calls.map(|it| it[1].span.start).collect(),
             shadowed: shadowed.clone(),
+            outer_ctes: Vec::new(),
             names,
         }
     }
 
     fn resolve_names(&self, tree: &mut impl walk::Tree) -> Result<()> {
-        self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at))
+        self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at, &self.outer_ctes))
     }
 
     fn qualify_if_shadowed(&self, name: &mut ObjectName) {

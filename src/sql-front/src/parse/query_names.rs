@@ -29,12 +29,13 @@ pub(super) fn resolve(
     tree: &mut impl walk::Tree,
     names: &NameScope<'_>,
     unqualified_calls: &BTreeSet<Location>,
+    outer_ctes: &[String],
 ) -> Result<()> {
     let mut resolver = Resolver {
         names,
         unqualified_calls,
         pass: Pass::Survey,
-        ctes: Vec::new(),
+        ctes: vec![outer_ctes.to_vec()],
         detached_withs: Vec::new(),
         meanings: BTreeMap::new(),
         told_apart: BTreeSet::new(),

@@ -7,6 +7,7 @@ use crate::parse::name_scope::{NameScope, unknown_database};
 use crate::parse::query_names;
 use crate::parse::tokens::fetch_counts;
 use model::{Code, ColumnType, Error, Result, Value, text};
+use sql_syntax::array_assignment::part_and_value;
 use sql_syntax::functions;
 use sql_syntax::literal;
 use sql_syntax::locks::misplaced_lock_error;
@@ -141,7 +142,7 @@ fn reject_foreign_expression(expr: &Expr) -> Result<()> {
         Expr::MemberOf(_) => refuse(true, "MEMBER OF"),
         Expr::InUnnest { .. } => refuse(true, "IN UNNEST"),
         Expr::IsNormalized { .. } => refuse(true, "IS NORMALIZED"),
-        Expr::Prefixed { .. } => refuse(true, "a character set before a string"),
+        Expr::Prefixed { .. } => refuse(part_and_value(expr).is_none(), "a character set before a string"),
         Expr::Cast { format, .. } => refuse(format.is_some(), "FORMAT in a cast"),
         Expr::Ceil { field, .. } | Expr::Floor { field, .. } => {
             refuse(*field != CeilFloorKind::DateTimeField(DateTimeField::NoDateTime), "CEIL or FLOOR with a unit")

@@ -8,8 +8,8 @@ use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Planning recurses: the deepest plans that the limits allow need about 1 MB in release builds.
-const STACK_BYTES: usize = 8 << 20;
+/// Planning recurses, by about 20 kB for each of up to 4,096 set operations. Only the pages in use take memory.
+const STACK_BYTES: usize = 192 << 20;
 const WORKERS_MAX: usize = 256;
 const WORKER_NAME: &str = "pico-worker";
 const RESERVED_NAME: &str = "pico-reserved";

@@ -3,7 +3,8 @@
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use generics::{Plan, Tree};
@@ -13,6 +14,8 @@ use std::sync::Arc;
 
 /// The planner turns `a[i]`, `@>` and `&&` into these without asking the session, whose functions have the limits.
 const OPERATOR_FUNCTIONS: [&str; 3] = ["array_element", "array_has_all", "array_has_any"];
+
+const CHAIN_LENGTH_MAX: usize = 128;
 
 /// A rule with a checkpoint before each node.
 #[derive(Debug)]
@@ -27,10 +30,30 @@ impl OptimizerRule for InterruptibleRule {
         self.0.apply_order()
     }
 
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+    fn rewrite(&self, mut plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         model::budget::checkpoint();
+        if let LogicalPlan::Filter(filter) = &mut plan {
+            balance_long_conjunction(&mut filter.predicate);
+        }
         self.0.rewrite(plan, config)
     }
+}
+
+/// Rules rebuild a balanced AND as a chain, over which the next rule would take quadratic time without a checkpoint.
+fn balance_long_conjunction(predicate: &mut Expr) {
+    let mut chain = std::iter::successors(Some(&*predicate), |expr| match *expr {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, .. }) => Some(&**left),
+        _ => None,
+    });
+    if chain.nth(CHAIN_LENGTH_MAX).is_none() {
+        return;
+    }
+    let mut level = split_conjunction_owned(std::mem::take(predicate));
+    while level.len() > 1 {
+        let mut rest = level.into_iter();
+        level = std::iter::from_fn(|| rest.next().map(|left| rest.next().into_iter().fold(left, Expr::and))).collect();
+    }
+    *predicate = level.pop().unwrap_or_default();
 }
 
 /// Replaces costly operators with calls that check the budget. It precedes the optimiser, which computes constants.

@@ -20,7 +20,7 @@ pub fn needs_expansion(expr: &Expr) -> bool {
     match expr {
         // The planner would build all its sets before it counts them.
         Expr::Cube(lists) if lists.len() > CUBE_KEYS_MAX => true,
-        Expr::Rollup(lists) if lists.len() > SETS_MAX => true,
+        Expr::Rollup(lists) | Expr::GroupingSets(lists) if lists.len() > SETS_MAX => true,
         Expr::Rollup(lists) | Expr::Cube(lists) => {
             let mut seen = HashSet::new();
             lists.iter().any(|list| list.len() > 1 || matches!(&list[..], [Expr::Tuple(_)]) || !seen.insert(list))

@@ -387,8 +387,12 @@ impl QueryRewriter<'_> {
         };
         self.copies.take(&**value, patterns.len())?;
         let mut each = Vec::with_capacity(patterns.len());
+        let mut template = expr.clone();
+        if let Expr::Like { pattern, .. } | Expr::ILike { pattern, .. } = &mut template {
+            **pattern = null();
+        }
         for one in patterns {
-            let mut like = expr.clone();
+            let mut like = template.clone();
             if let Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } = &mut like {
                 *any = false;
                 **pattern = one.clone();

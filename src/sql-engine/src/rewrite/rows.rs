@@ -245,6 +245,10 @@ fn lengths_differ(length: usize) -> Error {
 
 /// Builds the comparison of two rows, value by value from the left.
 fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr> {
+    // An inequality nests one level deeper for each field.
+    if !matches!(op, BinaryOperator::Eq | BinaryOperator::NotEq) {
+        sql_functions::limits::value_size::check_column_limit(left.len())?;
+    }
     use BinaryOperator as B;
     if left.len() != right.len() {
         return Err(lengths_differ(left.len()));

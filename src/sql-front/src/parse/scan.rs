@@ -1,6 +1,6 @@
 //! Tokenizes SQL text and checks, before parsing, that parsing it is safe.
 //!
-//! The parser and all tree walks are recursive; stacks are 8 MB on worker threads and far smaller on the fibers of the
+//! The parser and all tree walks are recursive; stacks are large on worker threads and far smaller on the fibers of the
 //! tx thread. The scan is not recursive. It limits the size of the text, the number of tokens and the depth of the tree
 //! that they can form. It also identifies flat statements, which a fiber may parse. The parser gets the same tokens
 //! that were checked, so the two cannot disagree about what is a string or a comment.
@@ -48,6 +48,9 @@ impl Default for TextLimits {
         }
     }
 }
+
+/// A longer branch of CASE still counts toward the chain, because the operators after END lie above it.
+const SHORT_BRANCH_MAX: usize = 32;
 
 /// Limits on statements that a fiber may parse; see `is_simple`.
 const SIMPLE_BYTES_MAX: usize = 16 * 1024;
@@ -183,6 +186,10 @@ struct Level {
     subscripts: usize,
     /// The value of `chain` after the last CASE. Its branches lie side by side, so each begins there again.
     case_start: Option<usize>,
+    /// The depth of the deepest closed parentheses since the last comma. The operators that follow lie above them.
+    closed: usize,
+    /// The greatest depth so far, with that of closed parentheses.
+    deepest: usize,
 }
 
 /// Upper bounds on the depth of the tree, derived from the tokens.
@@ -254,7 +261,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
                     now.chain -= level.chain + level.sets;
                     now.links -= level.links;
                     now.forks -= usize::from(level.fork) + level.intervals + level.dots;
-                    level = outer;
+                    level = Level { closed: outer.closed.max(level.deepest), ..outer };
                     // Each pair of brackets nests a type or a subscript one level deeper.
                     if token.token == Token::RBracket {
                         level.subscripts += 1;
@@ -277,7 +284,10 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
         }
         before = &token.token;
         highest = highest.max(now);
-        if let Some((what, max)) = now.excess(limits) {
+        level.deepest = level.deepest.max(level.chain + level.sets + level.closed);
+        // Words that follow parentheses often lie beside them, so together they may reach twice the limit.
+        let chain = now.chain.max((now.chain + level.closed) / 2);
+        if let Some((what, max)) = (TreeDepth { chain, ..now }).excess(limits) {
             let what = format!("the statement has more than {max} {what}");
             return Err(
                 error_at(Code::LimitExceeded, what, text, position(token)).with_hint("use IN, parameters or WITH")
@@ -299,6 +309,7 @@ fn count(token: &Token, follows_operand: bool, level: &mut Level, now: &mut Tree
     };
     match (token, keyword) {
         (Token::Comma, _) => {
+            level.closed = 0;
             now.chain -= level.chain;
             now.links -= level.links;
             now.forks -= level.intervals;
@@ -334,8 +345,12 @@ fn count(token: &Token, follows_operand: bool, level: &mut Level, now: &mut Tree
         }
         (_, Keyword::WHEN | Keyword::THEN) if follows_operand => {
             let branch = level.case_start.map_or(0, |start| level.chain.saturating_sub(start));
-            level.chain -= branch;
-            now.chain -= branch;
+            if branch <= SHORT_BRANCH_MAX {
+                level.chain -= branch;
+                now.chain -= branch;
+            } else {
+                level.case_start = Some(level.chain);
+            }
         }
         // `OPERATOR(+)` ends with a parenthesis, but is no operand.
         (_, Keyword::OPERATOR) => {
@@ -540,6 +555,8 @@ mod tests {
         assert_eq!(fails(&format!("SELECT 1{}", " UNION SELECT 1, 2".repeat(5_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT NULL::int{}", "[]".repeat(8_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT CASE WHEN 1{}", " + when".repeat(8_000))), Code::LimitExceeded);
+        let sums = format!("{})", " + 1".repeat(2_000)).repeat(20);
+        assert_eq!(fails(&format!("SELECT {}a{sums}", "(".repeat(20))), Code::LimitExceeded);
         assert_eq!(fails(&"x".repeat(2 << 20)), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT a IN ({}1)", "1,".repeat(300_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT CAST(a AS {}", "ARRAY<".repeat(10_000))), Code::Syntax);

@@ -270,7 +270,7 @@ pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
 }
 
 /// Errors: `LimitExceeded` for too many columns.
-pub(super) fn check_column_limit(columns: usize) -> model::Result<()> {
+pub fn check_column_limit(columns: usize) -> model::Result<()> {
     if columns <= COLUMNS_MAX {
         return Ok(());
     }
@@ -485,6 +485,10 @@ impl ScalarUDFImpl for SizeLimitedFunction {
     }
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        // Such a function becomes a CASE, which has all but its last argument twice.
+        if self.short_circuits() {
+            args.iter().rev().skip(1).try_for_each(super::depth::check_repeatable)?;
+        }
         self.0.inner().simplify(args, info)
     }
 

@@ -22,6 +22,7 @@ use sql_functions::functions::arithmetic::as_decimal;
 use sql_functions::functions::intervals::parse_interval_expr;
 use sql_functions::functions::markers::padded_parameter;
 use sql_functions::functions::{arrays, convert, floats, interval_length, trim_padding};
+use sql_functions::limits::depth::check_repeatable;
 use sql_functions::types::{column_type_from_metadata, column_type_of, text_parameter_fraction_digits};
 use sql_syntax::parameter::fraction_digits;
 use std::sync::Arc;
@@ -258,8 +259,10 @@ pub fn coerce_in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &D
         };
         list = constants.into_iter().zip(&types).map(as_common).chain(others).collect();
     }
-    let pairs =
-        list.into_iter().map(|item| coerce_comparison(expr.clone(), item, schema)).collect::<DfResult<Vec<_>>>()?;
+    let pairs = list
+        .into_iter()
+        .map(|item| check_repeatable(&expr).and_then(|()| coerce_comparison(expr.clone(), item, schema)))
+        .collect::<DfResult<Vec<_>>>()?;
     let Some((first, _)) = pairs.first().cloned() else {
         return Ok(Expr::InList(InList::new(Box::new(expr), Vec::new(), negated)));
     };
@@ -391,6 +394,7 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
         let shown = if l.is_floating() { l.clone() } else { DataType::Float64 };
         return Ok(has_float.then(|| cast(nullif(as_double(value, &l), as_double(other, &r)), shown)));
     }
+    check_repeatable(value)?;
     let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
     let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {
         Some(decimal) => cast(value.clone(), decimal),

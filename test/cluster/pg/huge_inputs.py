@@ -75,6 +75,9 @@ NESTINGS = {
     "blocks": "DO $$ «BEGIN »NULL;« END;» $$",
 }
 
+# Beyond these counts, one step of DataFusion's SQL planner outlasts the grace period without calling any code of ours.
+UNINTERRUPTIBLE = {"aggregates": 500, "distinct aggregates": 500, "windows": 100, "UNION": 500, "EXCEPT": 500}
+
 TEXT = "repeat('a', 400000 + g % 2)"
 # It almost matches at every position of TEXT.
 PART = "repeat('a', 100000) || 'b'"
@@ -115,7 +118,8 @@ def constructs(lengths, depths):
     """Yields names and statements."""
     for templates, counts in ((LISTS, lengths), (NESTINGS, depths)):
         for name, template in templates.items():
-            yield from ((f"{name} x {count}", repeated(template, count)) for count in counts)
+            limited = sorted({min(count, UNINTERRUPTIBLE.get(name, count)) for count in counts})
+            yield from ((f"{name} x {count}", repeated(template, count)) for count in limited)
 
 
 def _argument(at, parameter):

@@ -71,7 +71,7 @@ def test_each_repeatable_construct_obeys_the_budget(instance, db, sizes):
     check_budget(instance, db, huge_inputs.constructs(*sizes))
 
 
-@short_and_long("sizes", (12, [100]), (1, [1, 100, 8000]))
+@short_and_long("sizes", (6, [2]), (1, [2, 100, 8000]))
 def test_each_function_obeys_the_budget(instance, db, sizes):
     (step, rows), calls = sizes, list(huge_inputs.function_calls())
     assert len(calls) > 400
@@ -103,6 +103,11 @@ def test_a_long_array_beside_many_rows_takes_little_memory(instance, db, query):
 def test_lead_skips_a_long_run_of_nulls(db):
     rows = "SELECT lead(CASE WHEN g = 2 THEN g END) IGNORE NULLS OVER (ORDER BY g) x FROM generate_series(1, 900000) g"
     assert value(db, f"SELECT sum(x) FROM ({rows}) r") == 2
+
+
+@pytest.mark.parametrize(("construct", "count"), [("AND", 9000), ("UNION", 500)])
+def test_the_deepest_plans_fit_the_stack(db, construct, count):
+    assert (1,) in db.execute(huge_inputs.repeated(huge_inputs.LISTS[construct], count)).fetchall()
 
 
 def test_a_case_may_have_thousands_of_branches(db):

@@ -14,7 +14,7 @@ use sql_syntax::locks::misplaced_lock_error;
 use sql_syntax::operators::replace_named_operator;
 use sql_syntax::parts::quoted;
 use sql_syntax::types::{column_type, limit_cast_precision};
-use sql_syntax::variadic::list_steps_of_path;
+use sql_syntax::variadic::{list_steps_of_path, variadic_array};
 use sql_syntax::walk;
 use sql_syntax::{PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{
@@ -142,7 +142,9 @@ fn reject_foreign_expression(expr: &Expr) -> Result<()> {
         Expr::MemberOf(_) => refuse(true, "MEMBER OF"),
         Expr::InUnnest { .. } => refuse(true, "IN UNNEST"),
         Expr::IsNormalized { .. } => refuse(true, "IS NORMALIZED"),
-        Expr::Prefixed { .. } => refuse(part_and_value(expr).is_none(), "a character set before a string"),
+        Expr::Prefixed { .. } => {
+            refuse(part_and_value(expr).is_none() && variadic_array(expr).is_none(), "a character set before a string")
+        }
         Expr::Cast { format, .. } => refuse(format.is_some(), "FORMAT in a cast"),
         Expr::Ceil { field, .. } | Expr::Floor { field, .. } => {
             refuse(*field != CeilFloorKind::DateTimeField(DateTimeField::NoDateTime), "CEIL or FLOOR with a unit")

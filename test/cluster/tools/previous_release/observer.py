@@ -25,19 +25,19 @@ def pytest_configure(config):
     harness.FORMAT = config.option.newest_format
 
 
-@pytest.fixture(autouse=True)
-def report_each_record(request, monkeypatch):
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_call(item):
     """Reports the records of an `.slt` file one by one, so that a known difference hides no other in its file."""
-    if not request.node.nodeid.startswith(SLT_TEST):
+    if not item.nodeid.startswith(SLT_TEST):
         return
-    run, properties = request.module.run, request.node.user_properties
-    properties.append(("ran", request.getfixturevalue("path").name))
+    run, properties = item.funcargs["run"], item.user_properties
+    properties.append(("ran", item.funcargs["path"].name))
 
     def run_and_report(record, *arguments):
         if mismatch := run(record, *arguments):
             properties.append(("failures", [str(record), f"{record.sql}\n{mismatch}"]))
 
-    monkeypatch.setattr(request.module, "run", run_and_report)
+    item.funcargs["run"] = run_and_report
 
 
 def pytest_runtest_logreport(report):

@@ -56,9 +56,11 @@ impl<'e> Search<'e> {
             }
             _ => return Err(Error::internal("an expression has no regular expression")),
         };
+        // The pattern of `regexp_like` is checked in both dialects, whatever its flags.
+        let is_own_test = matches!(expr, Expr::ScalarFunction(call) if call.func.name() == "regex_test");
         Ok(match (constant(pattern)?, flags.map(constant).transpose()?) {
             (None, _) => None,
-            (_, Some(None)) if !is_regexp_like(expr) => None,
+            (_, Some(None)) if !is_regexp_like(expr) && !is_own_test => None,
             (Some(pattern), flags) => Some(Self { expr, subject, pattern, flags: flags.flatten() }),
         })
     }

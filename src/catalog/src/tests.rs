@@ -1,6 +1,10 @@
 //! Properties of every log: the same log gives the same state, with or without a snapshot in between; nothing panics;
 //! and the invariants hold after every entry.
 
+mod routines;
+
+pub(crate) use routines::routine;
+
 use crate::*;
 use model::access::ADMIN;
 use model::program::Step;
@@ -242,33 +246,6 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
         12 if c.is_multiple_of(2) => SchemaChange::DropRoutine { name: format!("f{}", c % 3) },
         12 => SchemaChange::RenameRoutine { name: format!("f{}", c % 3), to: format!("f{}", c / 3 % 4) },
         _ => SchemaChange::AlterTable { table: table_name, alteration: alteration(c) },
-    }
-}
-
-pub(crate) fn routine(name: String) -> Routine {
-    let (ty, default, mode) = (ColumnType::BigInt, Some(Value::Integer(1)), Default::default());
-    let parameter = Parameter { name: "n".into(), ty, default, default_expression: None, mode, row_type: None };
-    Routine {
-        id: 0,
-        name,
-        kind: RoutineKind::Function,
-        language: Language::Sql,
-        place: None,
-        parameters: vec![parameter],
-        returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
-        body: "SELECT n".into(),
-        named_in_format: None,
-        rules: None,
-        aggregate: None,
-        depends_on: Vec::new(),
-        as_owner: false,
-        is_strict: false,
-        needs: Vec::new(),
-        version: 0,
-        overloads: None,
-        volatility: None,
-        settings: Vec::new(),
-        is_interpreted: false,
     }
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod copy;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
+mod do_block;
 mod excluded_features;
 #[cfg(test)]
 mod keyword_tests;
@@ -54,6 +55,7 @@ use crate::parse::tokens::path_names::resolve_types_and_sequences;
 use crate::parse::tokens::set_columns::move_set_columns;
 use crate::statement::{IndexDraft, SchemaAction, SchemaStatement, Statement};
 use clauses::CallScope;
+use do_block::{block, end_of_block};
 use model::error::closest_name;
 use model::namespace::SearchPath;
 use model::{Code, Error, Result, Routine, TransactionModes};
@@ -67,7 +69,7 @@ use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -144,43 +146,6 @@ fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>, ru
             Ok(Parsed { statement, params_count, uses_current_user: false })
         }
         None => parse_scanned(scanned, types, rules),
-    }
-}
-
-/// The text of `DO $$ BEGIN ... END $$`, which is another way to write a transaction.
-fn block(tokens: &[TokenWithSpan]) -> Option<&str> {
-    match after_language(tokens.get(1..)?).first().map(|token| &token.token) {
-        Some(Token::DollarQuotedString(quoted)) if word_is(tokens.first(), "do") => Some(&quoted.value),
-        _ => None,
-    }
-}
-
-/// Skips `LANGUAGE plpgsql`, which may precede or follow the text of a block.
-fn after_language(tokens: &[TokenWithSpan]) -> &[TokenWithSpan] {
-    match tokens {
-        [keyword, name, rest @ ..] if word_is(Some(keyword), "language") && is_plpgsql(&name.token) => rest,
-        _ => tokens,
-    }
-}
-
-fn is_plpgsql(token: &Token) -> bool {
-    match token {
-        Token::Word(Word { value, .. }) | Token::SingleQuotedString(value) => value.eq_ignore_ascii_case("plpgsql"),
-        _ => false,
-    }
-}
-
-/// Errors: `Syntax` when anything but LANGUAGE follows the block.
-fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
-    let from_body = after_language(tokens.get(1..).unwrap_or_default());
-    let rest = after_language(from_body.get(1..).unwrap_or_default());
-    let is_end = |token: &&TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
-    match rest.iter().find(|token| !is_end(token)) {
-        None => Ok(()),
-        Some(token) => {
-            let what = "a second statement begins: send one statement per call";
-            Err(syntax_error(what, text, Position::of(token.span.start)))
-        }
     }
 }
 

@@ -20,10 +20,17 @@ const FORMAT_17_FUNCTIONS: &str =
     "get_byte int2send int4send int8send make_timestamptz num_nonnulls num_nulls overlaps set_byte uuid_send";
 
 impl QueryRewriter<'_> {
+    pub(super) fn compose_or_rewrite_call(&mut self, function: &mut Function) -> Result<Option<Expr>> {
+        match self.compose_call(function)? {
+            None => self.rewrite_call(function),
+            composed => Ok(composed),
+        }
+    }
+
     /// Returns None if the call stays.
     ///
     /// Errors: `Unsupported` before format 17; `WrongType` for a wrong number of arguments.
-    pub(super) fn compose_call(&mut self, function: &Function) -> Result<Option<Expr>> {
+    fn compose_call(&mut self, function: &Function) -> Result<Option<Expr>> {
         let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Ok(None) };
         let name = fold_case(name).text;
         if !FORMAT_17_FUNCTIONS.split(' ').any(|known| known == name) {

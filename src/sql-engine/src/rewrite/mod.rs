@@ -312,10 +312,7 @@ impl QueryRewriter<'_> {
                 let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
-            Expr::Function(function) => match self.compose_call(function)? {
-                None => self.rewrite_call(function)?,
-                composed => composed,
-            },
+            Expr::Function(function) => self.compose_or_rewrite_call(function)?,
             Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {
                 let parentheses = text("()");

@@ -5,6 +5,12 @@ use crate::statement::{InsertSource, OnConflict, SchemaAction};
 use model::{Code, ColumnType, Distribution, Engine, Table, Value};
 use proptest::prelude::*;
 
+/// Parses with the planner that defaults and constraints need.
+fn parse(text: &str) -> model::Result<Parsed> {
+    sql::expression::register_planner();
+    super::parse(text)
+}
+
 fn statement(text: &str) -> Statement {
     parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).statement
 }

@@ -12,6 +12,12 @@ pub(crate) fn unmark_keywords(tokens: &mut [TokenWithSpan]) {
             Keyword::TOP => !matches!(next, Some(Token::Number(..))),
             Keyword::CUBE | Keyword::ROLLUP | Keyword::UNNEST => next != Some(&Token::LParen),
             Keyword::DIRECTORY | Keyword::LOCAL => word_is(tokens.get(at - 1), "into"),
+            Keyword::MAP | Keyword::STRUCT => matches!(next, Some(Token::Lt | Token::Neq)),
+            Keyword::VALUES => {
+                tokens[at - 1].token == Token::LParen
+                    && next != Some(&Token::LParen)
+                    && !word_is(tokens.get(at + 1), "row")
+            }
             Keyword::REPLACE => word_is(tokens.get(at - 1), "update"),
             _ => false,
         };

@@ -132,7 +132,6 @@ pub fn read(tree: &impl Tree, reader: &mut dyn ReadingVisitor) -> Result<()> {
 }
 
 fn flow(result: Result<()>) -> ControlFlow<Error> {
-    model::budget::checkpoint();
     match result {
         Ok(()) => ControlFlow::Continue(()),
         Err(error) => ControlFlow::Break(error),

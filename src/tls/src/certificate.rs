@@ -1,16 +1,14 @@
 //! The certificate and key of a server for clients, which are reloaded when their files change.
 
 use crate::channel_binding::server_end_point;
-use crate::failure_log::FailureLog;
 use crate::pem::{KeyPair, PemFile, absolute};
 use crate::reloading::Reloading;
 use model::{Error, Result};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
 /// One version of the files, ready for use.
 #[derive(Clone)]
@@ -25,7 +23,6 @@ pub struct Credentials {
 pub struct Certificate {
     credentials: Reloading<Credentials>,
     verifies_clients: bool,
-    failures: FailureLog,
 }
 
 impl Certificate {
@@ -48,7 +45,7 @@ impl Certificate {
                 expires_at_s: pair.expires_at_s(),
             })
         })?;
-        Ok(Self { credentials, verifies_clients, failures: FailureLog::default() })
+        Ok(Self { credentials, verifies_clients })
     }
 
     /// Returns the credentials for a new connection.
@@ -58,11 +55,6 @@ impl Certificate {
 
     pub fn verifies_clients(&self) -> bool {
         self.verifies_clients
-    }
-
-    /// Logs why a client of the port with this name has not got past TLS.
-    pub fn log_failure(&self, port: &str, peer: SocketAddr, cause: &str) {
-        self.failures.record(format!("a connection to the {port} port from {} failed: {cause}", peer.ip()));
     }
 
     /// Whether the files are unusable, so that an earlier version of them is in use.
@@ -81,10 +73,5 @@ pub(crate) fn config_for_clients(pair: &KeyPair, client_ca: Option<&PemFile>) ->
     };
     let builder = ServerConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| Error::internal(error.to_string()))?;
-    let mut config = builder.with_client_cert_verifier(clients).with_cert_resolver(pair.resolver.clone());
-    if client_ca.is_some() {
-        // A resumed session would skip the check of a certificate that has expired since.
-        (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
-    }
-    Ok(Arc::new(config))
+    Ok(Arc::new(builder.with_client_cert_verifier(clients).with_cert_resolver(pair.resolver.clone())))
 }

@@ -11,7 +11,6 @@ pub mod fragments;
 pub mod global;
 mod migrations;
 pub mod operations;
-pub mod ordered_sequences;
 pub mod outage;
 pub mod peer;
 pub mod replicas;

@@ -10,7 +10,7 @@ use model::{Column, Deferral, Generated, PrivilegeTarget, Table};
 use postgres::oids;
 use postgres::types::Type;
 
-pub(super) fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
+fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
     catalog.classes().filter_map(|class| match &class.kind {
         ClassKind::Index(key) => Some((class, key)),
         _ => None,

@@ -5,7 +5,6 @@ use super::fields::CONTROL_CHARACTERS;
 use super::options::{CopyFormat, CopyOptions, Header};
 use model::Result;
 use model::msgpack::Reader;
-use postgres::encoding::Encoding;
 use postgres::types::{Field, Format};
 use postgres::values::{Style, write_field, write_row};
 
@@ -14,7 +13,6 @@ pub struct Encoder<'a> {
     fields: &'a [Field],
     options: &'a CopyOptions,
     style: Style,
-    encoding: Encoding,
     forces_quote: Vec<bool>,
     /// The bytes that need an escape in text, or quotes in CSV.
     is_special: [bool; 256],
@@ -34,16 +32,13 @@ impl<'a> Encoder<'a> {
         }
         add(options.delimiter);
         let forces_quote = options.force_quote.selected_columns(&names)?;
-        let (encoding, style) = options.split_encoding(style);
-        Ok(Self { fields, options, style, encoding, forces_quote, is_special, binary_header: binary::HEADER })
+        Ok(Self { fields, options, style, forces_quote, is_special, binary_header: binary::HEADER })
     }
 
     /// Appends the message before the first row, if there is one.
-    ///
-    /// Errors: `WrongType` for a name that the encoding cannot hold.
-    pub fn write_header(&self, out: &mut Vec<u8>) -> Result<()> {
+    pub fn write_header(&self, out: &mut Vec<u8>) {
         if self.options.header == Header::Absent {
-            return Ok(());
+            return;
         }
         let start = begin_message(out);
         for (at, field) in self.fields.iter().enumerate() {
@@ -53,9 +48,7 @@ impl<'a> Encoder<'a> {
             self.protect(out, name, false);
         }
         out.push(b'\n');
-        self.encoding.encode_tail(out, start)?;
         end_message(out, start);
-        Ok(())
     }
 
     /// Consumes a MessagePack row, and appends its message. After an error `out` ends with a part of it.
@@ -68,7 +61,6 @@ impl<'a> Encoder<'a> {
             write_row(row, self.fields, &[Format::Binary], &self.style, out)?;
         } else {
             self.write_line(row, out)?;
-            self.encoding.encode_tail(out, start)?;
         }
         end_message(out, start);
         Ok(())

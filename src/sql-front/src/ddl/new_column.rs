@@ -76,8 +76,7 @@ pub(super) fn with_sequence(table: &Table, column: &Column) -> Vec<SchemaChange>
             min: Some(OptionValue::Given(sequence.min)),
             max: Some(OptionValue::Given(sequence.max)),
             start: Some(sequence.start),
-            cache: (!sequence.is_ordered).then_some(sequence.cache),
-            is_ordered: sequence.is_ordered,
+            cache: Some(sequence.cache),
             cycle: Some(sequence.cycle),
             ..SequenceOptions::default()
         };

@@ -1,4 +1,4 @@
-//! Refuses the definitions of tables whose literals or conversions would ignore the time zone of the session.
+//! Refuses the definitions of tables whose meaning would depend on a time zone. Storages evaluate them in UTC.
 //!
 //! Every instance evaluates the constraints and conversions of a global table for itself. The rules of a named time
 //! zone come from the instance's operating system, so such expressions may use only fixed offsets.
@@ -42,19 +42,14 @@ impl ReadingVisitor for OnlyFixedZones {
     }
 }
 
-/// Returns the zone in a call of `timezone` or `make_timestamptz`.
+/// Returns the zone in a call of `timezone`.
 fn zone_argument(function: &Function) -> Option<&Expr> {
     let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) = (&function.name.0[..], &function.args)
     else {
         return None;
     };
-    let at = match fold_case(name).text.as_str() {
-        AT_TIME_ZONE => 0,
-        "make_timestamptz" => 6,
-        _ => return None,
-    };
-    match list.args.get(at)? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(zone)) => Some(zone),
+    match list.args.first()? {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(zone)) if fold_case(name).text == AT_TIME_ZONE => Some(zone),
         _ => None,
     }
 }

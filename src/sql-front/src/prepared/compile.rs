@@ -231,7 +231,6 @@ impl Compiler<'_> {
             overrides: insert.overriding,
             returning,
             zone: self.dml.zone,
-            has_dialect: self.schema.dialect().is_some(),
         })
     }
 

@@ -1,7 +1,5 @@
-//! Adapts DataFusion's window functions. Ranks become BIGINT, since differences of unsigned integers wrap around.
-//! IGNORE NULLS checks the budget, since it may search the whole partition for each row.
+//! Ranking window functions that return BIGINT. DataFusion's return unsigned integers, whose differences wrap around.
 
-use crate::limits::check_budget;
 use crate::limits::value_size::to_signed_type;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{SortOptions, cast};
@@ -20,21 +18,25 @@ use std::sync::{Arc, LazyLock};
 
 const RANKING_FUNCTIONS: [&str; 4] = ["row_number", "rank", "dense_rank", "ntile"];
 
-static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| adapt_window_function(&row_number_udwf()));
+static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| with_signed_result(&row_number_udwf()));
 
 /// Builds a call of `row_number`.
 pub fn row_number() -> Expr {
     ROW_NUMBER.call(Vec::new())
 }
 
-pub fn adapt_window_function(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
-    Arc::new(AdaptedFunction(function.clone()).into())
+/// Wraps a DataFusion window function to return a signed integer, if it is a ranking function.
+pub fn with_signed_result(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
+    match RANKING_FUNCTIONS.contains(&function.name()) {
+        true => Arc::new(SignedRanking(function.clone()).into()),
+        false => function.clone(),
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct AdaptedFunction(Arc<WindowUDF>);
+struct SignedRanking(Arc<WindowUDF>);
 
-impl WindowUDFImpl for AdaptedFunction {
+impl WindowUDFImpl for SignedRanking {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -52,19 +54,11 @@ impl WindowUDFImpl for AdaptedFunction {
     }
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> DfResult<Box<dyn PartitionEvaluator>> {
-        let (is_ranking, ignores_nulls) = (RANKING_FUNCTIONS.contains(&self.name()), args.ignore_nulls());
-        let inner = self.0.partition_evaluator_factory(args)?;
-        if !is_ranking && !ignores_nulls {
-            return Ok(inner);
-        }
-        Ok(Box::new(AdaptedEvaluator { inner, is_ranking, needs_whole_partition: self.name() == "lead" }))
+        self.0.partition_evaluator_factory(args).map(|evaluator| Box::new(SignedEvaluator(evaluator)) as _)
     }
 
     fn field(&self, args: WindowUDFFieldArgs) -> DfResult<FieldRef> {
         let field = self.0.field(args)?;
-        if !RANKING_FUNCTIONS.contains(&self.name()) {
-            return Ok(field);
-        }
         let ty = to_signed_type(field.data_type());
         Ok(Arc::new(field.as_ref().clone().with_data_type(ty)))
     }
@@ -83,58 +77,47 @@ impl WindowUDFImpl for AdaptedFunction {
 }
 
 #[derive(Debug)]
-struct AdaptedEvaluator {
-    inner: Box<dyn PartitionEvaluator>,
-    is_ranking: bool,
-    /// Row by row, `lead` takes quadratic time over a run of NULLs. Over a whole partition it is linear.
-    needs_whole_partition: bool,
+struct SignedEvaluator(Box<dyn PartitionEvaluator>);
+
+fn with_sign(counts: &ArrayRef) -> DfResult<ArrayRef> {
+    Ok(cast(counts, &to_signed_type(counts.data_type()))?)
 }
 
-impl AdaptedEvaluator {
-    fn with_sign(&self, values: ArrayRef) -> DfResult<ArrayRef> {
-        Ok(if self.is_ranking { cast(&values, &to_signed_type(values.data_type()))? } else { values })
-    }
-}
-
-impl PartitionEvaluator for AdaptedEvaluator {
+impl PartitionEvaluator for SignedEvaluator {
     fn memoize(&mut self, state: &mut WindowAggState) -> DfResult<()> {
-        self.inner.memoize(state)
+        self.0.memoize(state)
     }
 
     fn get_range(&self, at: usize, rows: usize) -> DfResult<Range<usize>> {
-        self.inner.get_range(at, rows)
+        self.0.get_range(at, rows)
     }
 
     fn is_causal(&self) -> bool {
-        self.inner.is_causal()
+        self.0.is_causal()
     }
 
     fn evaluate_all(&mut self, values: &[ArrayRef], rows: usize) -> DfResult<ArrayRef> {
-        self.inner.evaluate_all(values, rows).and_then(|values| self.with_sign(values))
+        with_sign(&self.0.evaluate_all(values, rows)?)
     }
 
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DfResult<ScalarValue> {
-        if !self.is_ranking {
-            check_budget()?;
-            return self.inner.evaluate(values, range);
-        }
-        let count = self.inner.evaluate(values, range)?;
+        let count = self.0.evaluate(values, range)?;
         count.cast_to(&to_signed_type(&count.data_type()))
     }
 
     fn evaluate_all_with_rank(&self, rows: usize, ranks: &[Range<usize>]) -> DfResult<ArrayRef> {
-        self.with_sign(self.inner.evaluate_all_with_rank(rows, ranks)?)
+        with_sign(&self.0.evaluate_all_with_rank(rows, ranks)?)
     }
 
     fn supports_bounded_execution(&self) -> bool {
-        !self.needs_whole_partition && self.inner.supports_bounded_execution()
+        self.0.supports_bounded_execution()
     }
 
     fn uses_window_frame(&self) -> bool {
-        self.inner.uses_window_frame()
+        self.0.uses_window_frame()
     }
 
     fn include_rank(&self) -> bool {
-        self.inner.include_rank()
+        self.0.include_rank()
     }
 }

@@ -10,12 +10,15 @@ name: i1
 # The default is a folder with the instance's name in the working directory; with systemd, that is /var/lib/picodata.
 #data_dir: /var/lib/picodata/i1
 
-# An address other than loopback requires admin_password and cluster_secret. IPROTO is not encrypted.
+# An address other than loopback requires admin_password and cluster_secret.
 listen: 127.0.0.1:3301
 # The address that other instances connect to; required if the instance listens on 0.0.0.0.
 #advertise: db1:3301
 # Where to look for the cluster. Without peers, the instance founds a cluster of its own.
 #peers: [db1:3301, db2:3301, db3:3301]
+# Encrypts IPROTO and the traffic between instances, which are otherwise plain text. It also gives http and pg their
+# certificate and key. `picodata certs create` makes the files; see docs/tls.md.
+#tls: {certificate: /etc/picodata/i1.crt, key: /etc/picodata/i1.key, ca: /etc/picodata/ca.crt}
 
 # Metrics and health checks. An address other than loopback requires certificate and key, or `tls: false`.
 #http: {listen: '127.0.0.1:8081'}

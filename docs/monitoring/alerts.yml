@@ -101,6 +101,16 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of memtx_memory"
           description: Delete rows, add replicasets, or restart it with more memtx_memory.
 
+      - alert: PicodataMemoryTaken
+        expr: >-
+          picodata_memtx_taken_bytes / picodata_memtx_limit_bytes > 0.85
+          unless picodata_memtx_used_bytes / picodata_memtx_limit_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slabs take {{ $value | humanizePercentage }} of memtx_memory on {{ $labels.instance }}"
+          description: Their free space fits only rows of the same sizes. Restart it with more memtx_memory.
+
       - alert: PicodataMemoryFull
         expr: picodata_memory_full == 1
         labels: {severity: critical}
@@ -142,6 +152,13 @@ groups:
         annotations:
           summary: "Transactions in doubt keep rows locked on {{ $labels.instance }}"
           description: picodata status names the replicaset that needs a master.
+
+      - alert: PicodataCommitStuck
+        expr: picodata_commits_stuck > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the rows of a commit, and keeps them locked"
+          description: picodata status shows the cause. Free disk space or memory.
 
       - alert: PicodataLongTransaction
         expr: picodata_transaction_oldest_age_seconds > 600

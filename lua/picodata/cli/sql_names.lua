@@ -16,11 +16,14 @@ local function read_identifier(word)
     if content and not content:gsub('""', ''):find('"') then return (content:gsub('""', '"')) end
 end
 
---- Returns the name that a word means in SQL: `Sales` and `public.sales` mean sales, and `"Sales"` means Sales. A word
---- that is no name in SQL, such as `Sales 2026`, means itself.
+--- Returns the name that a word means in SQL: `Sales` and `public.sales` mean sales, and `"Sales"` means Sales.
+--- `"Old shop".Sales` means the stored name `Old shop.sales`. A word that is no name in SQL, such as `Sales 2026`,
+--- means itself.
 function sql_names.parse(word)
     local schema, rest = word:match('^([^.]+)%.(.+)$')
-    return read_identifier(schema and read_identifier(schema) == 'public' and rest or word) or word
+    schema, rest = schema and read_identifier(schema), rest and read_identifier(rest)
+    if schema and rest then return schema == 'public' and rest or schema .. '.' .. rest end
+    return read_identifier(word) or word
 end
 
 --- Like `parse`, but an object whose name is exactly the word comes first, because a shell removes quotes.

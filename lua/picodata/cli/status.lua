@@ -68,11 +68,24 @@ local function instances_of(status)
     return rows, names
 end
 
+--- Names the memory that slabs take only if it is well above that in use. Indexes always take a block of 16 MiB.
+local function memory_text(replicaset)
+    local used, taken, limit = replicaset.memory_used, replicaset.memory_taken, replicaset.memory
+    local is_sparse = taken ~= nil and limit ~= nil and taken - used > 16 * MIB + limit / 8
+    return usage_text(used, limit) .. (is_sparse and (', %.0f taken'):format(tonumber(taken) / MIB) or '')
+end
+
+local function describe_stuck_commit(status)
+    for _, t in ipairs(status.transactions_in_doubt or {}) do
+        if t.error ~= nil then return ('The commit of %s is stuck on %s: %s'):format(t.id, t.instance, t.error) end
+    end
+end
+
 local function print_replicasets(status)
     local is_full, rows = {}, {}
     for _, i in ipairs(status.instances) do is_full[i.name] = i.memory_full end
     for _, r in ipairs(status.replicasets) do
-        local memory = usage_text(r.memory_used, r.memory) .. (r.master ~= nil and is_full[r.master] and ', full' or '')
+        local memory = memory_text(r) .. (r.master ~= nil and is_full[r.master] and ', full' or '')
         table.insert(rows, {r.name, r.master, table.concat(r.in_sync or {}, ' '), memory, r.weight, r.buckets})
     end
     output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'weight', 'buckets'})
@@ -92,7 +105,7 @@ function report.problem(status)
     end
     if status.restore ~= nil and status.restore.table == nil then return describe_restore(status.restore) end
     local difference = (status.differs or {})[1]
-    return unserved(status)[1] or difference and 'The schema differs on ' .. difference
+    return unserved(status)[1] or describe_stuck_commit(status) or difference and 'The schema differs on ' .. difference
 end
 
 --- Prints the result of `client.status`.
@@ -115,6 +128,8 @@ function report.print(status)
         if i.connection_error ~= nil then output.line(('%s: %s'):format(i.name, i.connection_error)) end
     end
     for _, line in ipairs(unserved(status)) do output.line(line) end
+    local stuck = describe_stuck_commit(status)
+    if stuck then output.line(stuck) end
     for _, what in ipairs(status.differs or {}) do
         output.line('The schema differs on ' .. what)
     end

@@ -43,6 +43,40 @@ fn class_of(layout: Layout) -> Option<(usize, Layout)> {
     (class < CLASS_COUNT && layout.align() <= STEP_BYTES).then(|| (class, block()))
 }
 
+/// mimalloc, with its blocks counted for the budgets of statements. The cache is small, so it need not count.
+struct Counted;
+
+// SAFETY: each method passes its arguments and its result on unchanged.
+unsafe impl GlobalAlloc for Counted {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        budget::count_allocation(layout.size().cast_signed());
+        // SAFETY: see the implementation's comment.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, freed: *mut u8, layout: Layout) {
+        budget::count_allocation(-layout.size().cast_signed());
+        // SAFETY: see the implementation's comment.
+        unsafe { MiMalloc.dealloc(freed, layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        budget::count_allocation(layout.size().cast_signed());
+        // SAFETY: see the implementation's comment.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, old: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        budget::count_allocation(new_size.cast_signed() - layout.size().cast_signed());
+        // SAFETY: see the implementation's comment.
+        unsafe { MiMalloc.realloc(old, layout, new_size) }
+    }
+}
+
 pub struct Allocator;
 
 // SAFETY: a block comes from mimalloc, with a layout that covers the requested one and depends only on it. A cached
@@ -52,11 +86,11 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: see the implementation's comment.
         unsafe {
-            let Some((class, block)) = class_of(layout) else { return MiMalloc.alloc(layout) };
+            let Some((class, block)) = class_of(layout) else { return Counted.alloc(layout) };
             FREE_LISTS.with(|lists| {
                 let (list, top) = (&lists[class], lists[class].top.get());
                 if top.is_null() {
-                    return MiMalloc.alloc(block);
+                    return Counted.alloc(block);
                 }
                 list.top.set(top.cast::<*mut u8>().read());
                 list.room.set(list.room.get() + 1);
@@ -69,10 +103,10 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn dealloc(&self, freed: *mut u8, layout: Layout) {
         // SAFETY: see the implementation's comment.
         unsafe {
-            let Some((class, block)) = class_of(layout) else { return MiMalloc.dealloc(freed, layout) };
+            let Some((class, block)) = class_of(layout) else { return Counted.dealloc(freed, layout) };
             FREE_LISTS.with(|lists| {
                 let list = &lists[class];
-                let Some(room) = list.room.get().checked_sub(1) else { return MiMalloc.dealloc(freed, block) };
+                let Some(room) = list.room.get().checked_sub(1) else { return Counted.dealloc(freed, block) };
                 freed.cast::<*mut u8>().write(list.top.replace(freed));
                 list.room.set(room);
             });
@@ -82,7 +116,7 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: see the implementation's comment.
-        unsafe { MiMalloc.alloc_zeroed(class_of(layout).map_or(layout, |(_, block)| block)) }
+        unsafe { Counted.alloc_zeroed(class_of(layout).map_or(layout, |(_, block)| block)) }
     }
 
     #[inline]
@@ -91,7 +125,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe {
             let new_layout = Layout::from_size_align_unchecked(new_size, layout.align());
             match (class_of(layout), class_of(new_layout)) {
-                (None, None) => MiMalloc.realloc(old, layout, new_size),
+                (None, None) => Counted.realloc(old, layout, new_size),
                 (from, to) if from == to => old,
                 _ => {
                     let new = self.alloc(new_layout);

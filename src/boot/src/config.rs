@@ -98,7 +98,8 @@ pub const KEYS: &[OptionInfo] = &[
     },
     OptionInfo {
         name: "http",
-        takes: "a table such as {listen='127.0.0.1:8081'}, also with certificate and key, or tls=false, and metrics",
+        takes: "a table such as {listen='127.0.0.1:8081'}, also with certificate and key, or tls=false, and client_ca \
+                and metrics",
         default: "none: no HTTP server",
     },
     OptionInfo {

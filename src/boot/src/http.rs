@@ -1,16 +1,18 @@
 //! The option `http` of `picodata.start`.
 
 use crate::address::Address;
-use crate::listener::{TlsFiles, check_keys, invalid, take_address};
+use crate::listener::{TlsFiles, check_keys, invalid, take_address, take_client_ca};
 use model::Result;
 use std::collections::BTreeMap;
 
-const KEYS: [&str; 5] = ["listen", "certificate", "key", "tls", "metrics"];
+const KEYS: [&str; 6] = ["listen", "certificate", "key", "tls", "client_ca", "metrics"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpConfig {
     pub listen: Address,
     pub tls: Option<TlsFiles>,
+    /// As `PgConfig::client_ca`. Health checks need no certificate.
+    pub client_ca: Option<String>,
     /// Whether `/metrics` needs no login.
     pub are_metrics_open: bool,
 }
@@ -25,7 +27,8 @@ impl HttpConfig {
             Some("open") => true,
             Some(_) => return Err(invalid("http.metrics", "is neither 'pg_monitor' nor 'open'")),
         };
-        Ok(Self { tls: TlsFiles::read("http", &listen, &mut values, default)?, listen, are_metrics_open })
+        let tls = TlsFiles::read("http", &listen, &mut values, default)?;
+        Ok(Self { client_ca: take_client_ca("http", tls.as_ref(), &mut values)?, tls, listen, are_metrics_open })
     }
 }
 
@@ -62,6 +65,7 @@ mod tests {
             ("listen=localhost:80,certificate=c", "http.key is missing"),
             ("listen=localhost:80,certificate=c,key=k,tls=false", "would not be used"),
             ("listen=localhost:80,certificate=c,key=-----BEGIN hush", "http.key must be the name of a file"),
+            ("listen=localhost:80,client_ca=ca.pem", "http.client_ca needs TLS"),
             ("listen=localhost:80,metrics=true", "neither 'pg_monitor' nor 'open'"),
         ] {
             let message = read(pairs).unwrap_err().to_string();

@@ -81,3 +81,16 @@ pub(crate) fn take_path(option: &str, key: &str, values: &mut BTreeMap<String, S
         path => Ok(path),
     }
 }
+
+/// Takes the key `client_ca` of a listener. Errors: `Config` if the listener has no TLS.
+pub(crate) fn take_client_ca(
+    option: &str,
+    tls: Option<&TlsFiles>,
+    values: &mut BTreeMap<String, String>,
+) -> Result<Option<String>> {
+    let client_ca = take_path(option, "client_ca", values)?;
+    if client_ca.is_some() && tls.is_none() {
+        return Err(invalid(&format!("{option}.client_ca"), "needs TLS").with_hint("set certificate and key"));
+    }
+    Ok(client_ca)
+}

@@ -1,7 +1,7 @@
 //! The option `pg` of `picodata.start`: the port for clients of the PostgreSQL protocol.
 
 use crate::address::Address;
-use crate::listener::{TlsFiles, check_keys, invalid, take_address, take_path};
+use crate::listener::{TlsFiles, check_keys, invalid, take_address, take_client_ca};
 use model::Result;
 use std::collections::BTreeMap;
 
@@ -30,10 +30,7 @@ impl PgConfig {
         check_keys("pg", &KEYS, &values)?;
         let listen = take_address("pg", "127.0.0.1:4327", &mut values)?;
         let tls = TlsFiles::read("pg", &listen, &mut values, default)?;
-        let client_ca = take_path("pg", "client_ca", &mut values)?;
-        if client_ca.is_some() && tls.is_none() {
-            return Err(invalid("pg.client_ca", "needs TLS").with_hint("set certificate and key"));
-        }
+        let client_ca = take_client_ca("pg", tls.as_ref(), &mut values)?;
         let number = |key: &str, default: usize, max: usize| {
             let number = values.get(key).map_or(Some(default), |text| text.parse().ok());
             let refusal = || invalid(&format!("pg.{key}"), &format!("must be an integer from 1 to {max}"));

@@ -188,11 +188,15 @@ impl State {
         if self.format < crate::op::FORMAT_14 && format >= crate::op::FORMAT_14 && !self.access.is_initial() {
             self.access.make_mut().withhold_temporary();
         }
+        let reaches_17 = self.format < crate::op::FORMAT_17 && format >= crate::op::FORMAT_17;
+        self.record_rules_of_format_10(format);
         self.format = format;
         // A schema that was never changed keeps version 0, by which guards recognise it.
         if reaches_11 && self.schema.version > 0 {
             self.name_all_column_sequences();
-            // Invalidate cached plans too: they were made when JSONB meant JSON.
+        }
+        // Invalidate cached plans: these formats change the rules of queries.
+        if (reaches_11 || reaches_17) && self.schema.version > 0 {
             self.schema.make_mut().version = self.version + 1;
         }
         Ok(vec![Change::Format])

@@ -48,6 +48,8 @@ pub const FORMAT_14: Format = Format(14);
 pub const FORMAT_WITH_TLS: Format = Format(15);
 /// The first format whose instances run shuffles, and fragments on replicas.
 pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
+/// Cluster format version 17. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_17: Format = Format(17);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -287,6 +289,8 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,
+            Op::SchemaPrepare { change, .. } if change.creates_ordered_sequence() => FORMAT_17,
             Op::SchemaPrepare { change, .. } if change.needs_format_14() => FORMAT_14,
             Op::SchemaPrepare { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_11() => FORMAT_WITH_POSTGRES,
@@ -299,6 +303,7 @@ impl Op {
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => {
                 FORMAT_WITH_PROGRAMS
             }
+            Op::ChangeAccess { change, .. } if change.valid_until_us().is_some() => FORMAT_17,
             Op::ChangeAccess { change: AccessChange::SetSessionDefaults(_), .. } => FORMAT_14,
             Op::ChangeAccess { change, .. } if change.names_temporary() => FORMAT_14,
             Op::ChangeAccess { change, .. } if change.needs_format_13() => FORMAT_WITH_TRIGGERS,

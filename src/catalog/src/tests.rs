@@ -1,6 +1,10 @@
 //! Properties of every log: the same log gives the same state, with or without a snapshot in between; nothing panics;
 //! and the invariants hold after every entry.
 
+mod routines;
+
+pub(crate) use routines::routine;
+
 use crate::*;
 use model::access::ADMIN;
 use model::program::Step;
@@ -186,7 +190,13 @@ fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChan
     match b % 6 {
         0 | 1 => {
             let name = format!("r{}", a % 4);
-            AccessChange::CreateRole { name, can_log_in: b > 99, verifier: None, if_not_exists: b > 199 }
+            AccessChange::CreateRole {
+                name,
+                can_log_in: b > 99,
+                verifier: None,
+                if_not_exists: b > 199,
+                valid_until_us: None,
+            }
         }
         2 => AccessChange::DropRoles { names: vec![role(a)], if_exists: false },
         3 => AccessChange::Grant { rights: Rights::ALL, on: vec![on], to: vec![role(a)], grantable: b > 99 },
@@ -225,6 +235,7 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
                 text: format!("SELECT id FROM {table_name}"),
                 uses: vec![if c.is_multiple_of(4) { format!("v{}", c / 4 % 3) } else { table_name }],
                 calls: Vec::new(),
+                rules: None,
                 version: 0,
             },
             replace: c.is_multiple_of(2),
@@ -235,32 +246,6 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
         12 if c.is_multiple_of(2) => SchemaChange::DropRoutine { name: format!("f{}", c % 3) },
         12 => SchemaChange::RenameRoutine { name: format!("f{}", c % 3), to: format!("f{}", c / 3 % 4) },
         _ => SchemaChange::AlterTable { table: table_name, alteration: alteration(c) },
-    }
-}
-
-pub(crate) fn routine(name: String) -> Routine {
-    let (ty, default, mode) = (ColumnType::BigInt, Some(Value::Integer(1)), Default::default());
-    let parameter = Parameter { name: "n".into(), ty, default, default_expression: None, mode, row_type: None };
-    Routine {
-        id: 0,
-        name,
-        kind: RoutineKind::Function,
-        language: Language::Sql,
-        place: None,
-        parameters: vec![parameter],
-        returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
-        body: "SELECT n".into(),
-        named_in_format: None,
-        aggregate: None,
-        depends_on: Vec::new(),
-        as_owner: false,
-        is_strict: false,
-        needs: Vec::new(),
-        version: 0,
-        overloads: None,
-        volatility: None,
-        settings: Vec::new(),
-        is_interpreted: false,
     }
 }
 

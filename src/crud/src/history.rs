@@ -73,7 +73,12 @@ impl History {
     /// The holder of the oldest position, if the changes from there on exceed `BYTES_MAX`.
     pub fn snapshot_over_limit(&self) -> Option<u64> {
         let (position, holder) = self.holds.first()?;
-        (self.bytes - self.entries(*position).next()?.bytes_before > BYTES_MAX).then_some(*holder)
+        (self.bytes_since(*position) > BYTES_MAX).then_some(*holder)
+    }
+
+    /// The size of the changes from a held position on.
+    pub fn bytes_since(&self, position: u64) -> u64 {
+        self.entries(position).next().map_or(0, |entry| self.bytes - entry.bytes_before)
     }
 
     /// Frees one chunk of changes that nobody holds; returns whether there was one.

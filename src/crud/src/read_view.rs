@@ -140,17 +140,30 @@ impl ReadView {
 
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
     pub fn record_change(&mut self, change: &Change) {
-        let Some(rows) = self.tables.get_mut(&change.table).filter(|_| self.invalidated_by.is_none()) else { return };
+        let is_valid = self.invalidated_by.is_none() && self.invalid_tables.iter().all(|(it, _)| *it != change.table);
+        let Some(rows) = self.tables.get_mut(&change.table).filter(|_| is_valid) else { return };
         if change.at > self.timestamp && !(self.read_once_bytes_max.is_some() && rows.is_passed(change)) {
             self.bytes += rows.remember(change);
         }
         let bytes_max = self.read_once_bytes_max.unwrap_or(BYTES_MAX);
         if self.bytes > bytes_max {
             let message = format!("more than {} MiB of rows changed while a query read them", bytes_max >> 20);
-            self.invalidate(
+            self.give_up_largest_table(
                 Error::new(Code::Conflict, message).with_hint("try again, or read fewer rows in one query"),
             );
         }
+    }
+
+    /// Frees the old versions of the table that has most, so that the other tables stay readable. A view that is read
+    /// once needs all of its tables.
+    fn give_up_largest_table(&mut self, cause: Error) {
+        let largest = self.tables.iter().map(|(table, rows)| (rows.old_versions.borrow().bytes(), *table)).max();
+        let Some((bytes, table)) = largest.filter(|_| self.read_once_bytes_max.is_none()) else {
+            return self.invalidate(cause);
+        };
+        self.tables.remove(&table);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.invalidate_table(table, cause);
     }
 
     /// Invalidates the read view: its scans return `cause` from now on.
@@ -254,8 +267,8 @@ pub struct ReadViewScan {
     progress: Rc<RefCell<ScanProgress>>,
     /// Whether the cursor may yield, so that rows can change in the middle of a slice.
     yields: bool,
-    /// The uncommitted rows of the scan's own transaction, which replace those of the read view.
-    own_rows: Option<SharedOverlay>,
+    /// Rows that are not stored, and replace those of the read view. No row is in two of them.
+    own_rows: Vec<SharedOverlay>,
     /// The versions that are returned after the index scan, each with the last key that was examined.
     remaining: Option<Vec<(SharedOverlay, Key)>>,
 }
@@ -274,12 +287,20 @@ impl ReadViewScan {
                 remembered.scans.push(Rc::downgrade(&progress));
             }
         }
-        Ok(Self { slicer: Slicer::new(request), table, read_view, progress, yields, own_rows: None, remaining: None })
+        Ok(Self {
+            slicer: Slicer::new(request),
+            table,
+            read_view,
+            progress,
+            yields,
+            own_rows: Vec::new(),
+            remaining: None,
+        })
     }
 
-    /// Makes the scan see a transaction's uncommitted rows. They must not change while it runs.
-    pub fn with_own_rows(self, own_rows: Option<SharedOverlay>) -> Self {
-        Self { own_rows, ..self }
+    /// Makes the scan see the intents of transactions. They must not change while it runs.
+    pub fn with_own_rows(self, own_rows: impl IntoIterator<Item = SharedOverlay>) -> Self {
+        Self { own_rows: own_rows.into_iter().collect(), ..self }
     }
 
     /// Appends the next slice to `bytes`, and the end offset of each tuple to `ends`. A slice may be empty. Returns
@@ -307,7 +328,7 @@ impl ReadViewScan {
 
     /// Whether this is a full scan that does not yield, and so may use the chunk cache.
     pub fn is_full_scan(&self) -> bool {
-        !self.yields && self.own_rows.is_none() && self.slicer.is_full_scan()
+        !self.yields && self.own_rows.is_empty() && self.slicer.is_full_scan()
     }
 
     /// Like `next`, but uses cached chunks where possible and caches the chunks that it reads. Requires `is_full_scan`.
@@ -454,7 +475,7 @@ impl ReadViewScan {
         let (read_view, progress, table, yields) = (&self.read_view, &self.progress, self.table, self.yields);
         let (skipped, own_rows) = (Cell::new(0), &self.own_rows);
         let is_wanted = |tuple: &[u8]| -> Result<bool> {
-            let is_own = own_rows.as_ref().is_some_and(|own| own.borrow().replaces(tuple));
+            let is_own = own_rows.iter().any(|own| own.borrow().replaces(tuple));
             if is_own || read_view.borrow().has_changed(table, tuple) {
                 skipped.set(skipped.get() + 1);
                 return Ok(false);
@@ -486,8 +507,8 @@ impl ReadViewScan {
         let Some(remaining) = &mut self.remaining else { return Ok(false) };
         let Some((overlay, last)) = remaining.last_mut() else { return Ok(false) };
         let (versions, progress) = (overlay.borrow(), self.progress.borrow());
-        let is_own = self.own_rows.as_ref().is_some_and(|own| Rc::ptr_eq(own, overlay));
-        let is_replaced = |key: &Key| self.own_rows.as_ref().is_some_and(|own| own.borrow().get(key).is_some());
+        let is_own = self.own_rows.iter().any(|own| Rc::ptr_eq(own, overlay));
+        let is_replaced = |key: &Key| self.own_rows.iter().any(|own| own.borrow().get(key).is_some());
         for (examined, (key, version)) in versions.after(last).enumerate() {
             if examined >= SLICE_ROWS_MAX || bytes.len() >= SLICE_BYTES_MAX || !self.slicer.is_below_limit() {
                 return Ok(self.slicer.is_below_limit());

@@ -17,9 +17,7 @@
 //! | `flush` | delivers the last responses before the process exits |
 //! | `origins` | the real addresses of relayed connections |
 //! | `tunnel` | outgoing connections of Tarantool's own clients: appliers, and net.box in the `picodata` command |
-//! | `failures` | logs failed handshakes without flooding the log |
 
-mod failures;
 mod flush;
 mod listener;
 mod origins;
@@ -31,7 +29,6 @@ pub use listener::{Accepted, Backend, Listening};
 pub use origins::{Origin, Peer};
 pub use tunnel::{Target, Tunnel, open_client_tunnel};
 
-use failures::FailureLog;
 use origins::Origins;
 use socket2::TcpKeepalive;
 use std::io;
@@ -77,7 +74,7 @@ struct Shared {
     client_slots: Arc<Semaphore>,
     pending_max: usize,
     origins: Origins,
-    failures: FailureLog,
+    failures: tls::FailureLog,
     handshakes: Handle,
     relays: Handle,
 }
@@ -101,7 +98,7 @@ impl Gateway {
             client_slots: Arc::new(Semaphore::new(options.clients_max)),
             pending_max: options.pending_max,
             origins: Origins::default(),
-            failures: FailureLog::default(),
+            failures: tls::FailureLog::default(),
             handshakes: handshakes.handle().clone(),
             relays: relays.handle().clone(),
         });

@@ -27,64 +27,72 @@ pub fn logical_plan(
 /// Wraps the trait object, because the planner requires a `Sized` type.
 struct Names<'a>(&'a dyn ContextProvider);
 
+impl Names<'_> {
+    /// The planner asks for something at almost every table, operator and function, so it can be stopped here.
+    fn checked(&self) -> &dyn ContextProvider {
+        budget::checkpoint();
+        self.0
+    }
+}
+
 impl ContextProvider for Names<'_> {
     fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
-        self.0.get_table_source(name)
+        self.checked().get_table_source(name)
     }
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> Result<Arc<dyn TableSource>> {
-        self.0.get_table_function_source(name, args)
+        self.checked().get_table_function_source(name, args)
     }
 
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> Result<Arc<dyn TableSource>> {
-        self.0.create_cte_work_table(name, schema)
+        self.checked().create_cte_work_table(name, schema)
     }
 
     fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
-        self.0.get_expr_planners()
+        self.checked().get_expr_planners()
     }
 
     fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
-        self.0.get_type_planner()
+        self.checked().get_type_planner()
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        self.0.get_function_meta(name)
+        self.checked().get_function_meta(name)
     }
 
     fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {
-        self.0.get_higher_order_meta(name)
+        self.checked().get_higher_order_meta(name)
     }
 
     fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
-        self.0.get_aggregate_meta(name)
+        self.checked().get_aggregate_meta(name)
     }
 
     fn get_window_meta(&self, name: &str) -> Option<Arc<WindowUDF>> {
-        self.0.get_window_meta(name)
+        self.checked().get_window_meta(name)
     }
 
     fn get_variable_type(&self, names: &[String]) -> Option<DataType> {
-        self.0.get_variable_type(names)
+        self.checked().get_variable_type(names)
     }
 
     fn options(&self) -> &ConfigOptions {
-        self.0.options()
+        self.checked().options()
     }
 
     fn udf_names(&self) -> Vec<String> {
-        self.0.udf_names()
+        self.checked().udf_names()
     }
 
     fn higher_order_function_names(&self) -> Vec<String> {
-        self.0.higher_order_function_names()
+        self.checked().higher_order_function_names()
     }
 
     fn udaf_names(&self) -> Vec<String> {
-        self.0.udaf_names()
+        self.checked().udaf_names()
     }
 
     fn udwf_names(&self) -> Vec<String> {
-        self.0.udwf_names()
+        self.checked().udwf_names()
     }
 }

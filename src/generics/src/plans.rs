@@ -21,27 +21,37 @@ pub trait Tree: Sized {
     fn map_children(self, change: Change<'_, Self>) -> Result<Transformed<Self>>;
 }
 
+/// Wraps a callback in a checkpoint of the statement's budget.
+macro_rules! checked {
+    ($callback:ident) => {
+        |node| {
+            budget::checkpoint();
+            $callback(node)
+        }
+    };
+}
+
 macro_rules! tree {
     ($($node:ty),*) => {$(
         impl Tree for $node {
             fn apply<'n>(&'n self, read: Read<'_, 'n, Self>) -> Result<TreeNodeRecursion> {
-                TreeNode::apply(self, read)
+                TreeNode::apply(self, checked!(read))
             }
 
             fn exists(&self, is: &mut dyn FnMut(&Self) -> Result<bool>) -> Result<bool> {
-                TreeNode::exists(self, is)
+                TreeNode::exists(self, checked!(is))
             }
 
             fn transform_up(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-                TreeNode::transform_up(self, change)
+                TreeNode::transform_up(self, checked!(change))
             }
 
             fn transform_down(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-                TreeNode::transform_down(self, change)
+                TreeNode::transform_down(self, checked!(change))
             }
 
             fn map_children(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-                TreeNode::map_children(self, change)
+                TreeNode::map_children(self, checked!(change))
             }
         }
     )*};
@@ -68,26 +78,26 @@ pub trait Plan: Sized {
 
 impl Plan for LogicalPlan {
     fn apply_deep(&self, read: &mut dyn FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
-        self.apply_with_subqueries(read)
+        self.apply_with_subqueries(checked!(read))
     }
 
     fn transform_up_deep(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-        self.transform_up_with_subqueries(change)
+        self.transform_up_with_subqueries(checked!(change))
     }
 
     fn transform_down_deep(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-        self.transform_down_with_subqueries(change)
+        self.transform_down_with_subqueries(checked!(change))
     }
 
     fn map_inner(self, change: Change<'_, Self>) -> Result<Transformed<Self>> {
-        self.map_subqueries(change)
+        self.map_subqueries(checked!(change))
     }
 
     fn apply_exprs(&self, read: &mut dyn FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
-        self.apply_expressions(read)
+        self.apply_expressions(checked!(read))
     }
 
     fn map_exprs(self, change: Change<'_, Expr>) -> Result<Transformed<Self>> {
-        self.map_expressions(change)
+        self.map_expressions(checked!(change))
     }
 }

@@ -31,6 +31,9 @@ pub struct SizeReport {
     /// Bytes of `memtx_memory` in use, and how many of them are sharded rows and their indexes.
     pub used_bytes: u64,
     pub row_bytes: u64,
+    /// Like `used_bytes`, with the free space of slabs and index blocks. Older builds do not report it.
+    #[serde(default)]
+    pub taken_bytes: Option<u64>,
     /// The relocation that this master is sending rows for: its id, the bytes sent and the bytes expected.
     pub sending: Option<(u64, u64, u64)>,
     /// The error that keeps this master's rows from moving, if any.

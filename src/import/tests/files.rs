@@ -411,6 +411,17 @@ fn a_changed_spelling_gets_an_example_and_the_option_that_keeps_it() {
 }
 
 #[test]
+fn the_value_that_keeps_a_column_text_gets_a_remark_in_any_row() {
+    for typed in ["1", "2.5", "2024-01-31", "10:00:00", "true"] {
+        for (values, line) in [(["n/a", typed, typed], 2), (["n/a", "?", typed], 2), ([typed, "n/a", typed], 3)] {
+            let found = remarks(&format!("k,v\n1,{}\n", values.join("\n1,")));
+            assert!(found.contains(&format!("is text because of \"n/a\" on line {line}")), "{values:?}: {found}");
+        }
+    }
+    assert_eq!(remarks("k,v\n1,n/a\n2,room 7\n3,Nan\n"), "");
+}
+
+#[test]
 fn a_header_that_may_be_a_row_or_a_title_gets_a_remark() {
     for (file, reading, flags) in [
         ("Ann,30\nBob,41\n", "a row, because of \"30\"", "--skip 0 --columns NAME,..."),

@@ -79,8 +79,10 @@ metrics! {
         TRANSACTIONS_OPEN: Gauge "picodata_transactions_open" [];
         /// The age of the oldest of them; 0 if there is none.
         OLDEST_TRANSACTION: Gauge "picodata_transaction_oldest_age_seconds" [];
-        /// Prepared transactions whose outcome this master cannot learn. Their rows stay locked.
+        /// Prepared transactions whose outcome this master cannot learn or apply. Their rows stay locked.
         TRANSACTIONS_IN_DOUBT: Gauge "picodata_transactions_in_doubt" [];
+        /// Those of them that are committed, but cannot be written for lack of disk space or memory.
+        COMMITS_STUCK: Gauge "picodata_commits_stuck" [];
         /// Requests that are waiting for a lock on this master.
         LOCK_WAITERS: Gauge "picodata_lock_waiters" [];
         /// The duration of finished waits for locks on this master.
@@ -135,6 +137,8 @@ metrics! {
         MEMTX_LIMIT: Gauge "picodata_memtx_limit_bytes" [];
         /// The part of it that rows and indexes use.
         MEMTX_USED: Gauge "picodata_memtx_used_bytes" [];
+        /// The part of it that is taken: the slabs of rows and the blocks of indexes, with their free space.
+        MEMTX_TAKEN: Gauge "picodata_memtx_taken_bytes" [];
         /// 1 while the instance refuses rows, or cannot take its master's, for lack of `memtx_memory`.
         MEMORY_FULL: Gauge "picodata_memory_full" [];
         /// Memory that Lua uses, including roles and procedures.

@@ -233,7 +233,7 @@ fn alteration_action(table: String, alteration: &TableAlterationDraft) -> Option
         Trigger(TriggerChange::SetEnabled { .. }) => None,
         SetType { column, .. } => Some(Action::Erases(ObjectName::Column(table, column.text.clone()))),
         RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
-        RenameConstraint { .. } | AddKeyUsingIndex { .. } | Identity { .. } => None,
+        RenameConstraint { .. } | AddKeyUsingIndex { .. } | Identity { .. } | NameSequence { .. } => None,
         SetDefault { .. } | DropDefault { .. } | SetNotNull { .. } | DropNotNull { .. } => None,
         AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } => None,
         AddForeignKey { .. } | ValidateConstraint { .. } | AlterConstraint { .. } | SetStorageParameters { .. } => None,

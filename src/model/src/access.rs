@@ -29,6 +29,9 @@ pub const ROLE_ID_FIRST: RoleId = 100_000;
 /// takes one of ours.
 pub const ROLE_ID_STEP: RoleId = 1_000;
 
+/// `VALID UNTIL 'infinity'`
+pub const NO_EXPIRY_US: i64 = i64::MAX;
+
 /// The predefined roles.
 pub const PREDEFINED_ROLES: [(RoleId, &str); 6] = [
     (ADMIN, "admin"),
@@ -281,12 +284,18 @@ pub enum AccessChange {
         can_log_in: bool,
         verifier: Option<PasswordVerifier>,
         if_not_exists: bool,
+        /// VALID UNTIL: the Unix time at which the password expires. From format 17 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        valid_until_us: Option<i64>,
     },
     AlterRole {
         name: String,
         can_log_in: Option<bool>,
         /// None keeps the password, and an empty verifier removes it.
         verifier: Option<PasswordVerifier>,
+        /// None keeps the expiry, and `NO_EXPIRY_US` removes it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        valid_until_us: Option<i64>,
     },
     SetAudit {
         name: String,
@@ -372,6 +381,14 @@ impl AccessChange {
         }
     }
 
+    /// The value of VALID UNTIL.
+    pub fn valid_until_us(&self) -> Option<i64> {
+        match self {
+            Self::CreateRole { valid_until_us, .. } | Self::AlterRole { valid_until_us, .. } => *valid_until_us,
+            _ => None,
+        }
+    }
+
     /// Whether the change can be part of a `Batch`.
     pub fn is_grant_or_revoke(&self) -> bool {
         matches!(self, Self::Grant { .. } | Self::Revoke { .. } | Self::GrantRoles { .. } | Self::RevokeRoles { .. })
@@ -421,12 +438,17 @@ impl AccessChange {
     /// Describes the change, omitting secrets.
     pub fn describe(&self) -> String {
         let option = |is_with: bool, what: &str| if is_with { what.to_owned() } else { String::new() };
+        let expiry = match self.valid_until_us() {
+            None => String::new(),
+            Some(NO_EXPIRY_US) => " valid until infinity".to_owned(),
+            Some(time_us) => format!(" valid until {}", crate::Value::TimestampTz(time_us)),
+        };
         match self {
             AccessChange::CreateRole { name, can_log_in, verifier, .. } => {
-                format!("create role {name}{}", login_options(Some(*can_log_in), verifier.as_ref()))
+                format!("create role {name}{}{expiry}", login_options(Some(*can_log_in), verifier.as_ref()))
             }
-            AccessChange::AlterRole { name, can_log_in, verifier } => {
-                format!("alter role {name}{}", login_options(*can_log_in, verifier.as_ref()))
+            AccessChange::AlterRole { name, can_log_in, verifier, .. } => {
+                format!("alter role {name}{}{expiry}", login_options(*can_log_in, verifier.as_ref()))
             }
             AccessChange::SetAudit { name, audited } => format!("alter role {name} set audit '{audited}'"),
             AccessChange::RenameRole { name, to } => format!("rename role {name} to {to}"),

@@ -234,6 +234,19 @@ impl fmt::Display for Error {
     }
 }
 
+impl From<budget::Exceeded> for Error {
+    fn from(exceeded: budget::Exceeded) -> Self {
+        match exceeded {
+            budget::Exceeded::Cancelled => Self::new(Code::Cancelled, "the statement was cancelled"),
+            budget::Exceeded::Timeout => Self::new(Code::Timeout, "the query timed out"),
+            budget::Exceeded::Memory => {
+                Self::new(Code::LimitExceeded, "the query exceeds its memory limit in one step")
+                    .with_hint("simplify it, select shorter values, or raise the setting sql_memory_max_mb")
+            }
+        }
+    }
+}
+
 impl std::error::Error for Error {}
 
 /// Returns the error for an unknown name, with the closest existing name as a hint.

@@ -29,6 +29,9 @@ pub struct ErrorDetails {
     location: Option<(u64, u64)>,
     #[serde(skip)]
     is_partly_applied: bool,
+    /// Whether the PostgreSQL port must send the message as it is.
+    #[serde(skip)]
+    pub has_postgres_wording: bool,
 }
 
 /// The number of elements in the MessagePack array of `ErrorDetails::write`.
@@ -88,6 +91,11 @@ impl Error {
         }
     }
 
+    /// Whether the SQLSTATE was chosen for this error, and does not just follow from its code.
+    pub fn has_own_sqlstate(&self) -> bool {
+        self.details.as_ref().and_then(|it| it.sqlstate.as_ref()).is_some_and(|(code, _)| *code == self.code as u32)
+    }
+
     pub fn position(&self) -> Option<u32> {
         self.details.as_ref()?.position
     }
@@ -104,6 +112,10 @@ impl Error {
 
     pub fn with_location(self, location: (u64, u64)) -> Self {
         self.with(|details| details.location = Some(location))
+    }
+
+    pub fn mark_postgres_wording(self) -> Self {
+        self.with(|details| details.has_postgres_wording = true)
     }
 
     pub fn mark_partly_applied(self) -> Self {

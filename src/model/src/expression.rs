@@ -1,9 +1,10 @@
-//! A scalar expression that is stored as SQL text, and means the same as in a query.
+//! A scalar expression that is stored as SQL text, with the [rules](crate::rules) that give it its meaning.
 //!
 //! The crate `sql` plans and evaluates it. Constraints are checked in crates below that one, so it registers its
 //! planner here when the process starts.
 
 use crate::error::{Error, Result};
+use crate::rules::SqlRules;
 use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -18,8 +19,12 @@ pub trait Evaluator: Send + Sync {
     fn evaluate(&self, operands: Vec<Value>) -> Result<Value>;
 }
 
-/// Plans the text of an expression for inputs of these types.
-pub type Planner = fn(&str, &[ColumnType]) -> Result<Arc<dyn Evaluator>>;
+/// The operations on expressions that need the query engine.
+pub struct Planner {
+    pub plan: fn(&SqlExpression) -> Result<Arc<dyn Evaluator>>,
+    /// See `SqlExpression::is_outdated`.
+    pub is_outdated: fn(&SqlExpression) -> bool,
+}
 
 static PLANNER: OnceLock<Planner> = OnceLock::new();
 
@@ -34,19 +39,25 @@ pub struct SqlExpression {
     /// The inputs are called `c1`, `c2` and so on, so renaming a column does not affect the text.
     text: String,
     inputs: Vec<ColumnType>,
+    /// None for the old rules. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rules: Option<SqlRules>,
+    /// The zone in which it computes, unless that is UTC or has no effect. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
     /// Set by the first evaluation.
     #[serde(skip)]
     evaluator: OnceLock<Arc<dyn Evaluator>>,
 }
 
 impl SqlExpression {
-    pub fn new(text: String, inputs: Vec<ColumnType>) -> Self {
-        Self { text, inputs, evaluator: OnceLock::new() }
+    pub fn new(text: String, inputs: Vec<ColumnType>, rules: Option<SqlRules>, time_zone: Option<String>) -> Self {
+        Self { text, inputs, rules, time_zone, evaluator: OnceLock::new() }
     }
 
     /// The same expression with a plan of the caller's, such as one for another time zone than UTC.
-    pub fn with_evaluator(&self, evaluator: Arc<dyn Evaluator>) -> Self {
-        Self { text: self.text.clone(), inputs: self.inputs.clone(), evaluator: OnceLock::from(evaluator) }
+    pub fn with_evaluator(self, evaluator: Arc<dyn Evaluator>) -> Self {
+        Self { evaluator: OnceLock::from(evaluator), ..self }
     }
 
     pub fn text(&self) -> &str {
@@ -55,6 +66,19 @@ impl SqlExpression {
 
     pub fn inputs(&self) -> &[ColumnType] {
         &self.inputs
+    }
+
+    pub fn rules(&self) -> Option<SqlRules> {
+        self.rules
+    }
+
+    pub fn time_zone(&self) -> Option<&str> {
+        self.time_zone.as_deref()
+    }
+
+    /// Whether it has the old rules, and a query may compute another value from the same text.
+    pub fn is_outdated(&self) -> bool {
+        self.rules.is_none() && PLANNER.get().is_none_or(|planner| (planner.is_outdated)(self))
     }
 
     /// The name of the input at this position, from 0.
@@ -83,15 +107,18 @@ impl SqlExpression {
         if let Some(evaluator) = self.evaluator.get() {
             return evaluator.evaluate(operands);
         }
-        let plan = PLANNER.get().ok_or_else(|| Error::internal("this process has no planner of expressions"))?;
-        let evaluator = plan(&self.text, &self.inputs)?;
+        let planner = PLANNER.get().ok_or_else(|| Error::internal("this process has no planner of expressions"))?;
+        let evaluator = (planner.plan)(self)?;
         self.evaluator.get_or_init(|| evaluator).evaluate(operands)
     }
 }
 
 impl PartialEq for SqlExpression {
     fn eq(&self, other: &Self) -> bool {
-        self.text == other.text && self.inputs == other.inputs
+        self.text == other.text
+            && self.inputs == other.inputs
+            && self.rules == other.rules
+            && self.time_zone == other.time_zone
     }
 }
 

@@ -14,7 +14,8 @@ impl From<jsonb::Error> for Error {
         let wrong = |state: &str, message: &str| Error::precise(Code::WrongType, state, message);
         match error {
             E::Syntax => wrong(sqlstate::INVALID_TEXT_REPRESENTATION, "the text is not JSON"),
-            E::NulCharacter => wrong(sqlstate::UNTRANSLATABLE_CHARACTER, "jsonb cannot hold the character \\u0000"),
+            E::NulCharacter => wrong(sqlstate::UNTRANSLATABLE_CHARACTER, "jsonb cannot hold the character \\u0000")
+                .with_hint("use the type json, which keeps the escape"),
             E::NumberOutOfRange => Error::new(Code::ValueOutOfRange, "a number has too many digits for jsonb"),
             E::TooDeep => Error::new(Code::LimitExceeded, format!("JSON is nested more than {DEPTH_MAX} levels deep")),
             E::Limit(message) => Error::new(Code::LimitExceeded, message),

@@ -39,6 +39,7 @@ pub mod precision;
 mod primary_key;
 pub mod program;
 pub mod routine;
+pub mod rules;
 pub mod schema;
 mod schema_formats;
 pub mod seeded;
@@ -59,6 +60,7 @@ pub mod value;
 pub mod violated_key;
 
 pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};
+pub use budget;
 pub use comment::{CommentTarget, ObjectPart};
 pub use comparand::Comparand;
 pub use constraints::{Constraints, Deferral, ForeignKey, GlobalUnique, ReferentialAction};

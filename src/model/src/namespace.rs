@@ -243,6 +243,11 @@ impl SearchPath {
         self.implied_temporary().into_iter().chain(named).chain(implied)
     }
 
+    /// Whether the path names `pg_catalog` after a schema. Otherwise `pg_catalog` is searched before it.
+    pub fn has_catalog_after(&self, schema: &str) -> bool {
+        self.existing().skip_while(|name| *name != schema).any(|name| name == CATALOG_SCHEMA)
+    }
+
     /// Whether every name without a schema means an object of `public`.
     pub fn is_only_public(&self) -> bool {
         self.searched_for_relations().eq([PUBLIC_SCHEMA])

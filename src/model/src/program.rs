@@ -1,9 +1,9 @@
 //! The compiled expressions of CHECK constraints, computed defaults, column conversions and procedures.
 //!
 //! A program is the steps of a stack machine, so it can be replicated in the catalog and evaluated on the tx thread.
-//! The `sql` crate compiles it. Since format 8, its steps push the inputs, and one `Step::Sql` computes the value as a
-//! query would. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and must
-//! keep their results, because stored rows were checked with them.
+//! The `sql` crate compiles it. Since format 8, its steps push the inputs, and one `Step::Sql` computes the value with
+//! the query engine. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and
+//! must keep their results, because stored rows were checked with them.
 
 use crate::access::RequiredRights;
 use crate::conversion::convert;
@@ -489,13 +489,22 @@ const LIKE_STEPS_MAX: usize = 100_000_000;
 ///
 /// Errors: `LimitExceeded` if such a segment would take too long.
 pub fn is_like(text: &str, pattern: &str) -> Result<bool> {
+    match_like(text, pattern, LIKE_STEPS_MAX)
+}
+
+/// Like `is_like`, on a thread where the statement's budget limits the time.
+pub fn is_like_within_budget(text: &str, pattern: &str) -> Result<bool> {
+    match_like(text, pattern, usize::MAX)
+}
+
+fn match_like(text: &str, pattern: &str, steps_max: usize) -> Result<bool> {
     let pattern = parse_pattern(pattern);
     let mut parts: Vec<&[PatternItem]> = pattern.split(|part| *part == PatternItem::Many).collect();
     let (Some(last), first) = (parts.pop(), parts.first().copied()) else { return Ok(text.is_empty()) };
     let Some(first) = first else { return Ok(strip_segment(text, last) == Some("")) };
     let Some(mut left) = strip_segment(text, first) else { return Ok(false) };
     for part in &parts[1..] {
-        match find(left, part)? {
+        match find(left, part, steps_max)? {
             Some(rest) => left = rest,
             None => return Ok(false),
         }
@@ -518,17 +527,23 @@ fn strip_segment<'t>(text: &'t str, part: &[PatternItem]) -> Option<&'t str> {
 }
 
 /// Finds the first match of a pattern segment, and returns the rest of the string after it.
-fn find<'t>(text: &'t str, part: &[PatternItem]) -> Result<Option<&'t str>> {
+fn find<'t>(text: &'t str, part: &[PatternItem], steps_max: usize) -> Result<Option<&'t str>> {
     let plain: Option<String> =
         part.iter().map(|part| if let PatternItem::Char(c) = part { Some(*c) } else { None }).collect();
     if let Some(plain) = plain {
         return Ok(text.find(&plain).map(|at| &text[at + plain.len()..]));
     }
-    if text.len().saturating_mul(part.len()) > LIKE_STEPS_MAX {
+    if text.len().saturating_mul(part.len()) > steps_max {
         return Err(Error::new(Code::LimitExceeded, "the pattern of LIKE is too long for this text"));
     }
-    let mut places = text.char_indices().map(|(at, _)| at);
-    Ok(places.find_map(|at| strip_segment(&text[at..], part)))
+    let mut meter = budget::Meter::default();
+    for (at, _) in text.char_indices() {
+        meter.add(part.len())?;
+        if let Some(rest) = strip_segment(&text[at..], part) {
+            return Ok(Some(rest));
+        }
+    }
+    Ok(None)
 }
 
 #[derive(Clone, Copy, PartialEq)]

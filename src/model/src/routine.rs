@@ -4,6 +4,7 @@ use crate::access::RequiredRights;
 use crate::aggregate::Aggregate;
 use crate::error::{Code, Error, Result};
 use crate::format::Format;
+use crate::rules::SqlRules;
 use crate::sqlstate;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -67,6 +68,9 @@ pub struct Routine {
     /// before this routine. Since format 14.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<String>,
+    /// The rules under which the body was written. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<SqlRules>,
     /// The catalog version that last changed this definition.
     pub version: u64,
 }
@@ -156,7 +160,7 @@ pub enum ParameterMode {
 
 impl Parameter {
     pub fn is_named(&self) -> bool {
-        !self.name.starts_with('$')
+        self.name.strip_prefix('$').is_none_or(|number| number.parse::<usize>().is_err())
     }
 
     pub fn has_default(&self) -> bool {

@@ -9,6 +9,7 @@ use crate::namespace::NamespaceChange;
 use crate::primary_key;
 use crate::program::CompiledExpression;
 use crate::routine::Routine;
+use crate::rules::SqlRules;
 use crate::sequence::Sequence;
 use crate::sequence_change::SequenceChange;
 use crate::sqlstate;
@@ -241,6 +242,9 @@ pub struct View {
     /// Functions that it calls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<String>,
+    /// The rules under which the query was written. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<SqlRules>,
     /// The catalog version that last changed this definition.
     pub version: u64,
 }

@@ -1,10 +1,11 @@
-//! Finds the schema changes that builds before the formats 11, 13 and 14 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11, 13, 14 and 17 cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
 use crate::namespace::NamespaceChange;
 use crate::precision::rounded_digits;
 use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
+use crate::sequence_change::{IdentityChange, SequenceChange};
 use crate::table::{Column, Generated};
 use crate::trigger::TriggerChange;
 use crate::types::{ColumnType, TypeSpelling};
@@ -48,6 +49,20 @@ impl SchemaChange {
 }
 
 impl SchemaChange {
+    /// Whether this change, or a part of this batch, creates an ordered sequence, which needs format 17.
+    pub fn creates_ordered_sequence(&self) -> bool {
+        let is_ordered =
+            |it: &Column| it.generated.as_ref().and_then(Generated::sequence).is_some_and(|it| it.is_ordered);
+        self.parts().iter().any(|part| match part {
+            Self::CreateSequence { sequence, .. } => sequence.is_ordered,
+            Self::CreateTable { table } => table.columns.iter().any(is_ordered),
+            Self::Sequence(SequenceChange::Identity { change: IdentityChange::Add { options, .. }, .. }) => {
+                options.is_ordered
+            }
+            _ => false,
+        })
+    }
+
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.
     pub fn without_default_texts(mut self) -> Self {
         match &mut self {

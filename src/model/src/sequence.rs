@@ -31,11 +31,24 @@ pub struct Sequence {
     /// Whether it continues at one limit after it has reached the other. Since format 11.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cycle: bool,
+    /// Whether only the Raft leader leases values, so that all instances get them in order. Since format 17.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ordered: bool,
 }
 
 impl Default for Sequence {
     fn default() -> Self {
-        Self { id: 0, start: 1, increment: 1, min: 1, max: i64::MAX, cache: CACHE_DEFAULT, ty: None, cycle: false }
+        Self {
+            id: 0,
+            start: 1,
+            increment: 1,
+            min: 1,
+            max: i64::MAX,
+            cache: CACHE_DEFAULT,
+            ty: None,
+            cycle: false,
+            is_ordered: false,
+        }
     }
 }
 
@@ -56,6 +69,11 @@ impl Sequence {
             return invalid(format!("CACHE ({}) must be from 1 to {CACHE_MAX}", self.cache));
         }
         Ok(())
+    }
+
+    /// The CACHE that clients see. A dump that has it recreates a sequence with the same order of values.
+    pub fn declared_cache(&self) -> u32 {
+        if self.is_ordered { 1 } else { self.cache }
     }
 
     pub fn value_type(&self) -> ColumnType {

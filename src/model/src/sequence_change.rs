@@ -50,6 +50,9 @@ pub struct SequenceOptions {
     pub restart: Option<OptionValue>,
     pub cache: Option<u32>,
     pub cycle: Option<bool>,
+    /// Whether a new sequence is ordered unless it has a CACHE. Since format 17.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ordered: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +72,11 @@ impl OptionValue {
 }
 
 impl SequenceOptions {
+    /// The options of a new sequence before any that its statement names.
+    pub fn ordered() -> Self {
+        Self { is_ordered: true, ..Self::default() }
+    }
+
     /// Returns a new sequence with these options.
     ///
     /// Errors: as `apply`.
@@ -110,6 +118,7 @@ impl SequenceOptions {
             cache: self.cache.unwrap_or(before.cache),
             ty: (ty != ColumnType::BigInt).then_some(ty),
             cycle: self.cycle.unwrap_or(before.cycle),
+            is_ordered: self.cache.is_none() && (self.is_ordered || before.is_ordered),
         }
     }
 }
@@ -148,6 +157,14 @@ mod tests {
 
     fn of_type(ty: ColumnType) -> SequenceOptions {
         SequenceOptions { ty: Some(ty), ..SequenceOptions::default() }
+    }
+
+    #[test]
+    fn only_a_cache_ends_the_order() {
+        let ordered = of_type(ColumnType::Integer).apply(&SequenceOptions::ordered().create().unwrap()).unwrap();
+        assert_eq!((ordered.is_ordered, ordered.declared_cache()), (true, 1));
+        let cached = SequenceOptions { cache: Some(100), ..SequenceOptions::ordered() };
+        assert!(!cached.create().unwrap().is_ordered && !cached.apply(&ordered).unwrap().is_ordered);
     }
 
     #[test]

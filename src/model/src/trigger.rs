@@ -4,6 +4,7 @@
 
 use crate::access::Rights;
 use crate::error::{Code, Error, Result};
+use crate::rules::SqlRules;
 use crate::sqlstate;
 use crate::table::{Table, check_name};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,9 @@ pub struct Trigger {
     pub update_columns: Vec<String>,
     /// The SQL text of WHEN, over the columns of `old` and `new`.
     pub condition: Option<String>,
+    /// The rules under which the condition was written. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<SqlRules>,
     /// The columns that the condition names. A whole row, such as `old.*`, names none.
     pub condition_columns: Vec<String>,
     /// The catalog's names of the user-defined functions that the condition calls.

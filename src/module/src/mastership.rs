@@ -97,6 +97,10 @@ fn apply_mastership(node: &'static Node) -> Result<()> {
         // Restore prepared transactions: this master was deposed and reappointed before it became read-only.
         recovery::restore()?;
     }
+    // A promoted replica may be building an index, and serves its tables meanwhile.
+    if node.schema_work.is_busy() {
+        router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
+    }
     // A new master, even of a new replicaset, may lack spaces that were created while it was not the master. Tables
     // that are ready are served even if another one fails; the caller retries that one.
     let followed = reconciler::reconcile(node);

@@ -130,7 +130,7 @@ impl Catalog {
             grantee,
             held: GrantedRights { rights, grantable: Rights::NONE },
         };
-        let mut grants = vec![of_owner(owner, rights)];
+        let mut grants = vec![of_owner(owner, rights.and(access.owner_rights(object)))];
         let public = access.identity(PUBLIC).map_or(Rights::NONE, |public| access.rights(&public, object));
         let by_default = public.and(Rights::USAGE.with(Rights::CONNECT).with(Rights::TEMPORARY));
         if matches!(object, Object::Schema | Object::Database) && !by_default.is_empty() {
@@ -147,10 +147,13 @@ impl Catalog {
         grants
     }
 
-    /// The items of an object's access control list; None if only its owner has privileges.
+    /// The items of an object's access control list; None if its owner has all privileges, and nobody else any.
     pub(crate) fn acl(&self, object: &Object) -> Option<Vec<String>> {
         let grants = self.grants(object);
-        (grants.len() > 1).then(|| grants.iter().map(|grant| self.acl_item(grant)).collect())
+        let is_changed = grants.len() > 1 || self.state.access.owner_rights(object) != Rights::ALL;
+        is_changed.then(|| {
+            grants.iter().filter(|grant| !grant.held.rights.is_empty()).map(|grant| self.acl_item(grant)).collect()
+        })
     }
 
     pub(crate) fn acl_item(&self, grant: &Grant) -> String {

@@ -29,6 +29,7 @@ pub fn rows(state: &State, by: &Identity, name: &str) -> Result<Vec<Vec<Value>>>
     let found = find(state, name).and_then(|(id, object)| Some((state.sequences.running.get(&id)?, object)));
     let (running, object) =
         found.ok_or_else(|| Error::new(Code::NoSuchTable, format!("sequence \"{name}\" does not exist")))?;
+    state.check_usage(by, state.schema.namespaces.split_name(name).0)?;
     if state.access.rights(by, &object).and(rights_to_read_sequence()).is_empty() {
         let error = Error::new(Code::AccessDenied, format!("permission denied for sequence \"{name}\""));
         return Err(error.with_hint("it needs SELECT or USAGE on the sequence"));

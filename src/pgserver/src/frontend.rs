@@ -9,6 +9,7 @@ use bytes::{Buf, BytesMut};
 use model::{Code, Error, Result, sqlstate};
 use pgwire::error::PgWireResult;
 use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage};
+use postgres::encoding::Encoding;
 
 /// The limit on messages that carry statements, parameters or the data of COPY.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -18,6 +19,11 @@ const LENGTH_BYTES: usize = 4;
 
 /// Takes the next message of a session from the buffer. Returns None if it is incomplete.
 pub fn decode(input: &mut BytesMut) -> Result<Option<PgWireFrontendMessage>, ReadError> {
+    decode_from(input, Encoding::UTF8)
+}
+
+/// Like `decode`, for a client with any encoding. Parameters and the data of COPY are not converted.
+pub fn decode_from(input: &mut BytesMut, encoding: Encoding) -> Result<Option<PgWireFrontendMessage>, ReadError> {
     let Some(&message_type) = input.first() else { return Ok(None) };
     let bytes_max = match message_type {
         b'Q' | b'P' | b'B' | b'd' | b'F' => MESSAGE_BYTES_MAX,
@@ -25,7 +31,8 @@ pub fn decode(input: &mut BytesMut) -> Result<Option<PgWireFrontendMessage>, Rea
         _ => return Err(protocol_violation(format!("invalid frontend message type {message_type}")).into()),
     };
     let Some(body) = take_body(input, 1, bytes_max)? else { return Ok(None) };
-    let decoded = check_body(message_type, &body).and_then(|()| {
+    let decoded = with_utf8_strings(message_type, body, encoding).and_then(|body| {
+        check_body(message_type, &body)?;
         decode_body(message_type, body).map_err(|error| protocol_violation(format!("invalid message: {error}")))
     });
     decoded.map(Some).map_err(|error| ReadError::Invalid { message_type, error })
@@ -70,6 +77,18 @@ fn take_body(input: &mut BytesMut, offset: usize, bytes_max: usize) -> Result<Op
     }
     input.advance(offset + LENGTH_BYTES);
     Ok(Some(input.split_to(length - LENGTH_BYTES)))
+}
+
+/// Converts the strings with which a body begins.
+fn with_utf8_strings(message_type: u8, body: BytesMut, encoding: Encoding) -> Result<BytesMut> {
+    if encoding.is_utf8() || message_type == b'd' {
+        return Ok(body);
+    }
+    let count = if matches!(message_type, b'P' | b'B') { 2 } else { 1 };
+    let (strings, rest) = body.split_at(body.split_inclusive(|byte| *byte == 0).take(count).map(<[u8]>::len).sum());
+    let mut converted = BytesMut::from(&*encoding.decode(strings)?);
+    converted.extend_from_slice(rest);
+    Ok(converted)
 }
 
 fn check_body(message_type: u8, body: &[u8]) -> Result<()> {

@@ -8,8 +8,8 @@ use crate::frontend;
 use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
 use model::Error;
-use pgwire::messages::response::ErrorResponse;
 use pgwire::messages::{Message, PgWireFrontendMessage};
+use postgres::encoding::Encoding;
 use postgres::errors::{ErrorSeverity, error_fields};
 use postgres::session::Encryption;
 use std::io;
@@ -47,6 +47,7 @@ pub enum Phase {
 
 /// A client's socket, with the buffers of its input and output.
 pub struct Transport {
+    pub encoding: Encoding,
     stream: Stream,
     input: BytesMut,
     /// The size of the last allocation for `input`, whose capacity shrinks as messages are split off.
@@ -68,6 +69,7 @@ enum Stream {
 impl Transport {
     pub fn new(socket: TcpStream, phase: watch::Receiver<Phase>) -> Self {
         Self {
+            encoding: Encoding::UTF8,
             stream: Stream::Plain(socket),
             input: BytesMut::new(),
             input_bytes: 0,
@@ -81,12 +83,17 @@ impl Transport {
 
     /// Waits for the next message. It does not flush the output.
     pub async fn read(&mut self) -> Result<PgWireFrontendMessage, ReadError> {
-        self.read_before(Phase::Closed, frontend::decode).await
+        let encoding = self.encoding;
+        self.read_before(Phase::Closed, move |input| frontend::decode_from(input, encoding)).await
     }
 
     /// Like `read`, for a session between two statements, which a stopping instance ends earlier.
     pub async fn read_idle(&mut self, is_in_transaction: bool) -> Result<PgWireFrontendMessage, ReadError> {
-        self.read_before(if is_in_transaction { Phase::Closing } else { Phase::Draining }, frontend::decode).await
+        let encoding = self.encoding;
+        self.read_before(if is_in_transaction { Phase::Closing } else { Phase::Draining }, move |input| {
+            frontend::decode_from(input, encoding)
+        })
+        .await
     }
 
     /// Waits for the next message to begin, and returns its type without taking it.
@@ -115,7 +122,7 @@ impl Transport {
         self.has_sent_fatal |= severity == ErrorSeverity::Fatal;
         let mut fields = error_fields(error, severity);
         fields.extend(postgres_routine_name(error).map(|routine| (b'R', routine.to_owned())));
-        self.send(&ErrorResponse::new(fields));
+        crate::session::write_report(self.encoding, &mut self.output, b'E', fields);
     }
 
     /// The output, to which whole messages may be appended.

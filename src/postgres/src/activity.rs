@@ -6,6 +6,7 @@
 use crate::session::now_us;
 use model::{Code, Error, Result, sqlstate};
 use std::future::{Future, poll_fn};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
@@ -45,7 +46,11 @@ pub struct ActivitySnapshot {
 
 /// The activity of one session, shared with those that list, cancel or terminate it.
 #[derive(Debug)]
-pub struct Activity(Mutex<Shared>);
+pub struct Activity {
+    shared: Mutex<Shared>,
+    /// Whether the user was dropped, or may not log in any more.
+    is_locked_out: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -61,7 +66,7 @@ impl Default for Activity {
         let now_us = now_us();
         let progress =
             ActivitySnapshot { connected_us: now_us, state_change_us: now_us, ..ActivitySnapshot::default() };
-        Self(Mutex::new(Shared { progress, ..Shared::default() }))
+        Self { shared: Mutex::new(Shared { progress, ..Shared::default() }), is_locked_out: AtomicBool::new(false) }
     }
 }
 
@@ -96,6 +101,14 @@ impl Activity {
 
     pub fn progress(&self) -> ActivitySnapshot {
         self.lock().progress.clone()
+    }
+
+    pub fn set_locked_out(&self, is_locked_out: bool) {
+        self.is_locked_out.store(is_locked_out, Ordering::Relaxed);
+    }
+
+    pub fn is_locked_out(&self) -> bool {
+        self.is_locked_out.load(Ordering::Relaxed)
     }
 
     /// Marks the running statement as cancelled. Returns false if there is none.
@@ -138,7 +151,7 @@ impl Activity {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -151,6 +164,10 @@ impl Shared {
 /// The error of a cancelled statement. Some drivers and ORMs look for PostgreSQL's wording.
 pub fn cancelled_error() -> Error {
     Error::new(Code::Cancelled, "canceling statement due to user request")
+}
+
+pub fn dropped_user_error() -> Error {
+    Error::new(Code::AccessDenied, "this user was dropped, or may not log in any more")
 }
 
 /// The error with which `pg_terminate_backend` ends a session.

@@ -3,6 +3,7 @@
 //! Statements that arrive on the PostgreSQL port have a dialect, and those of other protocols have none. A cached plan
 //! may depend on nothing else of a session, so the dialect is part of its key.
 
+use crate::datetime::{DateContext, DateOrder};
 use std::fmt::Write;
 use zones::TimeZone;
 
@@ -10,6 +11,8 @@ use zones::TimeZone;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dialect {
     pub time_zone: TimeZone,
+    /// None by default, because a stored definition does not record it. A session always has one.
+    pub date_order: Option<DateOrder>,
     /// Whether `extra_float_digits` is below 1.
     pub rounds_floats: bool,
     /// Whether `bytea_output` is `escape`.
@@ -19,11 +22,15 @@ pub struct Dialect {
 }
 
 impl Dialect {
+    pub fn date_context(self, now_us: Option<i64>) -> DateContext {
+        DateContext { zone: self.time_zone, order: self.date_order, now_us }
+    }
+
     /// Appends the dialect to the key of a cached plan. The text is unique to the dialect, and is never empty.
     pub fn write_key(self, key: &mut String) {
-        let Self { time_zone, rounds_floats, escapes_bytes, has_iso_intervals } = self;
+        let Self { time_zone, date_order, rounds_floats, escapes_bytes, has_iso_intervals } = self;
         let styles = u8::from(rounds_floats) | u8::from(escapes_bytes) << 1 | u8::from(has_iso_intervals) << 2;
-        key.push(char::from(b'0' + styles));
+        key.push(char::from(b'0' + styles + 8 * date_order.map_or(0, |order| order as u8 + 1)));
         if !time_zone.is_utc() {
             // Writing to a string cannot fail.
             _ = write!(key, "{time_zone}");

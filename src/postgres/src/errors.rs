@@ -1,6 +1,7 @@
 //! The fields of the messages ErrorResponse and NoticeResponse.
 
 use crate::excerpt::without_location;
+use crate::wording::in_postgres_wording;
 use model::Error;
 use model::namespace::PUBLIC_SCHEMA;
 pub use model::sqlstate;
@@ -40,7 +41,7 @@ pub fn message_fields(error: &Error, severity: &str) -> Vec<(u8, String)> {
     ];
     // Clients print an excerpt of their own for the position.
     let message = if position.is_some() { without_location(error) } else { &error.message };
-    let mut fields = required_fields(severity, error.sqlstate(), message);
+    let mut fields = required_fields(severity, error.sqlstate(), &in_postgres_wording(error, message));
     fields.extend(optional.into_iter().filter_map(|(kind, text)| Some(field(kind, text?))));
     fields
 }

@@ -7,7 +7,9 @@ pub mod conditions;
 pub mod console;
 pub mod control;
 pub mod copy;
+pub mod datetime;
 pub mod dialect;
+pub mod encoding;
 pub mod errors;
 pub mod excerpt;
 pub mod joined;
@@ -26,6 +28,7 @@ pub mod temporary;
 pub mod types;
 pub mod values;
 pub mod variables;
+pub mod wording;
 pub mod words;
 
 /// The alias of the table in the query of `COPY table TO`. Its `*` leaves out the generated columns.

@@ -16,6 +16,11 @@ pub trait Authorizer: Send + Sync {
     /// Whether the user may do everything.
     fn is_admin(&self) -> bool;
 
+    /// Whether a monitor lists or cancels other statements with this one, which therefore must not wait for them.
+    fn is_monitoring(&self) -> bool {
+        false
+    }
+
     /// Authorizes a statement. Name resolution, privilege checks and execution all use one version of the schema, which
     /// `schema` returns until the next statement is admitted. The statement may use only the tables that `needs`
     /// resolves to.

@@ -3,7 +3,11 @@
 //! The parser compiles defaults and constraints before it has a cluster or an engine, so a process registers its
 //! planner once, with `sql::expression::register_planner`.
 
-use model::expression::Evaluator;
+use crate::rules::Rules;
+use light::expr::{Conversion, Expr};
+use model::expression::{Evaluator, Planner, SqlExpression};
+use model::rules::SqlRules;
+use model::temporal::MICROS_PER_DAY;
 use model::{ColumnType, Error, Result};
 use std::sync::{Arc, OnceLock};
 use zones::TimeZone;
@@ -14,15 +18,14 @@ pub trait PlannedExpression: Evaluator {
 
     /// Whether the expression reads the statement's time.
     fn reads_time(&self) -> bool;
+
+    fn lowered(&self) -> &Expr;
 }
 
 /// Plans the texts of `SqlExpression`s. May be called on a fiber.
 pub trait ExpressionPlanner: Sync {
     /// Errors: type errors; `Unsupported` for what cannot be evaluated for a single row on the tx thread.
-    fn plan(&self, text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<dyn PlannedExpression>>;
-
-    /// Whether the value of an expression may depend on the session's time zone.
-    fn reads_time_zone(&self, text: &str, inputs: &[ColumnType]) -> bool;
+    fn plan(&self, text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dyn PlannedExpression>>;
 }
 
 static PLANNER: OnceLock<&dyn ExpressionPlanner> = OnceLock::new();
@@ -30,20 +33,47 @@ static PLANNER: OnceLock<&dyn ExpressionPlanner> = OnceLock::new();
 /// Sets the planner of this process, also for the crates below SQL. Later calls have no effect.
 pub fn register_planner(planner: &'static dyn ExpressionPlanner) {
     PLANNER.get_or_init(|| planner);
-    model::expression::register_planner(|text, inputs| Ok(plan(text, inputs)?));
-}
-
-/// Plans an expression in UTC.
-pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<Arc<dyn PlannedExpression>> {
-    plan_in_zone(text, inputs, TimeZone::UTC)
+    model::expression::register_planner(Planner { plan: |stored| Ok(plan_stored(stored)?), is_outdated });
 }
 
 /// See `ExpressionPlanner::plan`.
-pub fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<dyn PlannedExpression>> {
-    PLANNER.get().ok_or_else(|| Error::internal("this process has no planner of expressions"))?.plan(text, inputs, zone)
+pub fn plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dyn PlannedExpression>> {
+    PLANNER
+        .get()
+        .ok_or_else(|| Error::internal("this process has no planner of expressions"))?
+        .plan(text, inputs, rules)
 }
 
-/// See `ExpressionPlanner::reads_time_zone`.
-pub fn reads_time_zone(text: &str, inputs: &[ColumnType]) -> bool {
-    PLANNER.get().is_none_or(|planner| planner.reads_time_zone(text, inputs))
+fn plan_stored(stored: &SqlExpression) -> Result<Arc<dyn PlannedExpression>> {
+    plan(stored.text(), stored.inputs(), Rules::of_expression(stored)?)
+}
+
+/// Whether the value of an expression may depend on the time zone: two zones give it different plans.
+pub fn reads_time_zone(text: &str, inputs: &[ColumnType], rules: Rules) -> bool {
+    let [east, west] = [MICROS_PER_DAY / 2, -MICROS_PER_DAY / 2]
+        .map(|offset_us| plan(text, inputs, rules.in_zone(TimeZone::Fixed(offset_us))));
+    !matches!((east, west), (Ok(east), Ok(west)) if east.lowered() == west.lowered())
+}
+
+/// Whether a stored expression is sure to have the values that its text has under these rules.
+pub fn computes_same(stored: &SqlExpression, rules: Rules) -> bool {
+    let (text, inputs) = (stored.text(), stored.inputs());
+    let has_same_plan = |rules: Rules| {
+        Rules::of_expression(stored) == Ok(rules)
+            || matches!((plan_stored(stored), plan(text, inputs, rules)),
+                (Ok(own), Ok(other)) if without_widening(own.lowered()) == without_widening(other.lowered()))
+    };
+    has_same_plan(rules) || has_same_plan(rules.in_zone(TimeZone::UTC)) && !reads_time_zone(text, inputs, rules)
+}
+
+/// Removes the last conversion of a number to a wider type, such as that of EXTRACT on the PostgreSQL port.
+fn without_widening(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Convert(Conversion::ToDecimal { .. } | Conversion::ToDouble, number) => number,
+        other => other,
+    }
+}
+
+fn is_outdated(stored: &SqlExpression) -> bool {
+    [Rules::newest(), Rules::new(Some(SqlRules::FORMAT_17))].into_iter().any(|rules| !computes_same(stored, rules))
 }

@@ -11,10 +11,10 @@ mod nesting;
 mod reader;
 pub mod result;
 mod routines;
+pub mod rules;
 mod schema;
 mod sequence_calls;
 mod server_calls;
-pub mod stop;
 mod write_groups;
 mod writer;
 
@@ -22,6 +22,7 @@ pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use crud::change::RowChange;
 pub use light_query::{LightQuery, LightResult};
+pub use model::budget::stop;
 pub use nesting::{
     BodyOptions, NestedExecution, PathOverrides, TransactionBoundary, UndoPoint, invalid_termination_error,
 };

@@ -162,13 +162,26 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_14(&self) -> bool {
         true
     }
+    /// Whether SQL has the functions and rules of format 17. It lacks them until all instances know them, and in a
+    /// definition that was stored before.
+    fn supports_format_17(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never
     }
-    /// Whether this is the schema of an expression that the catalog may store, whose results must never change.
+    /// Whether this is the schema of an expression that the catalog may store, and that each instance plans again.
     fn is_for_stored_expression(&self) -> bool {
         false
+    }
+    /// Whether that expression has the old rules, whose results must never change: see `model::rules`.
+    fn has_old_rules(&self) -> bool {
+        false
+    }
+    /// Whether the SQL was written on the PostgreSQL port, where some expressions have other types.
+    fn has_postgres_types(&self) -> bool {
+        self.client_session().is_some()
     }
     /// Returns the schema as it would be if the caller made this change.
     ///
@@ -274,6 +287,14 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The caller's time zone.
     fn time_zone(&self) -> TimeZone {
         self.dialect().unwrap_or_default().time_zone
+    }
+
+    /// Rewrites a PostgreSQL client's text of a date or a time, so that an assignment to the type can read it.
+    ///
+    /// Errors: `WrongType`, `ValueOutOfRange`.
+    fn prepare_assignment(&self, value: &mut model::Value, ty: model::ColumnType) -> Result<()> {
+        let dialect = postgres::datetime::is_date_or_time(ty).then(|| self.dialect()).flatten();
+        dialect.map_or(Ok(()), |dialect| dialect.date_context(Some(self.now_us())).prepare_assignment(value, ty))
     }
     /// The value of `now()` in microseconds since 1970. For a PostgreSQL client it is constant in a transaction.
     fn now_us(&self) -> i64 {

@@ -22,6 +22,9 @@ pub trait FunctionCaller: Sync {
     /// Must precede calls of `pg_notify`. They count as writes, which a statement undoes before it is computed again.
     fn before_notification(&self);
 
+    /// Called before calls that wait for other sessions. `resume_query` follows them.
+    async fn pause_query(&self) {}
+
     /// Called after a series of calls, before the query goes on.
     async fn resume_query(&self) -> Result<()>;
 }

@@ -4,12 +4,14 @@ use crate::lowering::standalone;
 use crate::session::Session;
 use light::planner::unsupported;
 use model::expression::SqlExpression;
+use model::rules::SqlRules;
 use model::user_type::{HasTypes, UserType};
 use model::{
     AccessChange, Column, ColumnType, Distribution, Error, InstanceName, PrivilegeTarget, ReplicasetName,
     RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
 };
 use postgres::dialect::Dialect;
+use sql_cluster::rules::Rules;
 use sql_cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use sql_functions::limits::depth;
 use sql_functions::types::stored_type;
@@ -18,7 +20,6 @@ use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::parameter::{ParameterType, Parameters};
 use sqlparser::parser::Parser;
 use std::sync::{Arc, LazyLock};
-use zones::TimeZone;
 
 /// The slot of the statement's time. The inputs follow it.
 pub const STATEMENT_TIME_SLOT: light::Slot = 0;
@@ -35,13 +36,13 @@ pub struct LoweredExpression {
 /// Plans an expression for the light executor's evaluator. Needs a deep stack.
 ///
 /// Errors: type errors; `Unsupported`.
-pub fn plan_expression(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<LoweredExpression> {
+pub fn plan_expression(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<LoweredExpression> {
     static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
     let parser = Parser::new(&PicodataDialect).try_with_sql(&format!("SELECT {text} AS v FROM {TABLE_NAME} AS i"));
     let mut query =
         parser.and_then(|mut parser| parser.parse_query()).map_err(|_| unsupported("it cannot be stored as text"))?;
     balance(&mut *query);
-    let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs, zone));
+    let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs, rules));
     let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
     depth::check_depth(&*query)?;
     let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
@@ -53,10 +54,10 @@ pub fn plan_expression(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Res
 
 /// A schema that has nothing but the table of inputs, and grants nothing.
 #[derive(Debug)]
-struct InputSchema(Arc<Table>, TimeZone);
+struct InputSchema(Arc<Table>, Rules);
 
 impl InputSchema {
-    fn new(inputs: &[ColumnType], zone: TimeZone) -> Self {
+    fn new(inputs: &[ColumnType], rules: Rules) -> Self {
         // A table needs a column, even for an expression without inputs.
         let types = inputs.iter().copied().chain(inputs.is_empty().then_some(ColumnType::Boolean));
         Self(
@@ -81,7 +82,7 @@ impl InputSchema {
                 constraints: Default::default(),
                 triggers: Vec::new(),
             }),
-            zone,
+            rules,
         )
     }
 }
@@ -95,7 +96,16 @@ impl Schema for InputSchema {
         (name == TABLE_NAME).then(|| Arc::clone(&self.0))
     }
     fn dialect(&self) -> Option<Dialect> {
-        (!self.1.is_utc()).then(|| Dialect { time_zone: self.1, ..Dialect::default() })
+        (self.has_postgres_types() || !self.1.dialect.time_zone.is_utc()).then_some(self.1.dialect)
+    }
+    fn has_postgres_types(&self) -> bool {
+        self.1.recorded.is_some_and(|rules| rules.is_postgres)
+    }
+    fn has_old_rules(&self) -> bool {
+        self.1.recorded.is_none()
+    }
+    fn supports_format_17(&self) -> bool {
+        self.1.recorded.is_some_and(SqlRules::has_format_17)
     }
     fn version(&self) -> u64 {
         0
@@ -116,7 +126,8 @@ impl Schema for InputSchema {
         false
     }
     fn supports_jsonb(&self) -> bool {
-        self.0.columns.iter().any(|column| column.ty.needs_format_11())
+        self.1.recorded.is_some_and(SqlRules::has_jsonb)
+            || self.0.columns.iter().any(|column| column.ty.needs_format_11())
     }
     fn supports_sql_expressions(&self) -> bool {
         false

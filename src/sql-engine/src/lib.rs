@@ -56,7 +56,7 @@ pub mod decoders {
 }
 
 /// The stack size of a query thread. Planning needs more than a megabyte.
-pub const STACK_BYTES: usize = 8 << 20;
+pub const STACK_BYTES: usize = 32 << 20;
 
 /// Creates a thread pool for queries, for tests and the example.
 ///

@@ -1,20 +1,24 @@
 //! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::distribution::{ChooseBuildSides, ReorderJoins};
+use crate::plan::interruptible::{InterruptibleRule, check_costly_operators};
 use crate::plan::large_constants::guard_constants;
 use crate::plan::physical::early_stop::StopAtLimits;
 use crate::plan::physical::partitions::CoalesceToOnePartition;
 use crate::plan::physical::sorts::PlaceSorts;
 use crate::plan::semantics::array_rules;
 use crate::plan::semantics::catalog_types;
+use crate::plan::semantics::date_input;
 use crate::plan::semantics::dialect;
 use crate::plan::semantics::evaluation_order;
 use crate::plan::semantics::expressions;
 use crate::plan::semantics::json_values;
 use crate::plan::semantics::marked_types;
+use crate::plan::semantics::materialize::SharedSubplan;
 use crate::plan::semantics::recursive_types::WidenedColumns;
 use crate::plan::semantics::shared_values;
 use crate::plan::semantics::time_zones;
+use crate::plan::server_calls::{is_server_call, plan_calls};
 use crate::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
 use crate::plan::workarounds::date_comparisons;
 use crate::plan::workarounds::filter_pushdown::GuardedFilterPushdown;
@@ -29,11 +33,12 @@ use crate::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
 use crate::resolve::{Output, resolve};
-use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, untyped, volatile};
-use crate::run::cancellation::{Cancellation, make_windows_cancellable};
+use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, shared_queries, untyped, volatile};
+use crate::run::cancellation::make_windows_cancellable;
 use crate::run::provider::CatalogContext;
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ParamValues;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -41,6 +46,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -55,9 +61,10 @@ use model::{Code, Error, Result, Value};
 use sql_cluster::Schema;
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::arithmetic::OperatorPlanner;
+use sql_functions::functions::byte_parts::OverloadPlanner;
 use sql_functions::functions::catalog::QueryCatalog;
 use sql_functions::functions::name_subscripts;
-use sql_functions::functions::ranks::with_signed_result;
+use sql_functions::functions::ranks::adapt_window_function;
 use sql_functions::functions::{aggregate_functions, scalar_functions};
 use sql_functions::limits::function_memory::FunctionMemory;
 use sql_functions::limits::memory::QueryPool;
@@ -124,7 +131,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             _ => rule,
         });
     }
-    rules
+    rules.into_iter().map(|rule| Arc::new(InterruptibleRule(rule)) as _).collect()
 }
 
 /// Returns only the physical rules that a plan needs; the logical plan already has its filters and limits in place.
@@ -142,6 +149,11 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
         Arc::new(EnsureCooperative::new()),
         Arc::new(LimitYieldNesting),
     ]
+}
+
+/// Results over IPROTO and Lua keep the scales of exact products.
+fn rounds_products(schema: &dyn Schema) -> bool {
+    schema.supports_format_17() && schema.has_postgres_types()
 }
 
 fn parser_options() -> ParserOptions {
@@ -168,10 +180,8 @@ impl Session {
         functions.iter_mut().for_each(|function| *function = with_size_limit(function));
         functions.extend(scalar_functions());
         let windows = builder.window_functions().get_or_insert_default();
-        windows.iter_mut().for_each(|function| *function = with_signed_result(function));
+        windows.iter_mut().for_each(|function| *function = adapt_window_function(function));
         builder.aggregate_functions().get_or_insert_default().extend(aggregate_functions());
-        // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
-        builder.expr_planners().get_or_insert_default().insert(0, Arc::new(OperatorPlanner));
         Self { state: builder.build(), runtime }
     }
 
@@ -195,22 +205,24 @@ impl Session {
         self.state.aggregate_functions().contains_key(name) || is_rewritten_aggregate(name)
     }
 
-    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result. The
-    /// placeholders get the values of `params`, unless `placeholders` gives them types.
+    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result and the WITH
+    /// queries that must run first. The placeholders get the values of `params`, unless `placeholders` gives them
+    /// types.
     pub fn logical_plan(
         &self,
         schema: &Arc<dyn Schema>,
         query: &Query,
         params: &[Value],
         placeholders: Option<&Parameters>,
-    ) -> Result<(LogicalPlan, Vec<Output>)> {
+    ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
         let fields = placeholders.map_or_else(Vec::new, |parameters| {
             let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
             std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
         });
         let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
-        let planners = &name_subscripts::planners(&catalog, self.state.expr_planners());
-        let (plan, outputs) = loop {
+        let planners = &name_subscripts::planners(&catalog, &self.expr_planners(&**schema));
+        let finish = |plan| self.finish_plan(plan, &**schema, &catalog, placeholders.is_none().then_some(params));
+        loop {
             let mut query = Box::new(query.clone());
             let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
             if has_calls && placeholders.is_some() {
@@ -220,6 +232,7 @@ impl Session {
             let functions = if has_calls { interpreted::lower_calls(&mut query)? } else { Vec::new() };
             let scans = Arc::new(AtomicU32::new(0));
             let names = CatalogContext {
+                shared: &[],
                 state: &self.state,
                 schema: schema.clone(),
                 catalog: &catalog,
@@ -227,7 +240,7 @@ impl Session {
                 scans,
                 interpreted: &functions,
                 params,
-                apply_rules: &|plan| self.apply_value_rules(plan, &**schema),
+                apply_rules: &|plan| self.apply_value_rules(plan, &**schema, placeholders.is_some()),
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders, &|constant| {
@@ -235,38 +248,69 @@ impl Session {
             })?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
-            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
-                .map_err(from_datafusion_error)?;
+            let build = |query: Query, shared: &[SharedSubplan]| {
+                let (names, statement) = (CatalogContext { shared, ..names.clone() }, Statement::Query(query.into()));
+                generics::logical_plan(&names, parser_options(), statement, fields.clone())
+                    .map_err(from_datafusion_error)
+            };
+            let shared = shared_queries::extract(&mut query, &|query, earlier| {
+                // A correlated query fails here. Any other error recurs when the whole statement is planned.
+                let plan = build(query, earlier).ok()?;
+                // Rows and the catalog's types change their form in a result.
+                let has_rows = plan.schema().fields().iter().any(|it| matches!(it.data_type(), DataType::Struct(_)));
+                let is_plain = !has_rows && !catalog.is_used() && !plan_calls(&plan, is_server_call);
+                finish(plan).and_then(|plan| self.coerce_types(plan)).ok().filter(|_| is_plain)
+            })?;
+            let plan = build(*query, &shared)?;
             if !widened.record_narrow_columns(&plan)? {
-                break (plan, outputs);
+                return Ok((finish(plan)?, outputs, shared));
             }
-        };
-        let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
-        let plan = match placeholders {
-            Some(_) => plan,
-            None => plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?,
-        };
-        let plan = catalog_types::infer_catalog_types(plan, &catalog)
+        }
+    }
+
+    /// Applies our passes to a plan from DataFusion's planner. Without `params`, its placeholders stay.
+    fn finish_plan(
+        &self,
+        mut plan: LogicalPlan,
+        schema: &dyn Schema,
+        catalog: &Arc<QueryCatalog>,
+        params: Option<&[Value]>,
+    ) -> Result<LogicalPlan> {
+        if let Some(params) = params {
+            let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
+            plan = plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?;
+        }
+        let plan = catalog_types::infer_catalog_types(plan, catalog)
             .and_then(outer_columns::expose_outer_columns)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        Ok((self.apply_value_rules(plan, &**schema).map_err(from_datafusion_error)?, outputs))
+        self.apply_value_rules(plan, schema, params.is_none()).map_err(from_datafusion_error)
+    }
+
+    /// Our planners go first, so that DataFusion's get only the expressions that they decline.
+    fn expr_planners(&self, schema: &dyn Schema) -> Vec<Arc<dyn ExprPlanner>> {
+        let mut planners = self.state.expr_planners().to_vec();
+        planners.insert(0, Arc::new(OperatorPlanner { rounds_products: rounds_products(schema) }));
+        if schema.supports_format_17() {
+            planners.insert(0, Arc::new(OverloadPlanner));
+        }
+        planners
     }
 
     /// Runs the passes that decide what expressions compute.
-    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
         let plan = marked_types::rewrite_marked_types(plan, schema)?;
         let plan = array_rules::apply_array_rules(plan, schema)?;
-        self.apply_semantics(plan, schema)
+        self.apply_semantics(plan, schema, is_cached)
     }
 
     /// Computes the only column of a query without tables, which has the type text.
     ///
     /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
     fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
-        let (plan, _) = self.logical_plan(schema, query, params, None)?;
+        let (plan, ..) = self.logical_plan(schema, query, params, None)?;
         let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
         let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
         let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());
@@ -275,13 +319,16 @@ impl Session {
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
-    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
-        let apply_type_rules = |plan: LogicalPlan| match schema.is_for_stored_expression() {
-            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?),
-            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan)?),
+    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
+        let apply_type_rules = |plan: LogicalPlan| match schema.has_old_rules() {
+            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?, rounds_products(schema)),
+            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan, rounds_products(schema))?),
         };
         let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
         let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
+        let context = || client.date_context((!is_cached).then(|| schema.now_us()));
+        let reads_all_dates = schema.has_postgres_types() && schema.supports_format_17();
+        let plan = if reads_all_dates { date_input::apply_date_input(plan, &context)? } else { plan };
         if client.time_zone.is_utc() {
             return Ok(plan);
         }
@@ -301,19 +348,16 @@ impl Session {
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
-    pub async fn physical_plan(
-        &self,
-        plan: &LogicalPlan,
-        cancellation: &Cancellation,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = with_folding_budget(|| self.state.optimize(plan))
+    pub async fn physical_plan(&self, plan: &LogicalPlan, schema: &dyn Schema) -> Result<Arc<dyn ExecutionPlan>> {
+        let optimised = check_costly_operators(plan.clone(), schema.supports_format_17())
+            .and_then(|plan| with_folding_budget(|| self.state.optimize(&plan)))
             .and_then(functional_dependencies::unwrap_hidden_expressions);
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
-        let plan = make_windows_cancellable(plan, cancellation).map_err(from_datafusion_error)?;
+        let plan = make_windows_cancellable(plan).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }
@@ -326,7 +370,7 @@ impl Session {
     /// Creates DataFusion's task context for running a plan in this process, with the query's share of the instance's
     /// memory.
     pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
-        let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
+        let account = FunctionMemory::new(pool.clone(), site.budget());
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
         let runtime = RuntimeEnv { memory_pool: pool.clone(), ..self.runtime.clone() };
         let config = self.state.config().clone().with_extension(site).with_extension(Arc::new(account));

@@ -89,6 +89,11 @@ impl NameResolver<'_> {
         })
     }
 
+    /// Like `table`. Only in DROP TABLE does PostgreSQL call a missing relation a table.
+    pub fn table_to_drop(&self, name: &Name) -> Result<Arc<Table>> {
+        self.table(name).map_err(Error::mark_postgres_wording)
+    }
+
     /// Errors: `NoSuchTable` unless a view has this name.
     pub fn require_view(&self, name: &Name) -> Result<()> {
         if self.schema.view(&name.text).is_some() {

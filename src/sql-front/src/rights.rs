@@ -10,6 +10,7 @@ use crate::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Sch
 use crate::submission::is_task_insert;
 use model::{PrivilegeTarget, RequiredRights, Result, Rights};
 use sql_cluster::Schema;
+use sql_syntax::array_assignment::is_assigned_part;
 use sql_syntax::nextval::nextval_of;
 use sql_syntax::walk;
 use sql_syntax::{Name, PUBLIC_SCHEMA, parts};
@@ -123,7 +124,7 @@ impl PrivilegeCollector<'_> {
                 assigned.extend(values(assignments).chain(selection.as_deref()));
             }
         }
-        if insert.returning.is_some() {
+        if returns_column(insert.returning.as_deref()) {
             rights = rights.with(Rights::SELECT);
         }
         // Tasks are authorized one by one, according to their handlers.
@@ -142,9 +143,9 @@ impl PrivilegeCollector<'_> {
 
     fn update(&mut self, update: &Update) -> Result<()> {
         let assigned: Vec<&Expr> = values(&update.assignments).collect();
-        let reads = update.selection.is_some()
-            || update.returning.is_some()
-            || assigned.iter().any(|value| has_name(*value))
+        let reads = has_name(&update.selection)
+            || returns_column(update.returning.as_deref())
+            || assigned.iter().any(|value| assignment_reads(value))
             || may_read_target(&update.from)?;
         self.add(table(&update.table), if reads { Rights::UPDATE.with(Rights::SELECT) } else { Rights::UPDATE });
         let expressions = assigned.into_iter().chain(&update.selection).collect();
@@ -152,7 +153,9 @@ impl PrivilegeCollector<'_> {
     }
 
     fn delete(&mut self, delete: &Delete) -> Result<()> {
-        let reads = delete.selection.is_some() || delete.returning.is_some() || may_read_target(&delete.using)?;
+        let reads = has_name(&delete.selection)
+            || returns_column(delete.returning.as_deref())
+            || may_read_target(&delete.using)?;
         self.add(table(&delete.table), if reads { Rights::DELETE.with(Rights::SELECT) } else { Rights::DELETE });
         let expressions = delete.selection.iter().collect();
         self.expressions(delete.with.as_ref(), &delete.using, delete.returning.as_ref(), expressions)
@@ -167,6 +170,24 @@ fn values(assignments: &[Assignment]) -> impl Iterator<Item = &Expr> {
     assignments.iter().filter_map(|(_, value)| value.as_ref())
 }
 
+fn returns_column(returning: Option<&[SelectItem]>) -> bool {
+    returning.unwrap_or_default().iter().any(|item| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => has_name(expr),
+        _ => true,
+    })
+}
+
+/// Like `has_name`, for a value of SET. The array of `SET a[i] = x` is only written.
+fn assignment_reads(value: &Expr) -> bool {
+    let Expr::Function(call) = value else { return has_name(value) };
+    let (FunctionArguments::List(list), true) = (&call.args, is_assigned_part(value)) else { return has_name(value) };
+    list.args.iter().enumerate().any(|(at, argument)| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(_) | Expr::CompoundIdentifier(_))) => at > 0,
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(operand)) => assignment_reads(operand),
+        _ => true,
+    })
+}
+
 /// Whether a part of a statement may read a column, by its name or as `table.*`.
 fn has_name(tree: &impl walk::Tree) -> bool {
     struct Finder(bool);
@@ -177,7 +198,11 @@ fn has_name(tree: &impl walk::Tree) -> bool {
         }
 
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            let is_row = |arg: &FunctionArg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)));
+            let is_row = |arg: &FunctionArg| {
+                let (FunctionArg::Unnamed(arg) | FunctionArg::Named { arg, .. } | FunctionArg::ExprNamed { arg, .. }) =
+                    arg;
+                matches!(arg, FunctionArgExpr::QualifiedWildcard(_))
+            };
             self.0 |= match expr {
                 Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::QualifiedWildcard(..) => true,
                 Expr::Function(call) => {
@@ -304,7 +329,11 @@ mod tests {
             ("SELECT * FROM information_schema.tables", ""),
             ("DELETE FROM t", "t DELETE"),
             ("WITH w AS (SELECT * FROM u) DELETE FROM t USING w WHERE t.a = w.a", "t SELECT, DELETE; u SELECT"),
-            ("DELETE FROM t RETURNING (SELECT 1 FROM u)", "t SELECT, DELETE; u SELECT"),
+            ("DELETE FROM t RETURNING (SELECT a FROM u)", "t SELECT, DELETE; u SELECT"),
+            ("DELETE FROM t WHERE true RETURNING 1", "t DELETE"),
+            ("DELETE FROM t RETURNING *", "t SELECT, DELETE"),
+            ("UPDATE t SET a[2] = 3", "t UPDATE"),
+            ("UPDATE t SET a[2] = b", "t SELECT, UPDATE"),
             ("WITH d AS (DELETE FROM t) SELECT 1", "t DELETE"),
             ("WITH t AS (DELETE FROM t RETURNING a) INSERT INTO u SELECT a FROM t", "t SELECT, DELETE; u INSERT"),
             ("WITH d AS (DELETE FROM t USING u), u AS (SELECT * FROM v) SELECT 1", "t DELETE; u SELECT; v SELECT"),

@@ -20,12 +20,12 @@ use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
 use model::user_type::TypeChange;
 use model::{
-    AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Extension, Generated,
-    ReferentialAction, Routine, Sequence, Table, TransactionModes, Value,
+    AccessChange, Code, Column, ColumnType, Deferral, Distribution, Durability, Engine, Error, Extension, Generated,
+    ReferentialAction, Result, Routine, Sequence, Table, TransactionModes, Value,
 };
 use postgres::notifications::ChannelAction;
 use routines::{DeferredDefinition, RoutineAttributes, WrittenParameter};
-use sql_cluster::PlacementStatement;
+use sql_cluster::{PlacementStatement, Schema};
 use sql_syntax::Name;
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -213,6 +213,8 @@ pub struct AccessStatement {
     pub change: AccessChange,
     /// The password from which the verifiers of `change` are computed.
     pub password: Option<Password>,
+    /// The text of VALID UNTIL, which is read in the session's time zone.
+    pub valid_until: Option<String>,
     /// Set for DROP OWNED, which drops the roles' objects before `change`; true with CASCADE.
     pub drops_owned: Option<bool>,
     /// The routines that `change` names, whose parameter types have to match.
@@ -230,6 +232,7 @@ impl From<AccessChange> for AccessStatement {
         Self {
             change,
             password: None,
+            valid_until: None,
             drops_owned: None,
             routines: Vec::new(),
             ignored_privileges: Vec::new(),
@@ -276,11 +279,24 @@ pub struct SchemaStatement {
     pub on_commit: Vec<(String, OnCommit)>,
     /// The stored names of the tables whose definitions LIKE has copied.
     pub copied_tables: Vec<String>,
+    /// Whether a primary key or a UNIQUE constraint is declared DEFERRABLE. It is never deferred.
+    pub has_deferrable_key: bool,
     /// Other things that the client is told once the statement has succeeded.
     pub notices: Vec<String>,
 }
 
 impl SchemaStatement {
+    /// Refuses a DEFERRABLE key for a PostgreSQL client, which would rely on the clause. Other clients get a warning.
+    ///
+    /// Errors: `Unsupported`.
+    pub(crate) fn check_deferrable_keys(&self, schema: &dyn Schema) -> Result<()> {
+        if !self.has_deferrable_key || schema.client_session().is_none() {
+            return Ok(());
+        }
+        let error = Error::new(Code::Unsupported, "a DEFERRABLE primary key or UNIQUE constraint is not supported");
+        Err(error.with_hint("keys are checked as each row is written: leave the clause out"))
+    }
+
     /// Appends the next statement of the text. The longest timeout applies to all of them.
     pub(super) fn append(&mut self, next: SchemaStatement) {
         self.actions.extend(next.actions);
@@ -289,6 +305,7 @@ impl SchemaStatement {
         self.storage_parameters.extend(next.storage_parameters);
         self.on_commit.extend(next.on_commit);
         self.copied_tables.extend(next.copied_tables);
+        self.has_deferrable_key |= next.has_deferrable_key;
         self.notices.extend(next.notices);
     }
 }
@@ -383,6 +400,7 @@ pub enum SchemaAction {
     DropSequence {
         name: Name,
         if_exists: bool,
+        cascade: bool,
     },
     RenameIndex {
         name: Name,
@@ -452,30 +470,98 @@ pub enum CommentDraft {
 /// A change of a table whose names have not been looked up yet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableAlterationDraft {
-    AddColumn { column: Column, if_not_exists: bool, constraints_after: usize },
-    DropColumn { column: Name, if_exists: bool, cascade: bool },
-    RenameColumn { from: Name, to: Name },
-    RenameTable { to: Name },
-    SetDefault { column: Name, value: Expr },
-    DropDefault { column: Name },
-    Identity { column: Name, change: IdentityChange },
-    SetNotNull { column: Name },
-    DropNotNull { column: Name },
-    AddCheck { name: Option<Name>, condition: Expr },
-    AddUnique { name: Option<Name>, columns: Vec<Name> },
-    AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
-    ValidateConstraint { name: Name },
-    AlterConstraint { name: Name, deferral: model::Deferral },
-    DropConstraint { name: Name, if_exists: bool, cascade: bool },
-    RenameConstraint { from: Name, to: Name },
-    AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
-    AddKeyUsingIndex { name: Option<Name>, index: Name, is_primary: bool },
-    SetDurability { durability: Durability },
+    AddColumn {
+        column: Column,
+        if_not_exists: bool,
+        constraints_after: usize,
+    },
+    DropColumn {
+        column: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameColumn {
+        from: Name,
+        to: Name,
+    },
+    RenameTable {
+        to: Name,
+    },
+    SetDefault {
+        column: Name,
+        value: Expr,
+    },
+    DropDefault {
+        column: Name,
+    },
+    Identity {
+        column: Name,
+        change: IdentityChange,
+    },
+    /// SEQUENCE NAME of an identity column that an earlier action of the statement has created.
+    NameSequence {
+        column: Name,
+        schema: Option<String>,
+        name: Name,
+    },
+    SetNotNull {
+        column: Name,
+    },
+    DropNotNull {
+        column: Name,
+    },
+    AddCheck {
+        name: Option<Name>,
+        condition: Expr,
+    },
+    AddUnique {
+        name: Option<Name>,
+        columns: Vec<Name>,
+    },
+    AddForeignKey {
+        key: ForeignKeyDraft,
+        not_valid: bool,
+    },
+    ValidateConstraint {
+        name: Name,
+    },
+    AlterConstraint {
+        name: Name,
+        deferral: model::Deferral,
+    },
+    DropConstraint {
+        name: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameConstraint {
+        from: Name,
+        to: Name,
+    },
+    AddPrimaryKey {
+        name: Option<String>,
+        columns: Vec<Name>,
+    },
+    AddKeyUsingIndex {
+        name: Option<Name>,
+        index: Name,
+        is_primary: bool,
+    },
+    SetDurability {
+        durability: Durability,
+    },
     // A new trigger has its function as it was written, and nothing yet about the names in its condition.
     Trigger(TriggerChange),
-    SetStorageParameters { names: Vec<String> },
+    SetStorageParameters {
+        names: Vec<String>,
+    },
     // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
-    SetType { column: Name, to: DeclaredType, using: Option<Expr>, actions_before: usize },
+    SetType {
+        column: Name,
+        to: DeclaredType,
+        using: Option<Expr>,
+        actions_before: usize,
+    },
 }
 
 /// The type of a column as a definition names it.

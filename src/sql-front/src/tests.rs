@@ -221,7 +221,6 @@ fn invalid_definitions_get_specific_errors() {
         (table("b INT) WITH (durability = 'local', x = 1)"), Code::InvalidStatement, "unexpected extra option"),
         ("CREATE INDEX i ON t USING spgist (a)".into(), Code::Unsupported, "spgist"),
         ("CREATE UNIQUE INDEX i ON t USING hash (a)".into(), Code::Unsupported, "unique hash index"),
-        ("DROP SEQUENCE a, b CASCADE".into(), Code::Unsupported, "CASCADE"),
     ] {
         let error = refused(&text);
         assert_eq!(error.code, code, "{text}: {error}");

@@ -189,6 +189,9 @@ fn from_execution_error(message: &str) -> Error {
     if message.contains("ivide by zero") {
         return Error::new(Code::DivisionByZero, "division by zero");
     }
+    if message.starts_with("negative count not allowed") {
+        return Error::precise(Code::InvalidStatement, sqlstate::SUBSTRING_ERROR, message);
+    }
     if message.contains("verflow") {
         return Error::new(Code::ValueOutOfRange, "the result of a computation does not fit its type");
     }

@@ -215,13 +215,15 @@ pub fn postgres_type(field: &Field) -> Type {
 /// The names of the fields of placeholders whose Arrow type does not say everything about them.
 const INTEGER_PARAMETER: &str = "integer";
 const TEXT_PARAMETER_PREFIX: &str = "text with fraction ";
+const PLAIN_OPERAND_PREFIX: &str = "plain ";
 
 /// Returns the field of a placeholder. Its Arrow type is that of a literal with the same value.
 pub fn parameter_field(ty: ParameterType) -> Field {
     let (name, ty) = match ty {
         ParameterType::Integer => (INTEGER_PARAMETER.to_owned(), DataType::Int64),
-        ParameterType::Text { fraction_digits } => {
-            (format!("{TEXT_PARAMETER_PREFIX}{fraction_digits}"), DataType::Utf8)
+        ParameterType::Text { fraction_digits, is_plain_operand } => {
+            let plain = if is_plain_operand { PLAIN_OPERAND_PREFIX } else { "" };
+            (format!("{plain}{TEXT_PARAMETER_PREFIX}{fraction_digits}"), DataType::Utf8)
         }
         ParameterType::Unknown => (String::new(), DataType::Null),
         ParameterType::Boolean => (String::new(), DataType::Boolean),
@@ -247,7 +249,17 @@ pub fn is_integer_parameter(field: &Field) -> bool {
 /// Returns the fraction digits of a placeholder of `ParameterType::Text`; None for any other expression.
 pub fn text_parameter_fraction_digits(expr: &Expr) -> Option<usize> {
     let Expr::Placeholder(placeholder) = expr else { return None };
-    placeholder.field.as_ref()?.name().strip_prefix(TEXT_PARAMETER_PREFIX)?.parse().ok()
+    placeholder.field.as_ref()?.name().split_once(TEXT_PARAMETER_PREFIX)?.1.parse().ok()
+}
+
+/// Whether an operand of `||` is a string literal or a string parameter that is not JSON.
+pub fn is_plain_operand(operand: &Expr) -> bool {
+    match operand {
+        Expr::Placeholder(placeholder) => {
+            placeholder.field.as_ref().is_some_and(|field| field.name().starts_with(PLAIN_OPERAND_PREFIX))
+        }
+        _ => operand.as_literal().and_then(|value| value.try_as_str()?).is_some_and(|text| !model::json::is_json(text)),
+    }
 }
 
 /// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is

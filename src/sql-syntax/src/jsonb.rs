@@ -1,7 +1,7 @@
 //! Recognises the SQL that makes or needs `jsonb`, and gives it the meaning that it had before format 11.
 //!
 //! Until then JSONB was another name of JSON, and each `jsonb_` function was one of its `json_` twin. That still holds
-//! while a cluster has an older format, and in the constraints and defaults that were stored then.
+//! while a cluster has an older format, and in the definitions that were stored then.
 
 use crate::fold_case;
 use crate::json_rows::{JSON_ROWS, JsonRows};
@@ -70,6 +70,11 @@ pub(super) fn function_name(expr: &Expr) -> Option<String> {
 /// Errors: `Unsupported` for a function that the builds before format 11 lack.
 pub fn spell_as_json(tree: &mut impl walk::Tree) -> Result<()> {
     walk::change(tree, &mut AsJson)
+}
+
+/// Like `spell_as_json`, without the operands of the expression.
+pub fn spell_node_as_json(expr: &mut Expr) -> Result<()> {
+    AsJson.enter_expr(expr)
 }
 
 struct AsJson;

@@ -15,15 +15,20 @@
 //! | `a BETWEEN SYMMETRIC b AND c`  | refused                           | two BETWEENs, joined by OR         |
 //! | `a IN ((q), 7)`                | refused                           | a list that begins with a subquery |
 //! | `a member`                     | refused                           | a column named `member`            |
+//! | `(a, b) OVERLAPS (c, d)`       | an operator like BETWEEN          | the call `overlaps(a, b, c, d)`    |
 //! | `a ? b`, `a ?\| b`, `a ?& b`   | refused: `?` is a parameter       | the operators of `jsonb`           |
 //!
 //! Views and constraints are stored as SQL printed from their trees, so `printing` must know these precedences.
 
+use crate::call::builtin_call;
 use crate::dialect::PicodataDialect;
 use crate::has_only_body;
 use crate::walk;
 use model::Error;
-use sqlparser::ast::{BinaryOperator, Expr, Query, SetExpr, UnaryOperator, Value};
+use sqlparser::ast::{
+    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SetExpr, UnaryOperator,
+    Value,
+};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -97,9 +102,10 @@ pub fn precedence(parser: &Parser) -> Option<u8> {
         // Operators of other dialects are names of columns in PostgreSQL.
         Token::Word(word) => match word.keyword {
             K::OPERATOR if *token(parser, 1) == Token::LParen => Some(level(Precedence::PgOther)),
+            K::OVERLAPS => Some(level(Precedence::DoubleColon)),
             K::MEMBER if keyword(parser, 1) == K::OF => None,
             K::OPERATOR | K::MEMBER | K::MATCH | K::DIV => Some(LOWEST),
-            K::XOR | K::REGEXP | K::RLIKE if ends_item() => Some(LOWEST),
+            K::BETWEEN | K::XOR | K::REGEXP | K::RLIKE if ends_item() => Some(LOWEST),
             _ => None,
         },
         _ => None,
@@ -159,6 +165,7 @@ pub fn parse_infix_operator(parser: &mut Parser, left: &Expr, precedence: u8) ->
         K::IS if keyword(parser, 1 + usize::from(keyword(parser, 1) == K::NOT)) == K::DISTINCT => distinct_from,
         K::BETWEEN => between,
         K::COLLATE => collate,
+        K::OVERLAPS => overlaps,
         K::LIKE | K::ILIKE if is_quantified => like_quantified,
         _ if is_isnull(token(parser, 0)) => is_null,
         _ if is_question_mark(token(parser, 0)) => has_key,
@@ -310,6 +317,33 @@ impl walk::ReadingVisitor for NodeBudget {
         self.0 = self.0.checked_sub(1).ok_or_else(|| Error::internal("an operand is too large to copy"))?;
         Ok(())
     }
+}
+
+#[allow(clippy::boxed_local, reason = "it has the signature of the other operators")]
+fn overlaps(parser: &mut Parser, left: Box<Expr>) -> Parsed {
+    parser.expect_keyword_is(Keyword::OVERLAPS)?;
+    match (period(*left), period(parser.parse_subexpr(HIGHEST)?)) {
+        (Some(first), Some(second)) => Ok(builtin_call("overlaps", first.into_iter().chain(second))),
+        _ => parser.expected_ref("two values in parentheses on each side of OVERLAPS", parser.peek_token_ref()),
+    }
+}
+
+/// The values of `(a, b)` or `ROW(a, b)`.
+fn period(row: Expr) -> Option<[Expr; 2]> {
+    let value = |argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+        _ => None,
+    };
+    let values = match row {
+        Expr::Tuple(values) => values,
+        Expr::Function(Function { name, args: FunctionArguments::List(list), .. })
+            if name.to_string().eq_ignore_ascii_case("row") =>
+        {
+            list.args.into_iter().map(value).collect::<Option<_>>()?
+        }
+        _ => return None,
+    };
+    values.try_into().ok()
 }
 
 fn collate(parser: &mut Parser, expr: Box<Expr>) -> Parsed {

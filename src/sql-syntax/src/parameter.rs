@@ -24,6 +24,8 @@ pub enum ParameterType {
     /// A string, with the number of digits after its point if it begins like a number.
     Text {
         fraction_digits: u8,
+        /// Whether it is an operand of `||` and is not JSON, so that it cannot be merged with JSONB.
+        is_plain_operand: bool,
     },
     Bytes,
     Date,
@@ -57,7 +59,10 @@ impl ParameterType {
                 let digits = decimal.unscaled.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
                 Self::Decimal { precision: digits.max(decimal.scale), scale: decimal.scale }
             }
-            Value::Text(text) => Self::Text { fraction_digits: fraction_digits(text).min(FRACTION_DIGITS_MAX) as u8 },
+            Value::Text(text) => Self::Text {
+                fraction_digits: fraction_digits(text).min(FRACTION_DIGITS_MAX) as u8,
+                is_plain_operand: false,
+            },
             Value::Bytes(_) => Self::Bytes,
             Value::Date(_) => Self::Date,
             Value::Time(_) => Self::Time,
@@ -78,8 +83,8 @@ impl ParameterType {
     fn widened(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::Integer | Self::BigInt, Self::Integer | Self::BigInt) => Some(Self::BigInt),
-            (Self::Text { fraction_digits: a }, Self::Text { fraction_digits: b }) => {
-                Some(Self::Text { fraction_digits: a.max(b) })
+            (Self::Text { fraction_digits: a, .. }, Self::Text { fraction_digits: b, .. }) => {
+                Some(Self::Text { fraction_digits: a.max(b), is_plain_operand: false })
             }
             (Self::Decimal { precision: p, scale: s }, Self::Decimal { precision: q, scale: t }) => {
                 let (precision, scale) = ((p - s).max(q - t) + s.max(t), s.max(t));

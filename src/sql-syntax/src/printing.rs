@@ -3,6 +3,7 @@
 //! sqlparser prints only the parentheses that are in a tree. Rewrites move and copy expressions without them: a result
 //! column replaces its alias, and BETWEEN SYMMETRIC swaps its bounds. So operands get parentheses here, by precedence.
 
+use crate::quoted_names::NameEscaper;
 use crate::walk::{self, RewritingVisitor};
 use model::Result;
 use sqlparser::ast::{BinaryOperator, CastKind, Expr, UnaryOperator, Value, ValueWithSpan};
@@ -11,6 +12,7 @@ use std::fmt::Display;
 /// Prints a query or an expression.
 pub fn to_sql(mut tree: impl walk::Tree + Display) -> Result<String> {
     walk::change(&mut tree, &mut Printer)?;
+    walk::change(&mut tree, &mut NameEscaper)?;
     Ok(tree.to_string())
 }
 

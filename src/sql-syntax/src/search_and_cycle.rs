@@ -12,7 +12,7 @@ pub const BREADTH_FIRST: &str = "pico$breadth";
 pub const CYCLE: &str = "pico$cycle";
 
 /// The planner's names of the columns that the clauses add begin with this.
-pub const ADDED_PREFIX: &str = "__added_";
+pub const TRAVERSAL_COLUMN_PREFIX: &str = "__added_";
 /// The same for all columns of the recursive term.
 pub const NEXT_PREFIX: &str = "__next_";
 

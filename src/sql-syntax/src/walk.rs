@@ -132,6 +132,7 @@ pub fn read(tree: &impl Tree, reader: &mut dyn ReadingVisitor) -> Result<()> {
 }
 
 fn flow(result: Result<()>) -> ControlFlow<Error> {
+    model::budget::checkpoint();
     match result {
         Ok(()) => ControlFlow::Continue(()),
         Err(error) => ControlFlow::Break(error),

@@ -78,9 +78,10 @@ impl EngineWithLimits {
     }
 
     /// Waits for the slot of a query.
-    async fn admit(&self, request: &QueryRequest<'_>) -> Result<HeldSlot<'_>> {
-        // Waits for advisory locks must not take all slots: their holders could not release them any more.
-        let slots = (!has_side_effects_without_from(&request.query)?).then_some(&self.limits.slots);
+    async fn admit(&self, cluster: &dyn Cluster, request: &QueryRequest<'_>) -> Result<HeldSlot<'_>> {
+        // Releasing a lock or cancelling a query must be possible while all slots are taken.
+        let slots =
+            (!cluster.is_monitoring() && !has_side_effects_without_from(&request.query)?).then_some(&self.limits.slots);
         let held = HeldSlot { slots, slot: Mutex::new(None), deadline: request.deadline };
         held.take().await?;
         Ok(held)
@@ -90,7 +91,7 @@ impl EngineWithLimits {
 #[async_trait]
 impl QueryEngine for EngineWithLimits {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest<'_>) -> Result<Box<dyn RowStream>> {
-        let slot = self.admit(&request).await?;
+        let slot = self.admit(&**cluster, &request).await?;
         let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
         let output = self.engine.query(cluster.clone(), self.input(request, &caller)).await?;
         Ok(Box::new(Batches::new(output)))
@@ -102,7 +103,7 @@ impl QueryEngine for EngineWithLimits {
         request: QueryRequest<'_>,
         sink: &dyn RowSink,
     ) -> Result<RowSet> {
-        let (slot, rows_max) = (self.admit(&request).await?, request.rows_max);
+        let (slot, rows_max) = (self.admit(&**cluster, &request).await?, request.rows_max);
         let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
         let sink = SlotReleasingSink { sink, slot: &slot };
         self.engine.stream(cluster.clone(), self.input(request, &caller), rows_max, &sink).await
@@ -149,7 +150,7 @@ impl QueryEngine for EngineWithLimits {
         request: QueryRequest<'_>,
         analyze: bool,
     ) -> Result<Vec<String>> {
-        let slot = self.admit(&request).await?;
+        let slot = self.admit(&**cluster, &request).await?;
         let caller = SlotReleasingCaller { caller: request.caller, slot: &slot };
         let input = self.input(request, &caller);
         if analyze {
@@ -185,7 +186,8 @@ impl HeldSlot<'_> {
     }
 }
 
-/// Frees a query's slot while its functions run. Their queries take slots too, and could else wait for it forever.
+/// Frees a query's slot while its functions run or wait for a lock. Their queries, and those of the lock's holder,
+/// take slots too, and could else wait for it forever.
 struct SlotReleasingCaller<'a, 's> {
     caller: &'a dyn FunctionCaller,
     slot: &'a HeldSlot<'s>,
@@ -205,6 +207,10 @@ impl FunctionCaller for SlotReleasingCaller<'_, '_> {
 
     fn before_notification(&self) {
         self.caller.before_notification();
+    }
+
+    async fn pause_query(&self) {
+        self.slot.release().await;
     }
 
     async fn resume_query(&self) -> Result<()> {

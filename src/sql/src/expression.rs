@@ -1,26 +1,25 @@
 //! Plans and evaluates the scalar expressions of constraints, defaults, column conversions and procedures.
 //!
 //! The engine plans an expression like the select list of a query, and the light executor's evaluator computes it.
-//! Plans depend only on the text, the types of the inputs and the time zone, so one cache serves all tables and
+//! Plans depend only on the text, the types of the inputs and the rules, so one cache serves all tables and
 //! procedures of the process.
 
 use light::{Abort, Budget};
+use model::budget;
 use model::expression::Evaluator;
-use model::temporal::MICROS_PER_DAY;
 use model::{ColumnType, Error, Result, Value};
 use sql_cluster::expression::{ExpressionPlanner, PlannedExpression};
+use sql_cluster::rules::Rules;
 use sql_engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
 use sql_engine::{STACK_BYTES, with_row_limits};
 use std::collections::BTreeMap;
-use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
-use zones::TimeZone;
 
 /// The cache is emptied when it exceeds either limit. Tables and procedures keep the plans that they have used.
 const CACHED_PLANS_MAX: usize = 2_048;
 const CACHE_BYTES_MAX: usize = 8 << 20;
 
-/// Plans and planning errors, by the time zone, the types of the inputs and the text.
+/// Plans and planning errors, by the rules, the types of the inputs and the text.
 struct Cache {
     plans: BTreeMap<String, Result<Arc<LightExpression>>>,
     bytes: usize,
@@ -45,28 +44,26 @@ pub fn register_planner() {
 struct Planner;
 
 impl ExpressionPlanner for Planner {
-    fn plan(&self, text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<dyn PlannedExpression>> {
-        Ok(plan_in_zone(text, inputs, zone)?)
-    }
-
-    /// An expression reads the time zone if two zones give it different plans.
-    fn reads_time_zone(&self, text: &str, inputs: &[ColumnType]) -> bool {
-        let [east, west] = [MICROS_PER_DAY / 2, -MICROS_PER_DAY / 2]
-            .map(|offset_us| plan_in_zone(text, inputs, TimeZone::Fixed(offset_us)));
-        !matches!((east, west), (Ok(east), Ok(west)) if east.expr == west.expr)
+    fn plan(&self, text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dyn PlannedExpression>> {
+        Ok(cached_plan(text, inputs, rules)?)
     }
 }
 
 /// Returns the cached plan, or else plans the text on a stack of its own.
-fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc<LightExpression>> {
+fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<LightExpression>> {
     static CACHE: Mutex<Cache> = Mutex::new(Cache::EMPTY);
     let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    let key = format!("{zone} {inputs:?} {text}");
+    let mut key = String::new();
+    rules.dialect.write_key(&mut key);
+    let key = format!("{key} {:?} {inputs:?} {text}", rules.recorded);
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
     }
-    let lowered = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan_expression(text, inputs, zone)))
-        .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
+    let lowered =
+        stacker::grow(STACK_BYTES, || budget::catch_panic(|| expression::plan_expression(text, inputs, rules)))
+            .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
+    // The outcome of interrupted planning must not be cached.
+    budget::check()?;
     let mut cache = lock();
     cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
     let planned = lowered
@@ -83,6 +80,10 @@ fn plan_in_zone(text: &str, inputs: &[ColumnType], zone: TimeZone) -> Result<Arc
 impl PlannedExpression for LightExpression {
     fn result_type(&self) -> Option<ColumnType> {
         self.ty
+    }
+
+    fn lowered(&self) -> &light::Expr {
+        &self.expr
     }
 
     fn reads_time(&self) -> bool {

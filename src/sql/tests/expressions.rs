@@ -35,7 +35,7 @@ const LISTS: &str = "; i; b; n; f; t; c; l; d; ts; tz; j; u; convert_to(t, 'UTF8
     t, '999'; j, 'a'; 'a', j; INTERVAL '1' DAY, ts; ARRAY[i, s], i; i, ARRAY[i, s]; ARRAY[f, r], ARRAY[n, i]; \
     ARRAY[t, v], v; i, i, s; t, v, v; t, i, i; t, i, v; t, v, i; t, '[a-c]', v; ARRAY[i, s], i, s; \
     ARRAY[i, s], i, s, i; i, i, i, s, s, f; map(ARRAY['a'], ARRAY[i]); \
-    map(ARRAY['a'], ARRAY[i]), 'a'; named_struct('a', i), 'a'";
+    map(ARRAY['a'], ARRAY[i]), 'a'; named_struct('a', i), 'a'; d, ts, tz, ts";
 /// The number of accepted argument lists that are compared for each function.
 const LISTS_PER_FUNCTION: usize = 3;
 

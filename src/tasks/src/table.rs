@@ -101,6 +101,7 @@ pub fn view(reader: Option<RoleId>) -> View {
         text: format!("SELECT {items} FROM {TASK_TABLE_NAME} AS t WHERE {}", is_in(|state| state.name().is_some())),
         uses: Vec::new(),
         calls: Vec::new(),
+        rules: None,
         version: 0,
     }
 }

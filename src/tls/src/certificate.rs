@@ -1,14 +1,16 @@
 //! The certificate and key of a server for clients, which are reloaded when their files change.
 
 use crate::channel_binding::server_end_point;
+use crate::failure_log::FailureLog;
 use crate::pem::{KeyPair, PemFile, absolute};
 use crate::reloading::Reloading;
 use model::{Error, Result};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 
 /// One version of the files, ready for use.
 #[derive(Clone)]
@@ -23,6 +25,7 @@ pub struct Credentials {
 pub struct Certificate {
     credentials: Reloading<Credentials>,
     verifies_clients: bool,
+    failures: FailureLog,
 }
 
 impl Certificate {
@@ -45,7 +48,7 @@ impl Certificate {
                 expires_at_s: pair.expires_at_s(),
             })
         })?;
-        Ok(Self { credentials, verifies_clients })
+        Ok(Self { credentials, verifies_clients, failures: FailureLog::default() })
     }
 
     /// Returns the credentials for a new connection.
@@ -55,6 +58,11 @@ impl Certificate {
 
     pub fn verifies_clients(&self) -> bool {
         self.verifies_clients
+    }
+
+    /// Logs why a client of the port with this name has not got past TLS.
+    pub fn log_failure(&self, port: &str, peer: SocketAddr, cause: &str) {
+        self.failures.record(format!("a connection to the {port} port from {} failed: {cause}", peer.ip()));
     }
 
     /// Whether the files are unusable, so that an earlier version of them is in use.
@@ -73,5 +81,10 @@ pub(crate) fn config_for_clients(pair: &KeyPair, client_ca: Option<&PemFile>) ->
     };
     let builder = ServerConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| Error::internal(error.to_string()))?;
-    Ok(Arc::new(builder.with_client_cert_verifier(clients).with_cert_resolver(pair.resolver.clone())))
+    let mut config = builder.with_client_cert_verifier(clients).with_cert_resolver(pair.resolver.clone());
+    if client_ca.is_some() {
+        // A resumed session would skip the check of a certificate that has expired since.
+        (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+    }
+    Ok(Arc::new(config))
 }

@@ -8,6 +8,7 @@
 //! | `reloading` | follows changes of these files |
 //! | `session` | encrypts a non-blocking socket without an async runtime |
 //! | `failure` | explains failed handshakes |
+//! | `failure_log` | logs them without flooding the log |
 //! | `authority` | issues certificates |
 //! | `channel_binding` | the hash of a certificate, which ties a SCRAM login to its connection |
 //! | `pem`, `x509` | read the files, and the fields of a certificate that rustls does not expose |
@@ -17,6 +18,7 @@ mod certificate;
 mod channel_binding;
 mod client;
 mod failure;
+mod failure_log;
 mod instance;
 mod pem;
 mod reloading;
@@ -27,6 +29,7 @@ pub use authority::{Authority, Issued, Subject};
 pub use certificate::{Certificate, Credentials};
 pub use client::{ClientFiles, server_name};
 pub use failure::{explain, is_plaintext_peer};
+pub use failure_log::FailureLog;
 pub use instance::{InstanceCertificate, InstanceCredentials, InstanceFiles, Protocol};
 pub use session::Session;
 pub use x509::format_time;

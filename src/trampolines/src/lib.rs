@@ -94,13 +94,13 @@ trampolines! {
 
 // picodata.peer.*
 trampolines! {
-    discover join raft propose report table_exists catch_up
+    discover join raft propose report table_exists catch_up sequence_values
     export restore_rows restore_cleared
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     statements statements_reset rotate reshard activity advisory notifications analyze sample_rows confirm_replicated
     move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua vshard
-    tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write
+    tasks task_end task_offer task_stop roles_applied role_call stopping transaction global_write build_index
 }
 
 /// The entry point of `require('picodata')`, which loads the facade. The facade's Lua file cannot be named `picodata`

@@ -5,7 +5,7 @@
 //! operation's intents, waits, and runs it again on the newest rows.
 
 use crate::locks::LockName;
-use crate::participant::{Horizon, Participants, ReadScope, UndoPosition};
+use crate::participant::{Horizon, Participants, ReadScope, StuckCommits, UndoPosition};
 use crud::Layout;
 use crud::batch::{RowRef, Store};
 use crud::compare::field_of;
@@ -13,16 +13,11 @@ use crud::ordered_key::KeyFormat;
 use crud::overlay::{SharedOverlay, Version};
 use crud::references::{NEWER_DUPLICATE_HINT, required_parents};
 use crud::row::bucket_of_stored;
-use model::{
-    BucketId, Code, Durability, Engine, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack,
-};
+use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
 use std::cell::RefCell;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The approximate memory of a memtx row beyond its data: its header and its index entries.
-const ROW_OVERHEAD_BYTES: usize = 64;
 
 /// The committed rows of a master. Any method may yield.
 pub trait CommittedRows {
@@ -34,6 +29,10 @@ pub trait CommittedRows {
     fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>>;
     /// Checks that box would accept the tuple, because a commit must not fail for that later.
     fn check_storable(&self, layout: &Layout, tuple: &[u8]) -> Result<()>;
+    /// Called before a write that evaluates expressions of its table. May yield, as a read of vinyl does.
+    fn before_row_checks(&self) -> Result<()> {
+        Ok(())
+    }
     /// Called after a lock is taken. Waits for writes outside transactions that began before it.
     fn on_lock(&self, name: &[u8]) -> Result<()>;
     /// Whether the transaction may write a bucket that is closed for a move.
@@ -163,7 +162,13 @@ impl<C: CommittedRows> Attempt<'_, C> {
             return Ok(own.row().cloned());
         }
         let table = row.layout.table.id;
-        if let Some(commit) = self.participants.borrow().awaited_commit(table, ReadScope::Key(&row.key), self.horizon) {
+        let (participants, scope) = (self.participants.borrow(), ReadScope::Key(&row.key));
+        let awaited = participants.find_awaited_commit(table, scope, self.horizon, StuckCommits::Overlay);
+        let stuck = participants
+            .stuck_rows(table, row.truncation, self.horizon)
+            .find_map(|it| it.borrow().get(&row.key).cloned());
+        drop(participants);
+        if let Some(commit) = awaited {
             // Fail now, rather than after the wait, if the snapshot cannot read the table.
             self.old_version(row)?;
             return Err(self.interrupt(Interruption::Commit(commit)));
@@ -173,7 +178,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         }
         // Read the newest row before the snapshot's version: the read may yield, and the row may change meanwhile.
         let newest = self.committed.get(table, 0, &row.stored_key)?;
-        Ok(self.old_version(row)?.map_or(newest, |old| old.row().cloned()))
+        Ok(stuck.or(self.old_version(row)?).map_or(newest, |version| version.row().cloned()))
     }
 
     /// Takes a lock, or interrupts the operation.
@@ -260,10 +265,6 @@ impl<C: CommittedRows> Attempt<'_, C> {
         let participant = participants.active(self.id).map_err(|error| self.fail(error))?;
         let position = participant.position().intents;
         let version = Version { tuple, exists: new.is_some() };
-        let size = |tuple: &Option<Rc<[u8]>>| tuple.as_ref().map_or(0, |tuple| ROW_OVERHEAD_BYTES + tuple.len());
-        if table.engine == Engine::Memtx {
-            participant.added_bytes += size(&new).saturating_sub(size(&old));
-        }
         participant
             .write(&row.layout, row.truncation, row.key[..].into(), version)
             .map_err(|error| self.fail(error))?;
@@ -379,7 +380,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         Ok(())
     }
 
-    fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        if is_write && layout.has_constraints() {
+            self.committed.before_row_checks().map_err(|error| self.fail(error))?;
+        }
         Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
     }
 

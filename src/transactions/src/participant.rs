@@ -67,9 +67,9 @@ pub struct Participant {
     pub is_decided_by_raft: bool,
     /// Whether some of its rows are in their tables and others are not.
     pub is_partly_applied: bool,
+    /// The commit timestamp, if it is committed but its rows could not be written. Readers then take its intents.
+    pub stuck_at: Option<Timestamp>,
     pub intents: BTreeMap<TableId, TableIntents>,
-    /// An upper bound of the memtx memory that its rows will add.
-    pub added_bytes: usize,
     /// Copies of its uncommitted rows of global tables, on an instance other than the coordinator.
     pub global_rows: BTreeMap<TableId, SharedOverlay>,
     pub held_tables: HeldTables,
@@ -234,6 +234,14 @@ pub enum Horizon {
     Snapshot(Timestamp),
 }
 
+/// What a read does about commits whose rows could not be written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StuckCommits {
+    Await,
+    /// It sees `Participants::stuck_rows` in place of the stored ones.
+    Overlay,
+}
+
 /// The error for a transaction that a master does not know any more.
 pub fn lost_error() -> Error {
     Error::new(Code::Conflict, "the transaction has lost its locks or its snapshot on a replicaset, and is rolled back")
@@ -367,8 +375,34 @@ impl Participants {
         self.committing.iter().filter_map(|id| self.open.get(id).and_then(|it| Some((*id, it.prepared_at?, it))))
     }
 
-    /// Returns a commit that a read must wait for.
+    /// The rows of the stuck commits that a read must see. Those from before the table's last TRUNCATE are gone.
+    pub fn stuck_rows(
+        &self,
+        table: TableId,
+        truncation: u64,
+        horizon: Horizon,
+    ) -> impl Iterator<Item = &SharedOverlay> {
+        let is_visible = move |at: Timestamp| !matches!(horizon, Horizon::Snapshot(snapshot) if snapshot < at);
+        let stuck = self.commits().filter(move |(.., it)| it.stuck_at.is_some_and(is_visible));
+        let intents = stuck.filter_map(move |(.., it)| it.intents.get(&table));
+        intents
+            .filter(move |it| it.truncation == truncation && it.rows.borrow().layout().is_sharded())
+            .map(|it| &it.rows)
+    }
+
+    /// Returns a commit that a read of the stored rows must wait for.
     pub fn awaited_commit(&self, table: TableId, scope: ReadScope<'_>, horizon: Horizon) -> Option<TransactionId> {
+        self.find_awaited_commit(table, scope, horizon, StuckCommits::Await)
+    }
+
+    /// Like `awaited_commit`, for any read.
+    pub fn find_awaited_commit(
+        &self,
+        table: TableId,
+        scope: ReadScope<'_>,
+        horizon: Horizon,
+        stuck: StuckCommits,
+    ) -> Option<TransactionId> {
         let is_due = |at: Timestamp, participant: &Participant| match horizon {
             Horizon::Latest(arrival) => at <= arrival || participant.is_partly_applied,
             Horizon::Snapshot(snapshot) => at <= snapshot,
@@ -378,7 +412,7 @@ impl Participants {
             ReadScope::Buckets(buckets) => buckets.iter().any(|range| rows.borrow().has_rows_in(*range)),
             ReadScope::Table => true,
         };
-        let mut commits = self.commits();
+        let mut commits = self.commits().filter(|(.., it)| stuck == StuckCommits::Await || it.stuck_at.is_none());
         commits.find(|(_, at, it)| is_due(*at, it) && it.rows_of(table).is_some_and(changes)).map(|(id, ..)| id)
     }
 }

@@ -61,7 +61,9 @@ function* risks(status, members) {
     yield warn(`${namesOf(down)} ${verb(down, 'is', 'are')} offline`,
       `restart ${them}, or expel ${them} if lost for good`);
   }
-  const doubts = status.transactions_in_doubt;
+  const stuck = status.transactions_in_doubt.find(doubt => doubt.error != null);
+  if (stuck) yield warn(`A commit is stuck on ${stuck.instance} (${stuck.error})`, 'free disk space or memory');
+  const doubts = status.transactions_in_doubt.filter(doubt => doubt.error == null);
   if (doubts.length > 0) {
     yield warn(`${plural(doubts.length, 'transaction')} ${verb(doubts, 'is', 'are')} in doubt`,
       `bring back a master of ${names([...new Set(doubts.map(doubt => doubt.home))])}`);

@@ -23,11 +23,20 @@ pub struct Context {
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
 
-pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
+fn health_routes() -> Router<Context> {
     Router::new()
         // HAProxy checks with OPTIONS unless it is given another method.
         .route("/health/live", get(health::live).options(health::live))
         .route("/health/ready", get(health::ready).options(health::ready))
+}
+
+/// The paths for a client without the certificate that `client_ca` demands. Many balancers cannot present one.
+pub(crate) fn router_without_certificate(context: Context) -> Router {
+    health_routes().fallback(needs_certificate).layer(map_response(add_headers)).with_state(context)
+}
+
+pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
+    health_routes()
         .route("/metrics", get(scrape::serve))
         .merge(api::routes(logins))
         .merge(console::routes())
@@ -36,6 +45,11 @@ pub(crate) fn router(context: Context, logins: api::Logins) -> Router {
         .layer(from_fn_with_state(BodyBudget::default(), limits::read_body))
         .layer(map_response(add_headers))
         .with_state(context)
+}
+
+async fn needs_certificate() -> Response {
+    let error = Error::new(Code::AccessDenied, "this port requires a client certificate");
+    response::error(StatusCode::FORBIDDEN, &error.with_hint("present one that http.client_ca has signed"))
 }
 
 async fn not_found() -> Response {

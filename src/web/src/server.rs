@@ -61,9 +61,10 @@ impl Server {
         let scrapes = ScrapeState::new(options.are_metrics_open, Arc::clone(&connections), certificate.clone());
         let context = Context { backend, is_tls: certificate.is_some(), scrapes: Arc::new(scrapes) };
         let logins = Logins::default();
+        let without_certificate = routes::router_without_certificate(context.clone());
         let router = routes::router(context, logins.clone());
         runtime.spawn(logins.clone().expire());
-        runtime.spawn(accept_all(listener, connections, Site { router, certificate }));
+        runtime.spawn(accept_all(listener, connections, Site { router, without_certificate, certificate }));
         Ok(Self { _runtime: runtime, logins })
     }
 
@@ -104,6 +105,7 @@ async fn accept_all(listener: TcpListener, connections: Arc<Connections>, site: 
 #[derive(Clone)]
 struct Site {
     router: Router,
+    without_certificate: Router,
     certificate: Option<Arc<Certificate>>,
 }
 
@@ -119,10 +121,18 @@ impl Site {
         }
     }
 
-    async fn serve_stream(self, stream: TcpStream, peer: Peer, connection: &Arc<Connection>) -> io::Result<()> {
+    async fn serve_stream(mut self, stream: TcpStream, peer: Peer, connection: &Arc<Connection>) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let Some(certificate) = &self.certificate else { return self.serve_requests(stream, peer, connection).await };
-        let stream = tokio::time::timeout(READ_TIMEOUT, certificate.credentials().acceptor.accept(stream)).await??;
+        let stream = tokio::time::timeout(READ_TIMEOUT, certificate.credentials().acceptor.accept(stream)).await?;
+        // A probe that only opens the port ends with another kind of error.
+        if let Some(error) = stream.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+            certificate.log_failure("http", peer.0, &tls::explain(error));
+        }
+        let stream = stream?;
+        if certificate.verifies_clients() && stream.get_ref().1.peer_certificates().is_none() {
+            self.router = self.without_certificate.clone();
+        }
         self.serve_requests(stream, peer, connection).await
     }
 

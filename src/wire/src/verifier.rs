@@ -6,6 +6,8 @@ use hmac::{Hmac, Mac};
 use model::{Code, Error, PasswordVerifier, Result};
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
+use stringprep::tables;
+use unicode_normalization::UnicodeNormalization;
 
 /// The PBKDF2 iteration count, PostgreSQL's default. It takes about 2 ms.
 const ROUNDS: u32 = 4096;
@@ -63,8 +65,7 @@ fn hmac(key: &[u8], text: &str) -> Result<[u8; 32]> {
 /// Errors: `Internal`, which no password causes.
 pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<PasswordVerifier> {
     // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
-    let prepared = std::str::from_utf8(password).ok().filter(|text| !text.contains(is_refused_as_typed));
-    let prepared = prepared.and_then(|text| stringprep::saslprep(text).ok());
+    let prepared = std::str::from_utf8(password).ok().and_then(sasl_prepared);
     let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
     let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared, salt, ROUNDS);
     let stored = Sha256::digest(hmac(&salted, "Client Key")?);
@@ -76,10 +77,29 @@ pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Passwor
     })
 }
 
-/// libpq looks for forbidden characters before it normalizes a password, and `stringprep` after that has replaced these.
-fn is_refused_as_typed(character: char) -> bool {
-    use stringprep::tables::{change_display_properties_or_deprecated, unassigned_code_point};
-    unassigned_code_point(character) || change_display_properties_or_deprecated(character)
+/// SASLprep as libpq applies it: it checks the characters and their directions before it normalizes them. The RFC and
+/// `stringprep::saslprep` check afterwards.
+fn sasl_prepared(password: &str) -> Option<String> {
+    const FORBIDDEN: [fn(char) -> bool; 9] = [
+        tables::ascii_control_character,
+        tables::non_ascii_control_character,
+        tables::private_use,
+        tables::non_character_code_point,
+        tables::inappropriate_for_plain_text,
+        tables::inappropriate_for_canonical_representation,
+        tables::change_display_properties_or_deprecated,
+        tables::tagging_character,
+        tables::unassigned_code_point,
+    ];
+    let spaced = password.chars().map(|c| if tables::non_ascii_space_character(c) { ' ' } else { c });
+    let mapped: String = spaced.filter(|c| !tables::commonly_mapped_to_nothing(*c)).collect();
+    let is_right_to_left = tables::bidi_r_or_al;
+    let has_one_direction = !mapped.contains(is_right_to_left)
+        || !mapped.contains(tables::bidi_l)
+            && mapped.starts_with(is_right_to_left)
+            && mapped.ends_with(is_right_to_left);
+    (has_one_direction && !FORBIDDEN.into_iter().any(|is_forbidden| mapped.contains(is_forbidden)))
+        .then(|| mapped.nfkc().collect())
 }
 
 /// Returns Tarantool's password hash: `base64(sha1(sha1(password)))`.
@@ -97,8 +117,14 @@ pub fn format_verifier(verifier: &PasswordVerifier) -> String {
 /// Parses a precomputed verifier: `chap-sha1$<hash>`, `SCRAM-SHA-256$...`, or both separated by a comma. Returns None
 /// if the string is a plain password.
 ///
-/// Errors: `InvalidStatement` for a malformed verifier.
+/// Errors: `InvalidStatement` for a malformed verifier; `Unsupported` for PostgreSQL's MD5 hash, which must not become
+/// the password itself.
 pub fn parse_verifier(text: &str) -> Result<Option<PasswordVerifier>> {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    if text.strip_prefix("md5").is_some_and(|hash| hash.len() == 32 && hash.bytes().all(is_digit)) {
+        let error = Error::new(Code::Unsupported, "an MD5 hash of a password is not supported");
+        return Err(error.with_hint("give the password itself, or its SCRAM-SHA-256 verifier"));
+    }
     if !text.starts_with(&format!("{CHAP}$")) && !text.starts_with(&format!("{SCRAM}$")) {
         return Ok(None);
     }

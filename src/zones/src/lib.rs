@@ -3,6 +3,7 @@
 //! Time zone rules change several times a year, more often than a database is upgraded. So the module passes the
 //! machine's tzdata to [`install`] at startup, and the compiled-in copy is used if that is older or missing.
 
+mod abbreviations;
 mod time_zone;
 mod zone;
 

@@ -1,68 +1,19 @@
 //! Converts between instants and the local times of a zone, as PostgreSQL does. Times are microseconds since 1970.
 
 use crate::Zone;
+use crate::abbreviations::{BEFORE_FORMAT_17, DAYLIGHT_SAVING, FIXED, MOSCOW, VARYING};
 use chrono::{DateTime, Offset};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
+const MICROS_PER_HOUR: i64 = 3_600 * MICROS_PER_SECOND;
 const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 /// Instants further from 1970 have no calendar date.
 const MICROS_MAX: u64 = 8_000_000_000_000_000_000;
 
 /// Names of the database whose offset is always zero.
 const UTC_NAMES: [&str; 7] = ["UTC", "UCT", "GMT", "GMT0", "Greenwich", "Universal", "Zulu"];
-
-/// PostgreSQL's abbreviations, in minutes east of Greenwich.
-const ABBREVIATIONS: [(&str, i64); 43] = [
-    ("GMT", 0),
-    ("UT", 0),
-    ("UTC", 0),
-    ("Z", 0),
-    ("ZULU", 0),
-    ("WET", 0),
-    ("BST", 60),
-    ("CET", 60),
-    ("MET", 60),
-    ("MEZ", 60),
-    ("CEST", 120),
-    ("MEST", 120),
-    ("MESZ", 120),
-    ("EET", 120),
-    ("EEST", 180),
-    ("IST", 120),
-    ("IDT", 180),
-    ("SAST", 120),
-    ("EAT", 180),
-    ("PKT", 300),
-    ("ICT", 420),
-    ("HKT", 480),
-    ("PHT", 480),
-    ("AWST", 480),
-    ("JST", 540),
-    ("KST", 540),
-    ("ACST", 570),
-    ("ACDT", 630),
-    ("AEST", 600),
-    ("AEDT", 660),
-    ("NZST", 720),
-    ("NZDT", 780),
-    ("BRT", -180),
-    ("AST", -240),
-    ("ADT", -180),
-    ("EST", -300),
-    ("EDT", -240),
-    ("CST", -360),
-    ("CDT", -300),
-    ("MST", -420),
-    ("MDT", -360),
-    ("PST", -480),
-    ("PDT", -420),
-];
-
-/// Those of `ABBREVIATIONS` that stand for daylight saving time.
-const DAYLIGHT_SAVING_ABBREVIATIONS: [&str; 14] =
-    ["ACDT", "ADT", "AEDT", "BST", "CDT", "CEST", "EDT", "EEST", "IDT", "MDT", "MEST", "MESZ", "NZDT", "PDT"];
 
 /// A named zone or a fixed offset.
 #[derive(Clone, Copy, Debug)]
@@ -88,15 +39,35 @@ impl TimeZone {
     /// Like `parse`, for the zone of a value. An abbreviation takes precedence over a zone of the same name, so `CET`
     /// has no daylight saving time here.
     pub fn parse_with_abbreviations(name: &str) -> Option<Self> {
-        let abbreviation = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        abbreviation.map(|(_, minutes)| Self::Fixed(minutes * 60 * MICROS_PER_SECOND)).or_else(|| Self::parse(name))
+        let is_named = |known: &str| known.eq_ignore_ascii_case(name);
+        // Stored expressions have always read this as the zone, whose offset was different before 1947.
+        if is_named("HST") {
+            return Self::parse(name);
+        }
+        if let Some((minutes, _)) = FIXED.iter().find(|(_, names)| names.split(' ').any(is_named)) {
+            return Some(Self::Fixed(minutes * 60 * MICROS_PER_SECOND));
+        }
+        match VARYING.iter().find(|(known, _)| is_named(known)) {
+            Some(&(known, zone)) => Some(Self::Named(known, crate::find(zone)?)),
+            None => Self::parse(name),
+        }
     }
 
-    /// The abbreviations that values can have, each with its offset in microseconds east of Greenwich, and whether it
-    /// stands for daylight saving time.
-    pub fn abbreviations() -> impl Iterator<Item = (&'static str, i64, bool)> {
-        ABBREVIATIONS.into_iter().map(|(name, minutes)| {
-            (name, minutes * 60 * MICROS_PER_SECOND, DAYLIGHT_SAVING_ABBREVIATIONS.contains(&name))
+    /// Whether a name is an abbreviation that builds before cluster format 17 do not know.
+    pub fn needs_format_17(name: &str) -> bool {
+        !BEFORE_FORMAT_17.split_whitespace().any(|known| known.eq_ignore_ascii_case(name))
+            && Self::parse(name).is_none()
+            && Self::parse_with_abbreviations(name).is_some()
+    }
+
+    /// The abbreviations that values can have, each with its offset at an instant in microseconds east of Greenwich,
+    /// and whether it stands for daylight saving time.
+    pub fn abbreviations(instant: i64) -> impl Iterator<Item = (&'static str, i64, bool)> {
+        let names = FIXED.iter().flat_map(|(_, names)| names.split(' ')).chain(VARYING.iter().map(|(name, _)| *name));
+        names.filter_map(move |name| {
+            let zone = Self::parse_with_abbreviations(name)?;
+            let is_listed = DAYLIGHT_SAVING.split_whitespace().any(|listed| listed == name);
+            Some((name, zone.to_local(instant)? - instant, is_listed || zone.is_daylight_saving(instant)))
         })
     }
 
@@ -148,6 +119,8 @@ impl TimeZone {
         }
         match self {
             Self::Fixed(offset) => instant.checked_add(offset),
+            // While it was not in use, it has its usual offset.
+            Self::Named(MOSCOW, _) if self.abbreviation(instant) != MOSCOW => instant.checked_add(3 * MICROS_PER_HOUR),
             Self::Named(_, zone) => {
                 let offset = DateTime::from_timestamp_micros(instant)?.with_timezone(&zone).offset().fix();
                 instant.checked_add(i64::from(offset.local_minus_utc()) * MICROS_PER_SECOND)

@@ -172,6 +172,24 @@ def tpcb(servers, args):
     compare_load(f"TPC-B, {CLIENTS} clients", with_pgbench_tables(servers.both(), args), args, pgbench("-c", CLIENTS))
 
 
+def ids(servers, args):
+    """Both columns are picodata's: with ordered ids, and with CACHE 100. Each instance has half the clients."""
+    cluster, folder = servers.picodata(2), servers.folder()
+    gateways = [Server(pg.parameters(instance), []) for instance in cluster.instances]
+    scripts = {}
+    for name, options in (("ordered", ""), ("cached", "(CACHE 100)")):
+        cluster.execute(f"CREATE TABLE {name} (id BIGINT GENERATED ALWAYS AS IDENTITY {options} PRIMARY KEY, v INT)")
+        (folder / name).write_text(f"INSERT INTO {name} (v) VALUES (1)")
+        scripts[Server(cluster.parameters, cluster.pids, cluster.instances)] = folder / name
+
+    def load(server, seconds):
+        half = pgbench("-f", scripts[server], "-c", CLIENTS // 2)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            return map(sum, zip(*pool.map(lambda gateway: half(gateway, seconds), gateways), strict=True))
+
+    compare_load(f"INSERT, {CLIENTS} clients, ordered ids against picodata with CACHE 100", list(scripts), args, load)
+
+
 def tpcb2(servers, args):
     pair = with_pgbench_tables(servers.both(replicasets=2), args)
     compare_load(f"TPC-B on two replicasets, {CLIENTS} clients", pair, args, pgbench("-c", CLIENTS))
@@ -282,7 +300,7 @@ def describe(servers, args):
     rows(f"{args.tables:,} tables", alternate(pair, args.turns, turn))
 
 
-PARTS = {part.__name__: part for part in (select, tpcb, tpcb2, sysbench, copy, idle, slow_reader, describe)}
+PARTS = {part.__name__: part for part in (select, tpcb, tpcb2, ids, sysbench, copy, idle, slow_reader, describe)}
 SIZES = {
     "seconds": (5, "the duration of a turn"),
     "turns": (5, "the number of turns"),

@@ -59,7 +59,7 @@ def anniversaries(first, until_s):
 def test_tiers_rules_and_settings_are_preserved(db):
     status = db.call("picodata.status")
     assert (status["cluster"], status["format"] >= 6) == ("kept", True), "cluster and format"
-    wait_for(lambda: db.call("picodata.status")["differs"], [], "the spaces to match the catalog")
+    assert status["differs"] == [], "what differs from the catalog"
     assert {r["name"]: r["buckets"] for r in status["replicasets"]} == db.made["buckets"], "buckets"
     assert {r["name"]: r["weight"] for r in status["replicasets"] if r["tier"] == "default"} == stored.WEIGHTS, (
         "weights"

@@ -26,6 +26,22 @@ def test_the_drain_timeout_keeps_its_default_until_the_upgrade(factory):
     assert db.sql(value) == [["0"]]
 
 
+def test_only_a_function_that_is_older_than_the_built_in_one_gets_the_calls_of_other_users(factory):
+    db = factory.cluster(1, env={"PICODATA_FORMAT": "16"}).start()[0]
+
+    def create(name):
+        ann = Client(db, "ann", PASSWORD)
+        ann.sql(f"CREATE FUNCTION {name}(a INT) RETURNS INT RETURN 7")
+
+    db.sql(f"CREATE USER ann PASSWORD '{PASSWORD}'")
+    db.sql("GRANT CREATE ON SCHEMA public TO ann")
+    create("num_nulls")
+    upgrade(db)
+    wait_until(lambda: db.status()["format"] > 16, "the new format")
+    create("num_nonnulls")
+    assert db.sql("SELECT num_nulls(1), num_nonnulls(1)") == [[7, 1]]
+
+
 def test_an_existing_function_with_a_built_in_name_keeps_the_calls_of_other_users(factory, tmp_path):
     db, restored = factory.cluster(1, env=OLDER).start()[0], factory.cluster(1).start()[0]
 

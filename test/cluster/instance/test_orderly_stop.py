@@ -304,3 +304,19 @@ def test_an_instance_with_an_open_scan_exits_normally(factory):
         wait_until(lambda: all(it["scans"] for it in db.call("queries")["instances"]), "the scans to open")
         scanned.stop()
     assert scanned.exit_code() == 0
+
+
+@pytest.mark.long_timers
+def test_a_stopping_leader_finishes_a_slow_write_of_another_instance(factory, tmp_path):
+    failpoint = tmp_path / "failpoint"
+    cluster = factory.cluster(3, replication_factor=3, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+    cluster.wait_in_sync()
+    leader = cluster.leader()
+    gateway = next(it for it in cluster if it is not leader)
+    gateway.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    failpoint.write_text("raft.proposed park 3500")
+    with ThreadPoolExecutor() as pool:
+        write = pool.submit(gateway.sql, "INSERT INTO g VALUES (1)", timeout=60)
+        wait_until(lambda: not failpoint.exists(), "the proposal")
+        leader.stop()
+        assert write.result() == 1

@@ -20,6 +20,10 @@ tests:
       - {series: 'picodata_replicaset_members_in_sync{job="p", instance="alone"}', values: 1x20}
       - {series: 'picodata_memtx_used_bytes{job="p", instance="large"}', values: 85x20}
       - {series: 'picodata_memtx_limit_bytes{job="p", instance="large"}', values: 100x20}
+      - {series: 'picodata_memtx_used_bytes{job="p", instance="sparse"}', values: 5x20}
+      - {series: 'picodata_memtx_taken_bytes{job="p", instance="sparse"}', values: 90x20}
+      - {series: 'picodata_memtx_limit_bytes{job="p", instance="sparse"}', values: 100x20}
+      - {series: 'picodata_commits_stuck{job="p", instance="full"}', values: 1x20}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -28,6 +32,8 @@ tests:
           - {labels: '{alertname="PicodataInstanceUnready", instance="cut off"}', value: 1}
           - {labels: '{alertname="PicodataReplicaOutOfSync", instance="alone"}', value: 1}
           - {labels: '{alertname="PicodataMemoryLow", instance="large"}', value: 1}
+          - {labels: '{alertname="PicodataMemoryTaken", instance="sparse"}', value: 1}
+          - {labels: '{alertname="PicodataCommitStuck", instance="full"}', value: 1}
 
   - name: problems of the cluster
     interval: 1m

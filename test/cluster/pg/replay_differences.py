@@ -41,7 +41,6 @@ DIFFERENCES = [
     ),
     Difference("no TOAST and no transaction IDs", r"rel\.\*", values=("reltoastrelid", "relfrozenxid", "relminmxid")),
     Difference("tables have no system columns", r"att\.\*", lacks_rows=True),
-    Difference("an instance takes 100 numbers at a time", "pg_sequence", values=("Cache", "cache_size")),
     Difference("no operator OIDs or node trees", r"con\.\*", values=("conpfeqop", "conppeqop", "conffeqop", "conbin")),
     # Faults.
     Difference("an array cast from a vector begins at 1, not 0", "func_name", values=("coalesce",)),

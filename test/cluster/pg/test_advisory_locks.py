@@ -141,6 +141,29 @@ def test_more_waiters_than_query_slots_take_turns(pg_cluster, sessions):
     assert value(a, "SELECT n FROM counter") == 5 * count
 
 
+@pytest.mark.parametrize(
+    "lock",
+    [
+        "SELECT pg_advisory_xact_lock(id) FROM tenant, generate_series(1, 1)",
+        "UPDATE tenant SET n = n + 1 FROM generate_series(1, 1)",
+        "SELECT id FROM tenant, generate_series(1, 1) FOR UPDATE OF tenant",
+    ],
+)
+def test_a_wait_for_a_lock_holds_no_query_slot(pg_cluster, conn, lock):
+    db = pg_cluster[0]
+    conn.execute("DROP TABLE IF EXISTS tenant; CREATE TABLE tenant (id INT PRIMARY KEY, n INT)")
+    conn.execute("INSERT INTO tenant VALUES (1, 0); SET statement_timeout = '30s'")
+    pool = concurrent.futures.ThreadPoolExecutor()
+    with changed_settings(db, sql_concurrent_max=1), pg.connect(db) as waiter, pool:
+        blockers = f"SELECT pg_blocking_pids({waiter.info.backend_pid})"
+        with conn.transaction():
+            conn.execute(lock)
+            waiting = pool.submit(waiter.execute, lock)
+            wait_until(lambda: value(conn, blockers), "the wait")
+            assert value(conn, "SELECT count(*) FROM tenant, generate_series(1, 3)") == 3
+        waiting.result()
+
+
 def test_over_iproto_a_transaction_can_hold_a_lock(pg_cluster, sessions):
     db = pg_cluster[1]
     handle = db.call("sql", "BEGIN")["transaction"]

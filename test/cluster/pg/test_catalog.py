@@ -98,6 +98,9 @@ SELECT typinput::oid::regprocedure::text FROM pg_type WHERE oid IN (16, 23, 25, 
 SELECT relname, objsubid, description FROM pg_statio_all_tables JOIN pg_description ON objoid = relid
     WHERE relname = 'customers' ORDER BY 2
 SELECT relid::regclass, schemaname, relname FROM pg_statio_user_tables ORDER BY relname
+SELECT relid::regclass, indexrelid::regclass, indexrelname FROM pg_stat_user_indexes WHERE relname = 'orders' ORDER BY 3
+SELECT count(*) FROM pg_stat_database, pg_stat_bgwriter WHERE datname = current_database()
+SELECT pg_relation_is_updatable('orders', false), pg_relation_is_updatable('spending', false)
 SELECT pg_my_temp_schema(), pg_is_other_temp_schema(oid) FROM pg_namespace WHERE oid IN (11, pg_my_temp_schema())
 SELECT set_config(name, 'hex', false) FROM pg_show_all_settings() WHERE name = 'bytea_output'
 SELECT count(*), (SELECT count(*) FROM pg_stat_gssapi WHERE encrypted) AS encrypted FROM pg_replication_slots

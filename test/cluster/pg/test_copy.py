@@ -310,7 +310,7 @@ def test_an_invalid_statement_is_refused_before_any_data(both, raw, text):
         "COPY item FROM 'items.txt'",
         "COPY item TO 'items.txt'",
         "COPY item TO PROGRAM 'true'",
-        "COPY item FROM STDIN (ENCODING 'LATIN1')",
+        "COPY item FROM STDIN (ENCODING 'JOHAB')",
     ],
 )
 def test_files_programs_and_other_encodings_are_refused_with_a_hint(raw, text):

@@ -41,6 +41,13 @@ ON_ROWS = [
     "SELECT amount / 0 FROM child WHERE id = {}",
 ]
 OTHERS = [
+    "SELECT sqrt(-1)",
+    "SELECT ln(0)",
+    "SELECT power(0, -1)",
+    "SELECT make_date(2025, 2, 30)",
+    "SELECT make_timestamp(2025, 2, 30, 0, 0, 0)",
+    "SELECT substr('a', 1, -1)",
+    "SELECT get_byte('a', 1)",
     "SELECT * FROM absent",
     "SELECT absent FROM parent",
     "SELECT absent(1)",
@@ -300,3 +307,30 @@ def test_set_not_null_beside_another_change_reports_a_null(both, other):
         conn.execute("CREATE TABLE sparse (id INT PRIMARY KEY, a INT, b INT)")
         conn.execute("INSERT INTO sparse VALUES (1, 1, NULL)")
         assert diagnostics(conn, f"ALTER TABLE sparse {other}, ALTER b SET NOT NULL").sqlstate == "23502"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(text for text in ON_ROWS if "2020-02-30" not in text),
+        "SELECT * FROM absent",
+        "INSERT INTO absent VALUES (1)",
+        "ALTER TABLE absent ADD a INT",
+        "DROP TABLE absent",
+        "SELECT p.absent FROM parent p",
+        "SELECT 'x'::uuid",
+        "UPDATE parent SET absent = 1",
+        "CREATE TABLE parent (id INT)",
+        "CREATE VIEW parent AS SELECT 1",
+        "CREATE INDEX parent_code_key ON parent (code)",
+        "CREATE ROLE team",
+        "DROP ROLE absent",
+        "ALTER TABLE parent ADD code TEXT",
+        "ALTER TABLE child ADD CONSTRAINT small CHECK (id > 0)",
+        "DO $$BEGIN INSERT INTO parent VALUES (1); EXCEPTION WHEN OTHERS THEN RAISE '%', SQLERRM; END$$",
+    ],
+)
+def test_a_common_error_has_the_phrase_of_postgresql(both, text):
+    for statement in {text.format(key) for key in KEYS}:
+        ours, theirs = (diagnostics(connection, statement).message_primary for connection in both)
+        assert theirs in ours

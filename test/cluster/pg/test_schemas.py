@@ -211,6 +211,9 @@ def test_a_backup_restores_schemas(cluster, factory, tmp_path):
     succeed("restore", tmp_path / "backup", cli.address(other), "--table", "red.crate", "--as", "blue.crate")
     assert other.sql("SELECT shade::text, blue.scaled(1) FROM red.shades") == [["red", 3]]
     assert other.sql("SELECT count(*) FROM blue.crate") == [[3]]
+    other.sql('CREATE SCHEMA "Odd s"')
+    succeed("restore", tmp_path / "backup", cli.address(other), "--table", '"red".Crate', "--as", '"Odd s"."A.b"')
+    assert other.sql('SELECT count(*) FROM "Odd s"."A.b"') == [[3]]
     assert other.sql("INSERT INTO blue.item (n) VALUES (1) RETURNING id")[0][0] > 500
 
 

@@ -22,7 +22,7 @@ def value(connection, text):
 )
 def test_no_instance_uses_an_older_lease_after_a_change(pg_cluster, conn, change):
     insert = "INSERT INTO leased DEFAULT VALUES RETURNING id"
-    conn.execute("CREATE TABLE leased (id INT GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
+    conn.execute("CREATE TABLE leased (id INT GENERATED ALWAYS AS IDENTITY (CACHE 100) PRIMARY KEY)")
     try:
         with pg.connect(pg_cluster[1]) as other:
             assert (value(conn, insert), value(other, insert)) == (1, 101)
@@ -117,3 +117,14 @@ def test_the_sequence_of_a_column_has_its_own_privileges_and_the_owner_of_its_ta
         conn.execute("ALTER SEQUENCE guarded_id_seq OWNER TO admin")
     conn.execute("DROP OWNED BY clerk")
     conn.execute("DROP USER clerk")
+
+
+def test_only_iproto_can_take_the_generated_name_of_a_sequence(pg_cluster, conn):
+    db = pg_cluster[0]
+    db.sql("CREATE TABLE beside (id SERIAL PRIMARY KEY)")
+    with pytest.raises(psycopg.Error, match="exists"):
+        conn.execute("CREATE SEQUENCE beside_id_seq")
+    db.sql("CREATE SEQUENCE beside_id_seq START 1000")
+    assert db.sql("SELECT nextval('beside_id_seq')") == [[1000]]
+    assert db.sql("INSERT INTO beside DEFAULT VALUES RETURNING id") == [[1]]
+    assert value(conn, "SELECT pg_get_serial_sequence('beside', 'id')") == "public.beside_id_seq1"

@@ -164,7 +164,7 @@ def test_now_is_constant_in_a_transaction(conn, executor):
 @pytest.mark.parametrize(
     "assignment",
     [
-        "client_encoding = 'LATIN1'",
+        "client_encoding = 'JOHAB'",
         "DateStyle = 'German'",
         "IntervalStyle = sql_standard",
         "standard_conforming_strings = off",

@@ -43,7 +43,7 @@ VALUES = {
     "bytea": (["", "\\x00ff5C", "a\\\\b\\001"], ["\\9"]),
     "uuid": ([UUID, "{" + UUID.upper() + "}", UUID.replace("-", "")], [UUID[:-1], ""]),
     "date": (["2000-01-01", "0001-01-01", "9999-12-31", "2020-01-01 +00"], ["2023-02-29", "x"]),
-    "time": (["00:00", "23:59:59.999999", "12:00:00.50"], ["x"]),
+    "time": (["00:00", "23:59:59.999999", "12:00:00.50"], ["x", "25:00"]),
     "timestamp": (["1999-12-31 23:59:59.999999", "0001-01-01", "2024-01-01T10:00:00+03"], ["2024-13-01", "x"]),
     "timestamptz": (["2024-06-01 12:00:00.5+05:30", "1969-12-31 23:59:59Z", "2024-01-01"], ["x"]),
     "json": (['{"b": 1,  "a": [1.50, null]}', '"é"', "1"], ["{", ""]),
@@ -287,7 +287,6 @@ def test_a_value_that_only_postgresql_has_is_refused(both, name, text):
         ("SELECT sum(r) FROM t", []),  # It is a double precision.
         ("SELECT max(c) FROM t", []),  # It is not padded.
         ("SELECT $1::bytea", ["\\x0"]),  # The error is 22P02, not 22023.
-        ("SELECT $1::time", ["25:00"]),  # The error is 22007, not 22008.
     ],
 )
 def test_known_differences(both, text, values):

@@ -3,10 +3,11 @@
 import os
 import random
 
+import psycopg
 import pytest
 import tarantool
 
-from harness import placement, ports, wait_until
+from harness import pg, placement, ports, wait_until
 from harness.errors import expect_error
 from harness.placement import is_balanced
 from harness.relay import Relay
@@ -143,7 +144,7 @@ def test_a_move_restarts_after_its_destination_fails(factory, fault):
 
 
 def test_an_expel_completes_although_one_destination_is_down(factory):
-    cluster = factory.cluster(4, bucket_count=120).start().wait_balanced()
+    cluster = pg.start(factory.cluster(4, bucket_count=120), tls=False).wait_balanced()
     db, leaver = cluster[0], cluster[2]
     db.sql(placement.PLAIN)
     placement.fill(db, 6000, 2000)
@@ -170,6 +171,9 @@ def test_an_expel_completes_although_one_destination_is_down(factory):
     # Its master has been offline for about the maximum wait, so requests for its rows fail early.
     assert "no member in sync has been online" in expect_error("TIMEOUT", db.sql, "SELECT count(*) FROM t")
     expect_error("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
+    with pg.connect(db, options="-c statement_timeout=1h") as client, pytest.raises(psycopg.Error) as failure:
+        client.execute("SELECT count(*) FROM t")
+    assert "has no master" in failure.value.diag.message_primary
 
     dead.start()
     wait_until(lambda: is_balanced(db, 3), "the partial copy to be deleted, and rest")

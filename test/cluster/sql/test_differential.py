@@ -8,10 +8,11 @@ import sys
 
 import pytest
 
-from harness import ROOT
+from harness import ROOT, pg
 from harness.soak import short_and_long
 
 sys.path.insert(0, str(ROOT / "test" / "differential"))
+import definitions  # noqa: E402
 import engines  # noqa: E402
 from tester import Tester as Comparison  # noqa: E402
 
@@ -20,6 +21,7 @@ ANALYTICAL_PER_SCHEMA = 120
 SHORT_PER_SCHEMA = 400
 FEATURES_PER_SCHEMA = 150
 PLANS_PER_SCHEMA = 100
+INDEX_QUERIES_PER_SCHEMA = 200
 
 
 @pytest.fixture(scope="module")
@@ -71,3 +73,16 @@ def test_random_queries_with_a_choice_of_plans_return_the_same_results_everywher
     assert not comparison.differences, capsys.readouterr().out
     assert not comparison.failed, comparison.failures
     assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals
+
+
+@pytest.mark.long_timers
+@short_and_long("schemas", 1, 150)
+def test_random_expressions_have_the_same_values_in_indexes_and_reloaded_definitions(factory, capsys, schemas):
+    instance = pg.start(factory.cluster(2), tls=False).wait_balanced()[0]
+    with contextlib.closing(definitions.Comparison(instance)) as comparison:
+        for number in range(schemas):
+            comparison.run_schema(f"{SEED}/{number}", INDEX_QUERIES_PER_SCHEMA)
+    counts = comparison.counts
+    assert not comparison.differences, capsys.readouterr().out
+    assert counts["failed statements"] * 5 < counts["statements"], counts
+    assert counts["refused definitions"] * 5 < counts["definitions"], counts

@@ -65,7 +65,7 @@ def test_an_idle_snapshot_catches_up_with_many_changes(db, keys, connect, level)
     assert outcome(reader.sql, "COMMIT") == ("CONFLICT" if level == SERIALIZABLE else 0)
 
 
-def test_the_oldest_snapshot_ends_when_the_history_is_full(db, keys, connect):
+def test_only_the_oldest_serializable_snapshot_ends_when_the_history_is_full(db, keys, connect):
     db.sql("CREATE TABLE wide (id INT PRIMARY KEY, n INT, pad TEXT)")
     db.sql("INSERT INTO wide VALUES (?, 0, repeat('x', 500000))", keys[0])
 
@@ -73,14 +73,29 @@ def test_the_oldest_snapshot_ends_when_the_history_is_full(db, keys, connect):
         for _ in range(count):
             db.sql("UPDATE wide SET n = n + 1 WHERE id = ?", keys[0])
 
-    old, young = connect().begin(REPEATABLE_READ), connect().begin(REPEATABLE_READ)
+    old, young = connect().begin(SERIALIZABLE), connect().begin(SERIALIZABLE)
+    idle = connect().begin(REPEATABLE_READ)
+    idle.sql("SELECT v FROM t WHERE id = ?", keys[1])
     assert old.sql("SELECT n FROM wide") == [[0]]
     rewrite(200)
     assert young.sql("SELECT n FROM wide") == [[200]]
     rewrite(100)
     assert "256 MiB" in expect_error("CONFLICT", old.sql, "SELECT n FROM wide")
     assert young.sql("SELECT n FROM wide") == [[200]]
+    assert idle.sql("SELECT n FROM wide") == [[0]]
     assert db.sql("SELECT n FROM wide") == [[300]]
+
+
+def test_a_snapshot_loses_only_the_table_with_too_many_changed_rows(db, keys, connect):
+    db.sql("CREATE TABLE bulky (part INT, id INT, pad TEXT, PRIMARY KEY (part, id)) DISTRIBUTED BY (part)")
+    reader = connect().begin(REPEATABLE_READ)
+    before = reader.sql(ALL_ROWS)
+    db.sql("UPDATE t SET v = v + 1")
+    for number in range(140):
+        db.sql("INSERT INTO bulky VALUES (?, ?, repeat('x', 500000))", keys[0], number)
+        db.sql("DELETE FROM bulky WHERE part = ? AND id = ?", keys[0], number)
+    assert reader.sql(ALL_ROWS) == before
+    assert "64 MiB" in expect_error("CONFLICT", reader.sql, "SELECT count(*) FROM bulky")
 
 
 def test_a_snapshot_is_right_beside_user_triggers_that_write(cluster, db, keys, connect):

@@ -5,7 +5,7 @@ use super::{Identity, Object, quoted};
 use crate::state::State;
 use model::access::ADMIN;
 use model::namespace::{PUBLIC_SCHEMA, missing_error};
-use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Routine, Table, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that a statement was authorized for, with the privileges that were checked on each.
@@ -58,11 +58,12 @@ impl Authorization<'_> {
             return Ok(());
         }
         let owner = state.caller_identity(state.access.owner(&object))?;
+        let is_as_reader = matches!(object, Object::Routine(id) if state.schema.routine_by_id(id).is_some_and(|it| has_postgres_rules(it)));
         let inner = match (&object, is_as_owner) {
             (Object::View(_), _) => EffectiveRoles { acting: &owner, ..roles },
             (_, true) => EffectiveRoles { acting: &owner, caller: &owner },
             // A function's owner can replace its body, and must not gain the privileges of a view's owner that way.
-            (_, false) if owner.is_admin() || owner.has_role(roles.acting.role) => roles,
+            (_, false) if !is_as_reader && (owner.is_admin() || owner.has_role(roles.acting.role)) => roles,
             (_, false) => EffectiveRoles { acting: roles.caller, ..roles },
         };
         let checked = needs.iter().try_for_each(|need| {
@@ -81,6 +82,11 @@ impl Authorization<'_> {
             false => error,
         })
     }
+}
+
+/// In PostgreSQL, a view lends its privileges to no function. Programs of the other protocols rely on it to do so.
+fn has_postgres_rules(function: &Routine) -> bool {
+    function.rules.is_some_and(|rules| rules.is_postgres)
 }
 
 impl State {
@@ -117,7 +123,7 @@ impl State {
     }
 
     /// Errors: `AccessDenied` without USAGE on the schema.
-    pub(crate) fn check_usage(&self, by: &Identity, schema: &str) -> Result<()> {
+    pub fn check_usage(&self, by: &Identity, schema: &str) -> Result<()> {
         let object = match schema {
             // The system's own view of tasks is in `public` even after that was dropped.
             PUBLIC_SCHEMA => Object::Schema,

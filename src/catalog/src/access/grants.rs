@@ -1,7 +1,7 @@
 //! GRANT and REVOKE of privileges on objects, and changes of ownership.
 
 use super::{Access, GrantedRights, Identity, Object, Role, check_may_own, default_privileges, granted_by_another};
-use crate::op::{FORMAT_7, FORMAT_WITH_TRIGGERS};
+use crate::op::{FORMAT_7, FORMAT_17, FORMAT_WITH_TRIGGERS};
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC};
@@ -188,6 +188,9 @@ impl State {
                         grants.entry(grantor).or_default().add(held);
                     }
                 }
+                if grantor == access.owner(&item.object) && grantees.contains(&grantor) {
+                    access.set_owner_rights(&item.object, access.owner_rights(&item.object).with(rights));
+                }
                 if grantees.contains(&PUBLIC) && acts_for_owner(access, by, &item.object) {
                     access.withheld = access.withheld.without(rights.and(item.object.default_rights()));
                 }
@@ -213,6 +216,10 @@ impl State {
             let takes_all = self.format >= FORMAT_7 && acts_for_owner(access, by, &item.object);
             if takes_all && !option_only && grantees.contains(&PUBLIC) {
                 access.withheld = access.withheld.with(item.rights.and(item.object.default_rights()));
+            }
+            let owner = access.owner(&item.object);
+            if takes_all && !option_only && self.format >= FORMAT_17 && owner != ADMIN && grantees.contains(&owner) {
+                access.set_owner_rights(&item.object, access.owner_rights(&item.object).without(item.rights));
             }
             let mut lost = Rights::NONE;
             for grantee in &grantees {

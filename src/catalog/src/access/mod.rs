@@ -1,7 +1,8 @@
 //! Access control: users and roles, their memberships, their privileges and the owners of objects.
 //!
 //! A user is a role that can log in. A role has the privileges granted to it and to every role that it is a member of,
-//! directly or indirectly. An owner has all privileges on its object. `admin` and its members have all privileges.
+//! directly or indirectly. An owner has all privileges on its object until they are revoked.
+//! `admin` and its members have all privileges.
 
 mod authorize;
 mod default_privileges;
@@ -83,6 +84,9 @@ pub struct Role {
     pub grants: BTreeMap<Object, BTreeMap<RoleId, GrantedRights>>,
     #[serde(default, skip_serializing_if = "AuditScope::is_none")]
     pub audited: AuditScope,
+    /// The Unix time at which the password expires. From format 17 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_until_us: Option<i64>,
 }
 
 /// All users and roles, and the owners of objects that `admin` does not own.
@@ -106,6 +110,9 @@ pub struct Access {
     /// The run-time parameters with which sessions begin. From format 14 on.
     #[serde(default, skip_serializing_if = "session_defaults::is_empty")]
     pub session_defaults: Shared<SessionDefaults>,
+    /// The privileges that were revoked from the owners of objects. From format 17 on.
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    revoked_from_owners: Shared<BTreeMap<Object, Rights>>,
 }
 
 impl Default for Access {
@@ -118,6 +125,7 @@ impl Default for Access {
             member_of: BTreeMap::new(),
             grants: BTreeMap::new(),
             audited: AuditScope::default(),
+            valid_until_us: None,
         };
         Self {
             version: 0,
@@ -129,6 +137,7 @@ impl Default for Access {
             withheld: Rights::NONE,
             defaults: Shared::default(),
             session_defaults: Shared::default(),
+            revoked_from_owners: Shared::default(),
         }
     }
 }
@@ -200,9 +209,25 @@ impl Access {
         self.owners.get(object).copied().unwrap_or(ADMIN)
     }
 
+    /// The privileges that the ownership of an object gives.
+    pub fn owner_rights(&self, object: &Object) -> Rights {
+        Rights::ALL.without(self.revoked_from_owners.get(object).copied().unwrap_or_default())
+    }
+
+    fn set_owner_rights(&mut self, object: &Object, rights: Rights) {
+        if self.owner_rights(object) != rights {
+            let revoked = self.revoked_from_owners.make_mut();
+            match rights {
+                Rights::ALL => revoked.remove(object),
+                _ => revoked.insert(object.clone(), Rights::ALL.without(rights)),
+            };
+        }
+    }
+
     /// The effective privileges of `by` on an object.
     pub fn rights(&self, by: &Identity, object: &Object) -> Rights {
-        if by.is_admin() || by.has_role(self.owner(object)) {
+        let owned = if by.has_role(self.owner(object)) { self.owner_rights(object) } else { Rights::NONE };
+        if by.is_admin() || owned == Rights::ALL {
             return Rights::ALL;
         }
         let implied = match object {
@@ -213,7 +238,7 @@ impl Access {
         };
         let held = |role: &RoleId| self.roles.get(role)?.grants.get(object);
         let granted = by.roles.iter().filter_map(held).flat_map(|grants| grants.values());
-        granted.fold(implied, |rights, held| rights.with(held.rights))
+        granted.fold(implied.with(owned), |rights, held| rights.with(held.rights))
     }
 
     /// Whether a user has CONNECT on the database.
@@ -223,6 +248,7 @@ impl Access {
 
     /// Removes the owner and the grants of a dropped object.
     fn remove_object(&mut self, object: &Object) {
+        self.set_owner_rights(object, Rights::ALL);
         if self.owners.contains_key(object) {
             self.owners.make_mut().remove(object);
         }
@@ -506,6 +532,7 @@ impl State {
         }
         let access = self.access.make_mut();
         access.set_owner(new.clone(), access.owner(&old));
+        access.set_owner_rights(&new, access.owner_rights(&old));
         for role in access.roles.values_mut() {
             if let Some(grants) = role.grants.get(&old).cloned() {
                 role.make_mut().grants.insert(new.clone(), grants);
@@ -558,11 +585,14 @@ impl State {
 
     fn apply_access_change(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
         match change {
-            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists } => {
-                roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)
+            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists, valid_until_us } => {
+                let valid_until_us = valid_until_us.filter(|_| access.find_role(name).is_none());
+                roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)?;
+                roles::set_expiry(access, by, name, valid_until_us)
             }
-            AccessChange::AlterRole { name, can_log_in, verifier } => {
-                roles::alter(access, by, name, *can_log_in, verifier.as_ref())
+            AccessChange::AlterRole { name, can_log_in, verifier, valid_until_us } => {
+                roles::alter(access, by, name, *can_log_in, verifier.as_ref())?;
+                roles::set_expiry(access, by, name, *valid_until_us)
             }
             AccessChange::SetAudit { name, audited } => roles::set_audit(access, by, name, *audited),
             AccessChange::RenameRole { name, to } => roles::rename(access, by, name, to),

@@ -5,9 +5,9 @@ use super::{Access, Identity, Role, granted_by_another, quoted};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
-use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, ROLE_ID_FIRST, ROLE_ID_STEP};
+use model::access::{ADMIN, NO_EXPIRY_US, PREDEFINED_ROLES, PUBLIC, ROLE_ID_FIRST, ROLE_ID_STEP};
 use model::table::NAME_BYTES_MAX;
-use model::{AuditScope, Code, Error, PasswordVerifier, Result, RoleId, sqlstate};
+use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, Result, RoleId, sqlstate};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ROLES_MAX: usize = 50_000;
@@ -68,7 +68,24 @@ fn check_logins(access: &Access) -> Result<()> {
     }
     let message = format!("{LOGINS_MAX} users can log in over IPROTO at most, which is Tarantool's limit");
     Err(Error::new(Code::LimitExceeded, message)
-        .with_hint("let several programs share a user, or take LOGIN from one: ALTER USER ... NOLOGIN"))
+        .with_hint("use PASSWORD ... USING scram-sha-256 for the other ports, or ALTER USER ... NOLOGIN"))
+}
+
+impl Access {
+    /// Returns a change of a user that leaves it only its SCRAM verifier, so that `LOGINS_MAX` does not count it. None
+    /// unless the user would have both verifiers.
+    pub fn without_iproto_login(&self, change: &AccessChange) -> Option<AccessChange> {
+        let mut change = change.clone();
+        let (AccessChange::CreateRole { name, verifier, .. } | AccessChange::AlterRole { name, verifier, .. }) =
+            &mut change
+        else {
+            return None;
+        };
+        let both = verifier.take().or_else(|| self.find_role(name)?.verifier.clone())?;
+        *verifier =
+            Some(PasswordVerifier { chap_sha1: None, scram_sha_256: Some(both.chap_sha1.and(both.scram_sha_256)?) });
+        Some(change)
+    }
 }
 
 pub(super) fn create(
@@ -98,6 +115,7 @@ pub(super) fn create(
         member_of: BTreeMap::new(),
         grants: BTreeMap::new(),
         audited: AuditScope::default(),
+        valid_until_us: None,
     };
     access.roles.insert(id, Shared::new(role));
     check_logins(access)
@@ -132,6 +150,20 @@ pub(super) fn alter(
         }
     }
     check_logins(access)
+}
+
+/// Applies VALID UNTIL, if the statement has it.
+pub(super) fn set_expiry(access: &mut Access, by: &Identity, name: &str, valid_until_us: Option<i64>) -> Result<()> {
+    let (role, expiry_us) = (access.role(name)?.arc(), valid_until_us.filter(|time_us| *time_us != NO_EXPIRY_US));
+    if valid_until_us.is_none() || role.valid_until_us == expiry_us {
+        return Ok(());
+    }
+    require_admin(by, "change when a password expires")?;
+    if role.id < ROLE_ID_FIRST {
+        return Err(denied(format!("\"{name}\" is a predefined role, whose password cannot expire")));
+    }
+    access.roles.entry(role.id).and_modify(|role| role.make_mut().valid_until_us = expiry_us);
+    Ok(())
 }
 
 pub(super) fn set_audit(access: &mut Access, by: &Identity, name: &str, audited: AuditScope) -> Result<()> {

@@ -46,8 +46,13 @@ impl Cluster {
     }
 
     fn create(&mut self, name: &str) {
-        let change =
-            AccessChange::CreateRole { name: name.into(), can_log_in: true, verifier: None, if_not_exists: false };
+        let change = AccessChange::CreateRole {
+            name: name.into(),
+            can_log_in: true,
+            verifier: None,
+            if_not_exists: false,
+            valid_until_us: None,
+        };
         self.change(ADMIN, change).unwrap();
     }
 
@@ -223,6 +228,7 @@ fn a_view_reads_with_the_privileges_of_its_owner() {
         text: "SELECT id FROM t0".into(),
         uses: vec!["t0".into()],
         calls: Vec::new(),
+        rules: None,
         version: 0,
     };
     let make = SchemaChange::CreateView { view, replace: false };
@@ -284,6 +290,7 @@ fn invalid_access_changes_are_refused() {
         can_log_in: true,
         verifier: Some(PasswordVerifier { chap_sha1: Some("x".into()), scram_sha_256: None }),
         if_not_exists: false,
+        valid_until_us: None,
     };
     let to_public = AccessChange::GrantRoles { roles: vec!["u0".into()], to: vec!["public".into()], grantable: false };
     for (change, code) in [
@@ -300,7 +307,15 @@ fn invalid_access_changes_are_refused() {
         (to_public, Code::InvalidStatement),
         (AccessChange::DropRoles { names: vec!["admin".into()], if_exists: true }, Code::AccessDenied),
         (AccessChange::RenameRole { name: "admin".into(), to: "root".into() }, Code::AccessDenied),
-        (AccessChange::AlterRole { name: "admin".into(), can_log_in: Some(false), verifier: None }, Code::AccessDenied),
+        (
+            AccessChange::AlterRole {
+                name: "admin".into(),
+                can_log_in: Some(false),
+                verifier: None,
+                valid_until_us: None,
+            },
+            Code::AccessDenied,
+        ),
     ] {
         let before = cluster.state.clone();
         assert_eq!(cluster.change(ADMIN, change.clone()).unwrap_err().code, code, "{change:?}");

@@ -314,7 +314,11 @@ impl State {
                 let message = format!("the backup has format {format}, and this cluster has format {}", self.format);
                 Err(Error::new(Code::Unsupported, message).with_hint("restore it with the release that made it"))
             }
-            _ => State::from_bytes(catalog, self.format),
+            _ => {
+                let mut backup = State::from_bytes(catalog, self.format)?;
+                backup.record_rules_of_format_10(self.format);
+                Ok(backup)
+            }
         }
     }
 

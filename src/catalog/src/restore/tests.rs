@@ -98,8 +98,13 @@ fn the_entry_that_starts_tasks_keeps_the_options_of_the_new_clusters_queues() {
 #[test]
 fn auditing_and_revocations_of_the_new_cluster_stay() {
     let (mut backup, mut state, audited) = (source(), new_cluster(), AuditScope { reads: false, writes: true });
-    let change =
-        AccessChange::CreateRole { name: "app".into(), can_log_in: true, verifier: None, if_not_exists: false };
+    let change = AccessChange::CreateRole {
+        name: "app".into(),
+        can_log_in: true,
+        verifier: None,
+        if_not_exists: false,
+        valid_until_us: None,
+    };
     apply(&mut backup, Op::ChangeAccess { change, by: ADMIN }).unwrap();
     let (on, from) = (vec![PrivilegeTarget::Database], vec!["public".into()]);
     let revoke = AccessChange::Revoke { rights: Rights::CONNECT, on, from, option_only: false, cascade: false };

@@ -12,6 +12,7 @@ mod constraint_names;
 pub mod extensions;
 pub(crate) mod foreign_keys;
 mod namespaces;
+mod old_rules;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;

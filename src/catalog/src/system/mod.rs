@@ -5,6 +5,7 @@ mod constraints;
 mod information;
 mod members;
 mod objects;
+mod outdated;
 mod programs;
 mod roles;
 #[cfg(test)]
@@ -121,6 +122,7 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
     members::TABLES
         .iter()
         .chain(objects::TABLES)
+        .chain(outdated::TABLES)
         .chain(roles::TABLES)
         .chain(programs::TABLES)
         .chain(information::TABLES)

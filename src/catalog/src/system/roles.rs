@@ -75,7 +75,8 @@ pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Ri
     let mut rows = Vec::new();
     for (object, name) in tables.chain(views) {
         let owner = state.access.owner(&object);
-        rows.extend(PrivilegeTarget::AllTables.rights().iter().map(|right| (owner, owner, name.clone(), right, true)));
+        let rights = PrivilegeTarget::AllTables.rights().and(state.access.owner_rights(&object));
+        rows.extend(rights.iter().map(|right| (owner, owner, name.clone(), right, true)));
     }
     let names = ObjectNames::of(state);
     for Grant { to, on, by, right, is_grantable } in grants(state) {

@@ -16,11 +16,18 @@ fn with_rule() -> State {
     state
 }
 
+fn with_outdated_function() -> State {
+    let (mut state, mut function) = (with_rule(), crate::tests::routine("old".into()));
+    function.rules = Some(model::rules::SqlRules::FORMAT_10);
+    state.schema.make_mut().routines.insert("old".into(), Shared::new(function));
+    state
+}
+
 #[test]
 fn system_table_rows_match_their_column_definitions() {
     let mut without_rows: BTreeSet<(&str, &str)> = all().map(|table| (table.schema, table.name)).collect();
     assert_eq!(without_rows.len(), all().count(), "two tables have one name");
-    let states = random_logs(200).map(|log| run(&log).0);
+    let states = random_logs(200).map(|log| run(&log).0).chain([with_outdated_function()]);
     for state in states.chain([crate::programs::tests::state_with_programs(), with_rule(), with_foreign_key()]) {
         let everybody = state.access.roles.keys().filter_map(|role| state.access.identity(*role));
         let by = everybody.max_by_key(|by| by.role).unwrap_or_else(Identity::admin);

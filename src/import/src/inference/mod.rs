@@ -72,8 +72,10 @@ struct Column {
     dates: [Option<DateSummary>; 2],
     evidence: ColumnEvidence,
     has_json_structure: bool,
-    /// The value that made the column text, unless it is the first and resembles no other type.
+    /// The value that made the column text.
     outlier: Option<Sample>,
+    /// Whether any value resembles another type than text. Otherwise the outlier needs no remark.
+    has_typed_value: bool,
     /// The first value with spaces around it, which only text keeps.
     padded: Option<Sample>,
 }
@@ -94,6 +96,17 @@ fn add_readings<T>(summaries: &mut [Option<T>; 2], readings: &Readings<'_>, add:
     for (summary, reading) in summaries.iter_mut().zip(readings) {
         summary.take_if(|summary| !reading.as_ref().is_some_and(|reading| add(summary, reading)));
     }
+}
+
+/// Whether a value would fit a type other than text as the first one of a column.
+fn is_typed_alone(text: &str, kind: CellKind, options: &ReadOptions) -> bool {
+    // This spares most strings the readers of numbers and dates.
+    if !text.bytes().any(|byte| byte.is_ascii_digit()) {
+        return simple_type(text, kind).is_some();
+    }
+    let mut alone = Column::new();
+    alone.observe(text, kind, 0, options, false);
+    !alone.is_text()
 }
 
 impl Column {
@@ -117,6 +130,7 @@ impl Column {
     fn observe(&mut self, text: &str, kind: CellKind, line: u64, options: &ReadOptions, prefers_decimal_point: bool) {
         self.has_json_structure |= kind == CellKind::Json && text.starts_with(['{', '[']);
         if self.is_text() {
+            self.has_typed_value = self.has_typed_value || is_typed_alone(text, kind, options);
             return;
         }
         if self.values == 0 || self.simple.is_some() {
@@ -148,7 +162,8 @@ impl Column {
             add_readings(&mut self.dates, &readings, |moments, moment| moments.add(moment, text, line));
         }
         let looks_typed = || numbers::is_number(text) || temporal::parse_time(text).is_ok();
-        self.outlier = (self.is_text() && (self.values > 0 || looks_typed())).then(|| Sample::new(line, text));
+        self.has_typed_value |= !self.is_text() || looks_typed();
+        self.outlier = self.is_text().then(|| Sample::new(line, text));
         self.values += 1;
     }
 
@@ -177,7 +192,8 @@ impl Column {
                 decisions.reverse();
             }
         }
-        let outlier = self.outlier.as_ref().map(|value| Decision::text(format!("of {value}")));
+        let outlier =
+            self.outlier.as_ref().filter(|_| self.has_typed_value).map(|value| Decision::text(format!("of {value}")));
         let decision = decisions.into_iter().flatten().next().or(outlier);
         Ok(self.with_lost_spaces(decision.unwrap_or(Decision::of(ColumnType::Text, None))))
     }

@@ -19,7 +19,8 @@ fn state_with(tables: &[&str]) -> State {
         schema.tables.insert(table.name.clone(), Shared::new(table));
     }
     let (name, uses) = ("report".to_owned(), vec!["new".to_owned()]);
-    let view = View { name: name.clone(), columns: vec![], text: String::new(), uses, calls: vec![], version: 1 };
+    let view =
+        View { name: name.clone(), columns: vec![], text: String::new(), uses, calls: vec![], rules: None, version: 1 };
     schema.views.insert(name, Shared::new(view));
     State { schema: Shared::new(schema), ..State::default() }
 }

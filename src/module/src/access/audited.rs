@@ -47,8 +47,7 @@ fn observe(session: &Session, function: &'static str, args: &[u8]) {
             // Truncate the SQL text to the statement size limit: a longer statement is rejected anyway.
             let text = prefix(first, TextLimits::default().bytes_max);
             if audited.reads && audited.writes || is_audited(is_read_only(text)) {
-                let statement = audit::Statement { text: text.to_owned(), mask_passwords: secrets::mask_passwords };
-                audit::record_statement(session, &[("function", function.into())], statement);
+                record_sql(session, text);
             }
             return;
         }
@@ -82,6 +81,19 @@ fn observe(session: &Session, function: &'static str, args: &[u8]) {
         let name = prefix(name, NAME_BYTES_MAX);
         audit::record_for_session(session, "statement", &[("function", function.into()), (key, name.into())]);
     }
+}
+
+/// Records a statement whose functions have tried to write, if `observe` has left it out as a mere query.
+pub fn record_write_of_query(session: &Session, text: &str) {
+    let audited = AUDITED.with_borrow(|users| users.get(&session.user()).copied());
+    if audited.is_some_and(|audited| audited.writes && !audited.reads) && is_read_only(text) == Some(true) {
+        record_sql(session, text);
+    }
+}
+
+fn record_sql(session: &Session, text: &str) {
+    let statement = audit::Statement { text: text.to_owned(), mask_passwords: secrets::mask_passwords };
+    audit::record_statement(session, &[("function", "picodata.sql".into())], statement);
 }
 
 /// Returns the id with which a task's token begins; the rest of a token is secret.
@@ -121,8 +133,10 @@ fn is_read_only(text: &str) -> Option<bool> {
     let text = text.trim_start_matches([' ', '\n', '\t', '\r', '(']);
     let mut words = text.split(|c: char| !c.is_ascii_alphabetic());
     let first = words.next().filter(|word| word.len() < 16)?.to_ascii_uppercase();
-    let reading: &[&str] = match first.as_str() {
-        "SELECT" | "VALUES" | "TABLE" | "SHOW" => return Some(true),
+    let is_query = matches!(first.as_str(), "SELECT" | "VALUES" | "TABLE" | "SHOW");
+    // The words with which a query also writes, or another statement also reads.
+    let mixing: &[&str] = match first.as_str() {
+        _ if is_query => &["into", "nextval", "setval"],
         "TRUNCATE" | "GRANT" | "REVOKE" => return Some(false),
         "INSERT" | "UPDATE" => &["select", "returning", "from", "table"],
         "DELETE" => &["select", "returning", "using", "table"],
@@ -130,6 +144,6 @@ fn is_read_only(text: &str) -> Option<bool> {
         // A statement that begins with a comment, WITH, EXPLAIN, BEGIN, CALL or DO may read or write.
         _ => return None,
     };
-    let is_reading = |word: &str| reading.iter().any(|known| word.eq_ignore_ascii_case(known));
-    (text.len() <= SEARCHED_BYTES_MAX && !words.any(is_reading)).then_some(false)
+    let is_mixing = |word: &str| mixing.iter().any(|known| word.eq_ignore_ascii_case(known));
+    (text.len() <= SEARCHED_BYTES_MAX && !words.any(is_mixing)).then_some(is_query)
 }

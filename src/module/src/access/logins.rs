@@ -157,6 +157,7 @@ pub fn check_user_limit(change: &AccessChange, state: &State) -> Result<()> {
             verifier.chap_sha1.is_some().then_some(name)
         }
         AccessChange::AlterRole { can_log_in: Some(false), .. } => None,
+        AccessChange::AlterRole { can_log_in: None, verifier: None, .. } => None,
         AccessChange::AlterRole { verifier: Some(verifier), .. } if verifier.chap_sha1.is_none() => None,
         AccessChange::AlterRole { name, .. } => Some(name),
         _ => None,
@@ -284,7 +285,12 @@ pub fn log_in_with_scram(name: &str, proven: Option<&ScramVerifier>, peer: Socke
 }
 
 fn login_role<'a>(state: &'a State, name: &str) -> Option<&'a catalog::access::Role> {
-    state.access.find_role(name).map(|role| &**role).filter(|role| role.can_log_in)
+    state.access.find_role(name).map(|role| &**role).filter(|role| accepts_password(role))
+}
+
+/// Whether the role has LOGIN, and its password has not expired.
+fn accepts_password(role: &catalog::access::Role) -> bool {
+    role.can_log_in && role.valid_until_us.is_none_or(|until_us| postgres::session::now_us() < until_us)
 }
 
 fn mock_verifier(node: &Node, name: &str) -> Result<ScramVerifier> {
@@ -319,7 +325,7 @@ pub fn is_still_valid(state: &State, user: RoleId, hash: &str) -> bool {
 
 /// Like `is_still_valid`, after `log_in_with_scram`.
 pub fn is_verifier_still_valid(state: &State, user: RoleId, verifier: &ScramVerifier) -> bool {
-    let role = state.access.roles.get(&user).filter(|role| role.can_log_in);
+    let role = state.access.roles.get(&user).filter(|role| accepts_password(role));
     role.is_some_and(|role| scram_of(role).as_ref() == Some(verifier) && check_connect(state, role).is_ok())
 }
 
@@ -372,7 +378,7 @@ fn is_managed(role: &catalog::access::Role) -> bool {
 }
 
 fn check_role(state: &State, role: &catalog::access::Role, hash: &str) -> Result<()> {
-    match role.can_log_in && hash_of(role).is_some_and(|known| known == hash) {
+    match accepts_password(role) && hash_of(role).is_some_and(|known| known == hash) {
         true => check_connect(state, role),
         false => Err(Error::new(Code::AccessDenied, "the password was changed, or the user may not log in any more")),
     }

@@ -24,6 +24,7 @@ use catalog::{Identity, State};
 use latest::AccessView;
 use model::access::{ADMIN, MONITOR, OPERATOR};
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
+use postgres::activity::dropped_user_error;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,8 +67,14 @@ fn check_manual_user(user: u32) -> Result<()> {
     if user == ADMIN || session::user_exists(user)? { Ok(()) } else { Err(dropped_user_error()) }
 }
 
-fn dropped_user_error() -> Error {
-    Error::new(Code::AccessDenied, "this user was dropped, or may not log in any more")
+/// Whether a user was dropped, or may not log in any more.
+pub fn is_locked_out(state: &State, user: RoleId) -> bool {
+    session::is_cluster_user(user) && state.access.roles.get(&user).is_none_or(|role| !role.can_log_in)
+}
+
+/// Like `caller`, for a call that needs no privilege. It costs one lookup, unless the local catalog refuses the user.
+pub fn check_not_locked_out(session: &Session) -> Result<()> {
+    if is_locked_out(&node::get()?.state(), session.user()) { caller(session).map(drop) } else { Ok(()) }
 }
 
 fn caller_for(session: &Session, view: AccessView) -> Result<Caller> {

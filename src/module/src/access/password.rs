@@ -32,7 +32,12 @@ pub fn apply_configured(node: &Node) -> Result<()> {
     let is_unchanged = last.as_deref() == Some(hash.as_bytes());
     if should_set(&node.state(), &hash, last.is_some() && !is_unchanged) {
         let made = verifier::from_password(password.as_bytes(), &random::bytes()?)?;
-        let change = AccessChange::AlterRole { name: "admin".into(), can_log_in: None, verifier: Some(made) };
+        let change = AccessChange::AlterRole {
+            name: "admin".into(),
+            can_log_in: None,
+            verifier: Some(made),
+            valid_until_us: None,
+        };
         change::propose_and_wait(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
         log::info!("users: the password of admin was set from this instance's configuration");
     }

@@ -31,7 +31,7 @@ pub fn check_needs(client: Option<&ClientSession>, needs: &[RequiredRights]) -> 
 }
 
 /// Like `check_use`, for a schema change. Drops are exempt, so that CASCADE and DROP OWNED reach the objects of other
-/// sessions; the catalog still requires their ownership.
+/// sessions; the catalog still authorizes them.
 pub fn check_change(client: Option<&ClientSession>, change: &SchemaChange) -> Result<()> {
     change.parts().iter().try_for_each(|part| match part {
         SchemaChange::DropTable { .. }

@@ -98,6 +98,7 @@ pub fn run(end_idle_sessions: fn()) -> Result<()> {
     if let Err(error) = notifications::close(Deadline::after(STEP)) {
         log::warn!("stopping: {error}");
     }
+    node::propose::await_forwarded(deadline);
     hand_raft_over(node);
     stopping::await_responses_delivered(node, notified, Deadline::after(STEP));
     notes::write_number(notes::SHUTDOWN_TIME_KEY, clock::wall_us().unsigned_abs())

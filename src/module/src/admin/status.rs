@@ -84,8 +84,9 @@ fn write_in_doubt(node: &Node, state: &State, out: &mut Vec<u8>) {
     write_str(out, "transactions_in_doubt");
     write_array_len(out, in_doubt.len());
     for (instance, transaction) in in_doubt {
-        write_map_len(out, 4);
+        write_map_len(out, 5);
         text(out, "id", Some(&transaction.id));
+        text(out, "error", transaction.error.as_deref());
         text(out, "instance", Some(instance.as_str()));
         text(out, "home", Some(&transaction.home));
         write_str(out, "seconds");
@@ -219,8 +220,9 @@ fn write_replicaset(state: &State, replicaset: &Replicaset, report: &PlacementRe
         owned.map(|range| u64::from(range.buckets.count())).sum()
     });
     let (used, bytes) = report.bytes.get(&replicaset.name).copied().unzip();
-    write_map_len(out, 10);
+    write_map_len(out, 11);
     optional_number(out, "bytes", bytes);
+    optional_number(out, "memory_taken", report.taken_bytes.get(&replicaset.name).copied());
     optional_number(out, "memory_used", used);
     optional_number(out, "memory", state.topology.memory_of(&replicaset.name));
     text(out, "name", Some(replicaset.name.as_str()));

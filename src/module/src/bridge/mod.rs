@@ -15,7 +15,7 @@ mod tx;
 pub use fiber_limit::FiberLimit;
 use model::Result;
 pub use own_fiber::on_own_fiber;
-pub use run::run;
+pub use run::{run, run_on};
 pub use threads::configure;
 pub use tx::{on_tx, on_tx_fiber, on_tx_fiber_for_fragment, submit_for_client};
 

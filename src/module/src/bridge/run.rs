@@ -33,7 +33,15 @@ pub fn run<T: Send + 'static>(
     deadline: Deadline,
     future: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    let threads = threads::handle()?;
+    run_on(&threads::handle()?, deadline, future)
+}
+
+/// Like `run`, on the given threads.
+pub fn run_on<T: Send + 'static>(
+    threads: &tokio::runtime::Handle,
+    deadline: Deadline,
+    future: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T> {
     let waiting = Waiting::new()?;
     let parcel: ResultCell<T> = Arc::default();
     let delivery = Delivery { key: waiting.key, cell: Arc::clone(&parcel), result: None };

@@ -8,10 +8,11 @@ use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Planning recurses: the deepest plans that the limits allow need about 1 MB in release builds.
-const STACK_BYTES: usize = 8 << 20;
+/// Planning recurses, by about 20 kB for each of up to 4,096 set operations. Only the pages in use take memory.
+const STACK_BYTES: usize = 192 << 20;
 const WORKERS_MAX: usize = 256;
 const WORKER_NAME: &str = "pico-worker";
+const RESERVED_NAME: &str = "pico-reserved";
 /// How long the tx thread waits for the workers to start.
 const START_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -29,6 +30,7 @@ enum State {
 }
 
 static STATE: Mutex<State> = Mutex::new(State::NotStarted);
+static RESERVED: Mutex<State> = Mutex::new(State::NotStarted);
 
 /// Sets the number of worker threads; has no effect once they run. 0 means one for each processor.
 ///
@@ -45,7 +47,28 @@ pub fn configure(workers: usize) -> Result<()> {
 ///
 /// Errors: `NotReady` during shutdown, `Storage` when threads cannot be created.
 pub fn handle() -> Result<Handle> {
-    let mut state = STATE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    handle_of(&STATE, start)
+}
+
+/// Like `handle`, for the one thread on which monitors list and cancel statements, however busy the workers are.
+pub fn reserved_handle() -> Result<Handle> {
+    handle_of(&RESERVED, || {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(1).thread_stack_size(STACK_BYTES).thread_name(RESERVED_NAME);
+        builder.on_thread_start(block_signals).enable_time().build().map_err(start_error)
+    })
+}
+
+pub fn is_reserved_thread() -> bool {
+    std::thread::current().name() == Some(RESERVED_NAME)
+}
+
+fn start_error(error: std::io::Error) -> Error {
+    Error::new(Code::Storage, format!("worker threads cannot be started: {error}"))
+}
+
+fn handle_of(state: &Mutex<State>, start: fn() -> Result<Runtime>) -> Result<Handle> {
+    let mut state = state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     match &*state {
         State::Running(runtime) => Ok(runtime.handle().clone()),
         State::Stopped => Err(stopped_error()),
@@ -96,7 +119,7 @@ fn start() -> Result<Runtime> {
         })
         .enable_time()
         .build()
-        .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))?;
+        .map_err(start_error)?;
     // The workers' loops are queued like `spawn_blocking`, so a thread that is started for that could take one of them.
     let began = Instant::now();
     let _ = (0..workers).try_for_each(|_| first_parks.recv_timeout(START_TIMEOUT.saturating_sub(began.elapsed())));
@@ -130,8 +153,10 @@ fn lower_priority() {
 
 /// Stops the threads without waiting for them: one may be in a long computation.
 pub(super) fn stop() {
-    let mut state = STATE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    if let State::Running(runtime) = std::mem::replace(&mut *state, State::Stopped) {
-        runtime.shutdown_background();
+    for state in [&STATE, &RESERVED] {
+        let mut state = state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if let State::Running(runtime) = std::mem::replace(&mut *state, State::Stopped) {
+            runtime.shutdown_background();
+        }
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline, clock};
+use crate::local::{headroom, memory};
 use crate::node::progress;
 use crate::node::{self, Node};
 use crate::placement;
@@ -18,6 +19,7 @@ use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, InstanceName, Result};
 use replication::{Follower, MemberPosition, Vclock};
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
 
@@ -27,6 +29,11 @@ pub const REPORT_RPC: &str = "picodata.peer.report";
 pub const LONG_POLL_MAX_MS: u64 = 100;
 /// How long a replica counts as out of memory. It retries each second, and looks healthy during the attempt.
 const LACKS_MEMORY_MS: u64 = 2_000;
+
+tx_local! {
+    /// The earliest time at which a failure of replication raises the quota of memtx again.
+    static NEXT_RAISE: Cell<Deadline> = Cell::new(Deadline::after_ms(0));
+}
 
 /// The wire form of the governor's `InstanceReport`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +108,22 @@ fn links() -> Result<BTreeMap<String, Link>> {
     rmp_serde::from_slice(&bytes).map_err(|e| Error::new(Code::Internal, format!("invalid box.info.replication: {e}")))
 }
 
+/// Gives a replica the headroom that its master may use, or else reports that it has run out of memory. A replica with
+/// less `memtx_memory` than its master gets none, because it would fill it with rows.
+fn check_replica_memory(node: &Node, master: &Instance, has_run_out: bool) {
+    let added_bytes = headroom::added_bytes();
+    let is_as_large = master.memory_bytes.is_some_and(|bytes| bytes <= node.config.memtx_memory_bytes);
+    // The error of a link stays until it reconnects, and must raise the quota only once.
+    let is_new = has_run_out && NEXT_RAISE.get().has_passed();
+    if is_as_large && (is_new || added_bytes == 0 && memory::is_short()) {
+        NEXT_RAISE.set(Deadline::after_ms(LACKS_MEMORY_MS));
+        headroom::raise_in_background(headroom::STEPS_MAX);
+    }
+    if has_run_out && !(is_as_large && headroom::can_raise()) {
+        node.status.lacks_memory_until.set(Deadline::after_ms(LACKS_MEMORY_MS));
+    }
+}
+
 /// Builds this instance's current report.
 pub fn report(node: &Node) -> Result<Report> {
     let facts = &node.status;
@@ -131,9 +154,7 @@ pub fn report(node: &Node) -> Result<Report> {
     let diverged = history::is_diverged();
     if let Some(master) = master.filter(|_| !is_master).and_then(|master| topology.instances.get(master)) {
         let link = links.get(&master.uuid);
-        if link.is_some_and(|link| link.lacks_memory) {
-            facts.lacks_memory_until.set(Deadline::after_ms(LACKS_MEMORY_MS));
-        }
+        check_replica_memory(node, master, link.is_some_and(|link| link.lacks_memory));
         history::record_own_lsn(acks::own_lsn());
         let is_following = link.is_some_and(|link| link.upstream);
         let term = replicaset.map(|replicaset| replicaset.master_term);
@@ -141,6 +162,10 @@ pub fn report(node: &Node) -> Result<Report> {
         let has_wrong_upstream = is_configured && links.values().any(|other| other.upstream);
         let wrong_upstream = has_wrong_upstream.then_some("it follows another member than the master");
         history::record_upstream_status(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
+    }
+    // Writes that may exceed the limit cannot raise the quota themselves within a box transaction.
+    if is_master && headroom::added_bytes() == 0 && memory::is_full() {
+        headroom::raise_in_background(1);
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !diverged;
     facts.was_ready.set(facts.was_ready.get() || ready);

@@ -24,7 +24,7 @@ pub mod session;
 
 pub use abi::version;
 pub use calls::{drain, stored_functions};
-pub use database::{logical_clock, readahead, relays, row_trigger, space, stream_txn, tuple, txn};
+pub use database::{local_writes, logical_clock, readahead, relays, row_trigger, space, stream_txn, tuple, txn};
 pub use diagnostics::{error, failpoint, guard, logger};
 pub use scheduling::{clock, concurrently, cpu_yield, event_loop, fiber, inbox};
 
@@ -32,6 +32,7 @@ pub use clock::Deadline;
 pub use endpoint::Call;
 pub use fiber::{Event, WaitOutcome, Waiter};
 pub use scheduling::fiber_mutex::FiberMutex;
+pub use scheduling::time_slice::TimeSlice;
 pub use scheduling::work_signal::WorkSignal;
 pub use session::Session;
 pub use space::{IteratorKind, Space, TupleIterator};

@@ -70,6 +70,7 @@ fn collect_resources(node: &Node, statistics: &Statistics, snapshot: &mut Snapsh
     snapshot.add(&registry::VINYL_DISK, &[], statistics.vinyl_bytes);
     snapshot.add(&registry::MEMTX_LIMIT, &[], node.config.memtx_memory_bytes);
     snapshot.add(&registry::MEMTX_USED, &[], memory::used_bytes()?);
+    snapshot.add(&registry::MEMTX_TAKEN, &[], memory::taken_bytes()?);
     snapshot.add(&registry::MEMORY_FULL, &[], progress::progress(node).lacks_memory);
     Ok(())
 }
@@ -99,6 +100,8 @@ fn collect_transactions(node: &Node, snapshot: &mut Snapshot) {
     let ages_s = coordinated::open_ages_s();
     snapshot.add(&registry::TRANSACTIONS_OPEN, &[], ages_s.len());
     snapshot.add(&registry::OLDEST_TRANSACTION, &[], ages_s.into_iter().fold(0.0, f64::max));
+    let stuck = node.status.in_doubt.borrow().iter().filter(|it| it.error.is_some()).count();
+    snapshot.add(&registry::COMMITS_STUCK, &[], stuck);
     snapshot.add(&registry::TRANSACTIONS_IN_DOUBT, &[], node.status.in_doubt.borrow().len());
     snapshot.add(&registry::LOCK_WAITERS, &[], transactions::existing().map_or(0, |all| all.lock_waiter_count()));
 }

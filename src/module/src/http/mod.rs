@@ -89,6 +89,8 @@ pub fn on_catalog_change(state: &catalog::State) {
 ///
 /// Errors: `Config`.
 pub fn load_certificate(http: &HttpConfig) -> Result<Option<Certificate>> {
-    let loaded = http.tls.as_ref().map(|files| Certificate::load(files.certificate.as_ref(), files.key.as_ref(), None));
+    let client_ca = http.client_ca.as_ref().map(Path::new);
+    let loaded =
+        http.tls.as_ref().map(|files| Certificate::load(files.certificate.as_ref(), files.key.as_ref(), client_ca));
     loaded.transpose().map_err(|error| error.with_subject("picodata.start: http"))
 }

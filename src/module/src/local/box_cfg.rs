@@ -79,7 +79,7 @@ pub fn open(config: &Config, folder: &Path, instance_uuid: &str, replicaset_uuid
     options.text("instance_uuid", instance_uuid);
     options.text("replicaset_uuid", replicaset_uuid);
     options.text("wal_mode", if config.wal_mode == WalMode::Fsync { "fsync" } else { "write" });
-    options.uint("memtx_memory", config.memtx_memory_bytes);
+    options.uint("memtx_memory", super::headroom::restore(Path::new(folder), config.memtx_memory_bytes));
     options.uint("readahead", READAHEAD_BYTES);
     options.uint("net_msg_max", NET_MSG_MAX);
     options.uint("log_level", config.log_level.into());
@@ -151,6 +151,12 @@ pub fn tuple_bytes_max(engine: model::Engine) -> Result<usize> {
     write_array_len(&mut args, 1);
     write_str(&mut args, engine.name());
     Ok(Reader::new(&internal::BOX_CFG.call_msgpack("tuple_bytes_max", &args)?).uint()? as usize)
+}
+
+pub fn set_memtx_quota(bytes: u64) -> Result<()> {
+    let mut options = Options::default();
+    options.uint("memtx_memory", bytes);
+    call(&internal::BOX_CFG, "configure", &options.finish())
 }
 
 pub fn set_read_only(read_only: bool) -> Result<()> {

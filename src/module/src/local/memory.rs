@@ -1,119 +1,192 @@
-//! Reserves part of `memtx_memory` for the Raft log. Without the reserve, a full instance could not store a Raft entry
-//! of more than a few bytes, and then nobody could delete rows. `boot::memtx` computes what fits.
+//! Admits writes to memtx, and keeps the reservations of the commits that are not applied yet.
 //!
-//! Tarantool reports memory usage only through Lua, so the figure is cached. It is refreshed after half of the free
-//! memory, or 2 MiB, has been written.
+//! Each write is charged to a `Forecast`, which starts from Tarantool's statistics and all reservations. Those are
+//! available only through Lua, so the forecast is kept for a short time. It does not see deletions, and so a write is
+//! refused only by a new one.
 
-use super::notes;
-use crate::host::clock;
+use super::headroom;
 use crate::host::lua::internal;
-use boot::memtx::{FreeSlots, MemtxStats, TUPLE_OVERHEAD_BYTES, slab_bytes_for_tuple};
-use model::{Code, Error, Result, sqlstate};
-use serde::Deserialize;
+use crate::host::{Space, clock, version};
+use boot::memtx::{Allocator, ClassStats, Demand, Forecast, MemtxStats, Priority, SpaceStats};
+use foldhash::HashMap;
+use model::{Code, Error, Result, TableId, TransactionId, sqlstate};
+use serde::de::DeserializeOwned;
 use std::cell::{Cell, RefCell};
 
-/// Memory usage is refreshed after at most this many written bytes.
-const REFRESH_AFTER_BYTES: i64 = 2 << 20;
-/// How long memory counts as full after a row was rejected, unless such a row fits again earlier.
+/// How long a forecast is used. Replication, Raft and `box.space` write without it.
+const FORECAST_S: f64 = 0.25;
+/// How long memory counts as full after a write was refused, unless it would fit earlier.
 const FULL_S: f64 = 60.0;
+/// Memory counts as short when rows may take less than this.
+const SHORT_BYTES: i64 = 48 << 20;
+/// The allocations of one call of `collect_garbage`. Each frees up to 100 tuples.
+const COLLECTION_STEPS: usize = 200;
+/// Tarantool's space `_schema`, which is never empty.
+const SCHEMA_SPACE: Space = Space(272);
 
 tx_local! {
-    /// The bytes that may be written before memory usage is refreshed.
-    static LEFT: Cell<i64> = const { Cell::new(0) };
-    static FREE_SLOTS: RefCell<FreeSlots> = RefCell::default();
-    /// The size of the last rejected row, and the time of the rejection.
-    static REFUSED: Cell<Option<(i64, f64)>> = const { Cell::new(None) };
+    static ALLOCATOR: Cell<Allocator> =
+        Cell::new(if version::groups_size_classes() { Allocator::Grouped } else { Allocator::Separate });
+    /// The forecast, and the time at which it expires.
+    static FORECAST: RefCell<Option<(Forecast, f64)>> = const { RefCell::new(None) };
+    /// The spaces that were written during the forecast; None for those that are not on memtx.
+    static SPACES: RefCell<HashMap<TableId, Option<SpaceStats>>> = RefCell::default();
+    static RESERVATIONS: RefCell<HashMap<TransactionId, Demand>> = RefCell::default();
+    /// The last refused write, and the time of the refusal.
+    static REFUSED: RefCell<Option<(Demand, f64)>> = const { RefCell::new(None) };
+}
+
+fn fetch<T: DeserializeOwned>(function: &str, args: &[u8]) -> Result<T> {
+    let answer = internal::MEMORY.call_msgpack(function, args)?;
+    rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("cannot decode memory statistics: {e}")))
+}
+
+pub fn stats() -> Result<MemtxStats> {
+    fetch("usage", &[0x90])
 }
 
 /// The bytes of `memtx_memory` that tuples and indexes use.
 pub fn used_bytes() -> Result<u64> {
-    fetch_stats().map(|memory| memory.used as u64)
+    stats().map(|memory| memory.used as u64)
 }
 
-fn fetch<T: for<'a> Deserialize<'a>>(function: &str) -> Result<T> {
-    let answer = internal::MEMORY.call_msgpack(function, &[0x90])?;
-    rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("cannot decode memory statistics: {e}")))
+/// Like `used_bytes`, with the free space of their slabs and blocks.
+pub fn taken_bytes() -> Result<u64> {
+    stats().map(|memory| memory.taken() as u64)
 }
 
-fn fetch_stats() -> Result<MemtxStats> {
-    fetch("usage")
+/// Returns recent statistics of a space; None unless it is on memtx.
+pub fn space_stats(space: TableId) -> Result<Option<SpaceStats>> {
+    if let Some(known) = SPACES.with_borrow(|spaces| spaces.get(&space).copied()) {
+        return Ok(known);
+    }
+    let found = fetch::<Vec<SpaceStats>>("space", &wire::message::encode(&[space])?)?.pop();
+    // A space that does not exist yet must not be taken for one on vinyl.
+    if found.is_some() || Space(space).len(0).is_ok() {
+        SPACES.with_borrow_mut(|spaces| spaces.insert(space, found));
+    }
+    Ok(found)
 }
 
-/// Refreshes the count of free memtx tuple slots. Only half are counted, because other writers may take some.
-fn refresh_free_slots() -> Result<()> {
-    let slots: Vec<(i64, i64)> = fetch("free_slots")?;
-    FREE_SLOTS.set(slots.into_iter().map(|(size, free)| (size, free / 2)).collect());
-    Ok(())
+/// The size class of a tuple of a space.
+pub fn class_of(space: &SpaceStats, bytes: usize) -> i64 {
+    ALLOCATOR.get().class_of(bytes, space.offsets)
 }
 
-fn take_slot(bytes: i64) -> bool {
-    FREE_SLOTS.with_borrow_mut(|slots| slots.take(bytes))
+/// Returns what new tuples of these sizes add to a space.
+pub fn demand_of(space: TableId, sizes: impl IntoIterator<Item = usize>) -> Result<Demand> {
+    let mut demand = Demand::default();
+    if let Some(mut space) = space_stats(space)? {
+        sizes.into_iter().for_each(|bytes| demand.add(class_of(&space, bytes), space.add_row()));
+    }
+    Ok(demand)
 }
 
-fn full_error() -> Error {
-    let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log")
-        .with_sqlstate(sqlstate::OUT_OF_MEMORY);
-    error.with_hint("delete rows, add instances, or start this instance with more memtx_memory")
+/// Discards the cached statistics.
+pub fn refresh() {
+    FORECAST.set(None);
+    SPACES.with_borrow_mut(|spaces| spaces.clear());
 }
 
-/// Checks that there is memory for many rows of this total size.
-///
-/// Errors: `Storage` when memory is short.
-pub fn check_rows_fit(bytes: usize) -> Result<()> {
-    if bytes == 0 || fetch_stats()?.bytes_left_for_rows() > bytes as i64 { Ok(()) } else { Err(full_error()) }
+fn new_forecast() -> Result<Forecast> {
+    let (stats, classes) = (stats()?, fetch::<Vec<ClassStats>>("classes", &[0x90])?);
+    let mut forecast = Forecast::new(ALLOCATOR.get(), stats.quota - headroom::added_bytes(), stats, &classes);
+    RESERVATIONS.with_borrow(|all| all.values().for_each(|demand| _ = forecast.charge_all(demand, Priority::Growth)));
+    Ok(forecast)
 }
 
-/// Checks whether there is memory for a row of the given size before it is written. `is_on_disk` says whether its table
-/// is on vinyl, which keeps rows elsewhere.
-///
-/// Errors: `Storage` when memory is short.
-pub fn check_row_fits(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
-    let wanted = bytes as i64 + TUPLE_OVERHEAD_BYTES;
-    let left = LEFT.get();
-    if left > slab_bytes_for_tuple(wanted) {
-        LEFT.set(left - wanted);
+fn with_forecast(check: impl FnOnce(&mut Forecast) -> bool) -> Result<bool> {
+    let now_s = clock::now_s();
+    if FORECAST.with_borrow(|cached| cached.as_ref().is_none_or(|(_, until_s)| *until_s < now_s)) {
+        refresh();
+        FORECAST.set(Some((new_forecast()?, now_s + FORECAST_S)));
+    }
+    Ok(FORECAST.with_borrow_mut(|cached| cached.as_mut().is_some_and(|(forecast, _)| check(forecast))))
+}
+
+/// Charges a write to the forecast if it fits. After false, the next call sees new statistics.
+pub fn try_charge(demand: &Demand, priority: Priority) -> Result<bool> {
+    let fits = with_forecast(|forecast| forecast.charge_all(demand, priority))?;
+    if !fits {
+        refresh();
+    }
+    Ok(fits)
+}
+
+/// Admits a write that is made without a yield. Errors: `Storage` when it does not fit.
+pub fn charge(demand: &Demand, priority: Priority) -> Result<()> {
+    if try_charge(demand, priority)? {
         return Ok(());
     }
-    if take_slot(wanted) {
+    collect_garbage()?;
+    if try_charge(demand, priority)? {
         return Ok(());
     }
-    let left = fetch_stats()?.bytes_left_for_rows();
-    // Cache only part of the free memory, so that it is checked again early: replicated writes are not counted here.
-    LEFT.set((left / 2).min(REFRESH_AFTER_BYTES));
-    if left > slab_bytes_for_tuple(wanted) {
-        return Ok(());
-    }
-    refresh_free_slots()?;
-    if take_slot(wanted) || is_on_disk() {
-        return Ok(());
-    }
-    REFUSED.set(Some((wanted, clock::now_s())));
-    Err(full_error())
+    REFUSED.set(Some((demand.clone(), clock::now_s())));
+    let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log");
+    Err(error.with_sqlstate(sqlstate::OUT_OF_MEMORY).with_hint(match priority {
+        Priority::Record => "change fewer rows in one transaction, or start this instance with more memtx_memory",
+        _ => "delete rows, add instances, or start this instance with more memtx_memory",
+    }))
 }
 
-/// Whether a row was rejected recently, and another of its size would be too.
+/// Like `charge`, for one new row. A row on vinyl always fits.
+pub fn charge_row(space: TableId, bytes: usize, priority: Priority) -> Result<()> {
+    let Some(mut stats) = space_stats(space)? else { return Ok(()) };
+    let (class, index_bytes) = (class_of(&stats, bytes), stats.add_row());
+    SPACES.with_borrow_mut(|spaces| spaces.insert(space, Some(stats)));
+    if with_forecast(|forecast| forecast.charge([(class, 1)], index_bytes, priority))? {
+        return Ok(());
+    }
+    refresh();
+    charge(&demand_of(space, [bytes])?, priority)
+}
+
+/// Frees some of the tuples that were deleted during a checkpoint, and returns whether there were any. Tarantool does
+/// that only while it allocates other tuples, which an instance that refuses all rows would never do.
+pub fn collect_garbage() -> Result<bool> {
+    let Ok(Some(tuple)) = SCHEMA_SPACE.random(0, 0) else { return Ok(false) };
+    let allocate = |count| (0..count).for_each(|_| tuple.allocate_copy());
+    allocate(1);
+    let before = stats()?.used;
+    allocate(1);
+    let has_garbage = stats()?.used < before;
+    allocate(if has_garbage { COLLECTION_STEPS } else { 0 });
+    Ok(has_garbage)
+}
+
+/// Keeps other writes from taking the memory of a commit until `release`. The caller has charged it, or refreshes.
+pub fn reserve(id: TransactionId, demand: Demand) {
+    RESERVATIONS.with_borrow_mut(|all| all.insert(id, demand));
+}
+
+/// Takes rows that are now in their table out of a reservation.
+pub fn release_part(id: TransactionId, written: &Demand) {
+    RESERVATIONS.with_borrow_mut(|all| all.get_mut(&id).into_iter().for_each(|demand| demand.subtract(written)));
+}
+
+pub fn release(id: TransactionId) {
+    RESERVATIONS.with_borrow_mut(|all| all.remove(&id));
+}
+
+/// Whether a few large slabs would fill the memory.
+pub fn is_short() -> bool {
+    with_forecast(|forecast| forecast.bytes_left(Priority::Growth) < SHORT_BYTES).unwrap_or(true)
+}
+
+/// Whether a write was refused recently, and would be refused again. One that is simply too large does not count.
 pub fn is_full() -> bool {
-    let is_refused = |(wanted, at_s): &(i64, f64)| {
-        let has_free_memory =
-            || fetch_stats().is_ok_and(|memory| memory.bytes_left_for_rows() > slab_bytes_for_tuple(*wanted));
-        let has_free_slot = || refresh_free_slots().is_ok() && take_slot(*wanted);
-        clock::now_s() - at_s < FULL_S && !has_free_memory() && !has_free_slot()
-    };
-    REFUSED.set(REFUSED.get().filter(is_refused));
-    REFUSED.get().is_some()
+    let refused = REFUSED.take().filter(|(demand, at_s)| {
+        clock::now_s() - at_s < FULL_S
+            && is_short()
+            && new_forecast().is_ok_and(|mut it| !it.charge_all(demand, Priority::Growth))
+    });
+    let is_full = refused.is_some();
+    REFUSED.set(refused);
+    is_full
 }
 
-/// Checks, before a large Raft entry is proposed, that both the log and a table can store it now without using the
-/// reserve.
-///
-/// Errors: `Storage` when memory is short.
-pub fn check_entry_fits(bytes: usize) -> Result<()> {
-    let wanted = bytes as i64 + TUPLE_OVERHEAD_BYTES;
-    if fetch_stats()?.bytes_left_for_rows() < 2 * slab_bytes_for_tuple(wanted) {
-        refresh_free_slots()?;
-        if !(take_slot(wanted) && take_slot(wanted)) {
-            return Err(full_error());
-        }
-    }
-    notes::check_rows_fit(bytes).map_err(|error| if error.code == Code::Storage { full_error() } else { error })
+/// Whether a write has failed for lack of memtx memory, here or in Tarantool.
+pub fn is_out_of_memory(error: &Error) -> bool {
+    error.code == Code::Storage && error.sqlstate() == sqlstate::OUT_OF_MEMORY
 }

@@ -6,6 +6,7 @@ pub mod build;
 pub mod disk_full;
 pub mod folder;
 pub mod format;
+pub mod headroom;
 pub mod memory;
 pub mod notes;
 pub mod restart;

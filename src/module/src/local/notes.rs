@@ -1,6 +1,6 @@
 //! Notes: a small key-value store in a local, unreplicated space. Also defines picodata's other spaces outside Raft.
 
-use crate::host::{IteratorKind, Space, Transaction};
+use crate::host::{IteratorKind, Space};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, Result};
 
@@ -85,18 +85,6 @@ pub fn for_each(prefix: &str, mut f: impl FnMut(&str, &[u8]) -> Result<bool>) ->
         }
         tuple.clear();
     }
-    Ok(())
-}
-
-/// Checks that two rows of the given size fit, by writing them and rolling back. Statistics cannot show that: Tarantool
-/// allocates large tuples outside the blocks of small ones, and never releases those blocks.
-///
-/// Errors: `Storage`, `LimitExceeded`.
-pub fn check_rows_fit(bytes: usize) -> Result<()> {
-    let transaction = Transaction::begin()?;
-    let content = vec![0; bytes];
-    ["probe", "probe 2"].iter().try_for_each(|key| write(key, &content))?;
-    drop(transaction);
     Ok(())
 }
 

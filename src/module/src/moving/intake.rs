@@ -5,9 +5,10 @@ use crate::host::Space;
 use crate::local::memory;
 use crate::replication::acks;
 use crate::storage::{self, TableSet};
+use boot::memtx::Priority;
 use crud::Layout;
 use model::msgpack::{Reader, write_array_len};
-use model::{BucketId, Code, Engine, Error, Result, TableId};
+use model::{BucketId, Code, Error, Result, TableId};
 use sharding::BucketRange;
 use std::sync::Arc;
 
@@ -92,7 +93,7 @@ impl Change<'_> {
             // Vinyl mishandles statements that change nothing, so look the row up first.
             return space.get(0, self.bytes)?.map_or(Ok(()), |_| space.delete(0, self.bytes).map(drop));
         }
-        memory::check_row_fits(self.bytes.len(), || table.engine == Engine::Vinyl)?;
+        memory::charge_row(table.id, self.bytes.len(), Priority::Growth)?;
         self.delete_conflicting_rows()?;
         space.replace(self.bytes).map(drop)
     }

@@ -198,6 +198,7 @@ impl SizeSampler {
             is_rough: estimated.abs_diff(found) * 20 > found,
             used_bytes,
             row_bytes,
+            taken_bytes: memory::taken_bytes().ok(),
             sending: relocation::progress(),
             problem: stalls::first_reason(),
         })

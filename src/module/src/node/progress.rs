@@ -57,6 +57,9 @@ pub struct InDoubt {
     pub id: String,
     pub home: String,
     pub waited_ms: u64,
+    /// Why its rows cannot be written, if it is known to be committed.
+    #[serde(default)]
+    pub error: Option<String>,
 }
 
 /// The picodata build that an instance runs.

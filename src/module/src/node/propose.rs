@@ -2,6 +2,7 @@
 //!
 //! A proposal is retried only when it certainly had no effect, or when it is idempotent.
 
+use crate::host::drain::{self, WorkKind};
 use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::catch_panic};
 use crate::net::RequestStatus;
 use crate::node::raft::disk::check_size;
@@ -11,7 +12,7 @@ use catalog::{CasGuard, Entry, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
 use model::{Code, Error, Format, Result};
 use serde::{Deserialize, Serialize};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::message::{decode, encode};
@@ -42,6 +43,8 @@ pub struct ProposalResult {
 tx_local! {
     /// The precondition attached to each fiber's Raft proposals, by fiber id.
     static GUARDS: RefCell<BTreeMap<usize, CasGuard>> = const { RefCell::new(BTreeMap::new()) };
+    /// The number of proposals of other instances that wait for their outcome here.
+    static FORWARDED: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Runs `work` so that whatever it proposes has this guard.
@@ -193,6 +196,11 @@ pub fn propose_as_leader(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Res
     Ok(ProposalResult { index: committed.index, version, rows: committed.rows.transpose()? })
 }
 
+/// Waits, during a shutdown, until no proposal of another instance is running here.
+pub fn await_forwarded(deadline: Deadline) {
+    drain::await_condition(deadline, || FORWARDED.get() == 0);
+}
+
 /// The handler on the leader: takes `[entry, seconds]`, returns a `ProposalResult`.
 pub fn serve_proposal(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
@@ -204,9 +212,13 @@ pub fn serve_proposal(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     // Another leader will be elected, and the caller waits for it.
     node.raft.check_running().map_err(|error| Error { code: Code::NoLeader, ..error })?;
-    let answer = propose_as_leader(node, entry, deadline)?;
+    // A graceful shutdown waits for the outcome, which the caller can learn only from here.
+    let _tracked = drain::track_work(WorkKind::Request);
+    FORWARDED.set(FORWARDED.get() + 1);
+    let answer = catch_panic(|| propose_as_leader(node, entry, deadline));
+    FORWARDED.set(FORWARDED.get() - 1);
     let mut reply = Vec::new();
-    write_bin(&mut reply, &encode(&answer)?);
+    write_bin(&mut reply, &encode(&answer?)?);
     call.reply(&reply)
 }
 

@@ -127,7 +127,8 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
 }
 
 fn try_prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
-    let index = node.propose(Op::SchemaPrepare { change, timeout_ms: timeout_ms(node, deadline), by }, deadline)?.index;
+    let timeout_ms = timeout_ms(node, &change, deadline);
+    let index = node.propose(Op::SchemaPrepare { change, timeout_ms, by }, deadline)?.index;
     // The entry has been applied locally, so the schema change is pending or already finished.
     let id = node.state().schema.prepared.get(&index).copied();
     id.map(|id| (index, id)).ok_or_else(|| Error::internal("the prepared schema change is not in the catalog"))
@@ -135,10 +136,14 @@ fn try_prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline
 
 /// Returns the time after which the change is rolled back: the cluster's setting, or less, so that the caller gets the
 /// result.
-fn timeout_ms(node: &Node, deadline: Deadline) -> u64 {
+fn timeout_ms(node: &Node, change: &SchemaChange, deadline: Deadline) -> u64 {
     const MARGIN: f64 = 0.8;
     let left_ms = (deadline.left_s() * 1e3 * MARGIN) as u64;
-    left_ms.min(node.state().settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
+    // Replicas build a unique index after their master, and get as much time.
+    let is_unique = |part: &SchemaChange| matches!(part, SchemaChange::CreateIndex { index, .. } if index.unique);
+    let has_replicas = || node.state().topology.replicasets.values().any(|it| it.in_sync.len() > 1);
+    let builds = if change.parts().iter().any(is_unique) && has_replicas() { 2 } else { 1 };
+    left_ms.min(builds * node.state().settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
 }
 
 /// A function that waits until the log entry with the given index has had some effect on this instance.

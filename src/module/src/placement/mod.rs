@@ -39,6 +39,9 @@ pub struct PlacementReport {
     pub work: Vec<PendingWork>,
     /// For each replicaset: the bytes of memory that its master uses, and the total size of its buckets.
     pub bytes: BTreeMap<ReplicasetName, (u64, u64)>,
+    /// For each replicaset: the memory of its master's slabs and index blocks.
+    #[serde(default)]
+    pub taken_bytes: BTreeMap<ReplicasetName, u64>,
 }
 
 tx_local! {
@@ -95,10 +98,11 @@ impl PlacementPlanner {
         work.truncate(WORK_MAX);
         self.pace.borrow_mut().update(&mut work, (now_s * 1e3) as u64);
         let masters = view.survey.masters.iter();
+        let taken_bytes = masters.clone().filter_map(|(name, it)| Some((name.clone(), it.taken_bytes?))).collect();
         let bytes = masters
             .map(|(name, sizes)| (name.clone(), (sizes.used_bytes, bytes.get(name).copied().unwrap_or(0))))
             .collect();
-        receive_report(&encode(&PlacementReport { version, work, bytes }).unwrap_or_default());
+        receive_report(&encode(&PlacementReport { version, work, bytes, taken_bytes }).unwrap_or_default());
     }
 }
 

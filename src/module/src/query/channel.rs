@@ -10,6 +10,7 @@ use super::cluster::UnreplicatedReads;
 use crate::bridge::{self, threads};
 use async_trait::async_trait;
 use futures::future::select;
+use model::budget::Budget;
 use model::{Code, Error, Result};
 use sql::engine::ResultFile;
 use sql::result::{RowSet, RowSink, StatementResult};
@@ -18,7 +19,7 @@ use std::ops::Range;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The state that the writer and the reader of a statement's result share.
@@ -120,15 +121,15 @@ impl ResultChannel {
 
     /// Runs a statement on a worker thread, until it ends or nobody reads its rows.
     ///
-    /// Errors: `Timeout` if it has sent no rows by `first_rows_by`, or outlasts the timeout of `detach`; the statement's.
+    /// Errors: `Timeout` if it has sent no rows within `first_rows`, or outlasts the timeout of `detach`; the statement's.
     pub(super) async fn run(
         &self,
-        first_rows_by: Option<Instant>,
+        first_rows: Option<Budget>,
         statement: impl Future<Output = Result<StatementResult>>,
     ) -> Result<StatementResult> {
         let interruption = async {
             let timeout_error = || Error::new(Code::Timeout, "the query timed out");
-            if let Some(deadline) = first_rows_by {
+            if let Some(Budget { deadline, .. }) = first_rows {
                 let first_rows = self.wait_for(|state| (state.rows_sent > 0).then_some(()));
                 tokio::time::timeout_at(deadline.into(), first_rows).await.map_err(|_| timeout_error())?;
             }
@@ -138,7 +139,11 @@ impl ResultChannel {
             };
             self.wait_for(outcome).await
         };
-        let (statement, interruption) = (pin!(statement), pin!(interruption));
+        let (mut statement, interruption) = (pin!(statement), pin!(interruption));
+        let statement = std::future::poll_fn(|context| match first_rows.as_ref().filter(|_| self.rows_sent() == 0) {
+            Some(budget) => budget.enter(|| statement.as_mut().poll(context)),
+            None => statement.as_mut().poll(context),
+        });
         select(statement, interruption).await.factor_first().0
     }
 }

@@ -3,7 +3,6 @@
 //! Simple queries are described too, so texts that differ only in the values of their literals share an entry.
 
 use super::{ClusterAdapter, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, deadline_of, schema, search_path};
-use crate::bridge;
 use crate::host::Session;
 use model::Result;
 use postgres::types::{Description, Field, Type};
@@ -69,12 +68,12 @@ fn size_bytes(description: &Description) -> usize {
 fn infer(session: &Session, text: &str, given: &[Type]) -> Result<CacheableDescription> {
     let (sql, deadline) = (SqlRuntime::get()?, deadline_of(session));
     let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_planning(session)?);
-    let (text, given, until) = (text.to_owned(), given.to_vec(), deadline.instant());
-    bridge::run(deadline, async move {
-        let describe = || sql.executor.describe(&cluster, &text, &given);
+    let (owned, given, until) = (text.to_owned(), given.to_vec(), deadline.instant());
+    super::workers::plan(session, text, deadline, async move {
+        let describe = || sql.executor.describe(&cluster, &owned, &given);
         let first = describe();
         let is_stale = first.as_ref().is_err_and(|error| may_be_stale_catalog(error.code));
         let described = if is_stale && cluster.catch_up(until).await.is_ok() { describe() } else { first };
-        described.map_err(|error| secrets::without_excerpt(&text, error))
+        described.map_err(|error| secrets::without_excerpt(&owned, error))
     })
 }

@@ -7,8 +7,8 @@
 use super::prepared::{self, Attempt};
 use super::recheck::KeptSnapshot;
 use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema, search_path};
+use crate::access;
 use crate::host::{Deadline, Session};
-use crate::{access, bridge};
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{Claim, LockingText, Step, may_have_locks};
@@ -56,7 +56,7 @@ pub fn execute(
     let Some((mut locking, mut step)) = query.start(&params) else { return Ok(None) };
     let waits = !query.needs_recheck || statement.transaction.has_snapshot();
     if !waits {
-        locking.use_rechecks();
+        locking.enable_row_rechecks();
     }
     let run_contended = || match run_with_rechecks(execution, query, &params) {
         Ok(Some(set)) => Ok(Some(StatementResult::Rows(set))),
@@ -132,7 +132,7 @@ fn run_with_rechecks(execution: Execution<'_>, query: &LockingText, params: &[&[
             _ => None,
         })
     };
-    locking.use_rechecks();
+    locking.enable_row_rechecks();
     loop {
         step = match step {
             Step::Query(limit) => match read(limit)? {
@@ -164,7 +164,8 @@ fn rewrite(
         return Ok(known);
     }
     let owned = text.to_owned();
-    let rewritten = Arc::new(bridge::run(deadline, async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) })?);
+    let work = async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) };
+    let rewritten = Arc::new(super::workers::plan(session, text, deadline, work)?);
     REWRITTEN.with_borrow_mut(|cache| cache.insert(&key, version, Arc::clone(&rewritten)));
     Ok(rewritten)
 }

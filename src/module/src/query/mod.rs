@@ -39,9 +39,9 @@ pub mod statistics;
 pub mod table_statistics;
 pub mod temporary;
 mod transaction_tables;
+mod workers;
 
 use crate::access;
-use crate::bridge;
 use crate::crud::atomic;
 use crate::host::{Call, Deadline, Session};
 use crate::interactive;
@@ -54,6 +54,7 @@ use channel::{ChannelSink, ResultChannel};
 use cluster::ClusterAdapter;
 pub use cluster::MigrationStatementGuard;
 pub use descriptions::describe;
+use model::budget::Budget;
 use model::msgpack::Reader;
 use model::{Code, Error, ExecutorChoice, Result, Value};
 use postgres::control::{self, Control};
@@ -213,6 +214,7 @@ fn dispatch(
         run_statement(Execution { sql, session, statement, deadline, tally }, text, params, channel)
     };
     let control = control::parse(text.raw).map(|control| match read_params(params)?.len() {
+        0 if matches!(control, Ok(Control::Commit)) => crate::access::check_not_locked_out(session).and(control),
         0 => control,
         count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
     });
@@ -247,7 +249,9 @@ fn dispatch(
 pub fn keeps_transaction(session: &Session, text: Arc<str>) -> Result<bool> {
     let sql = SqlRuntime::get()?;
     let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_planning(session)?);
-    bridge::run(deadline_of(session), async move { sql.executor.keeps_transaction(&cluster, &text) })
+    workers::plan(session, &Arc::clone(&text), deadline_of(session), async move {
+        sql.executor.keeps_transaction(&cluster, &text)
+    })
 }
 
 /// Runs a statement as a transaction by itself.
@@ -454,18 +458,24 @@ fn run_on_threads(
         row_sink: channel.clone().map(sink),
         call: Arc::default(),
     };
-    let retry_cause = context.retry_cause.clone();
+    let (retry_cause, call) = (context.retry_cause.clone(), Arc::clone(&context.call));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
+    let budget = workers::budget_of(session, &context)?;
+    let first_rows = first_rows_by.map(|deadline| Budget { deadline, ..budget.clone() });
     let (_running, work) = RunningQuery::register(session, text, &context.clone(), async move {
         let statement = sql.executor.execute(&cluster, &shared_text, &params, &context);
         match channel {
-            Some(channel) => channel.run(first_rows_by, statement).await,
+            Some(channel) => channel.run(first_rows, statement).await,
             None => statement.await,
         }
     });
-    let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
+    let result = workers::run(session, text, budget, deadline, work)
+        .and_then(|result| has_read.await_replication().map(|()| result));
+    if call.has_tried_write() {
+        crate::access::audited::record_write_of_query(session, text);
+    }
     result.map_err(|error| {
         let has_timed_out = error.code == Code::Timeout && deadline.has_passed();
         let error = retry_cause.explain(last_timeout.take().filter(|_| has_timed_out).unwrap_or(error));

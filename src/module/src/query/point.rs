@@ -61,6 +61,7 @@ pub fn execute(
     let result = match plan.bind(params, &route.writer(), &mut buffers.bound) {
         Ok(BindOutcome::Ready) => run(plan, &route, statement, deadline, &mut buffers),
         Ok(BindOutcome::NeedsEngine) => Ok(None),
+        Err(error) if postgres::datetime::is_format_error(&error) => Ok(None),
         Err(error) => Err(error),
     };
     SPARE.with_borrow_mut(|spare| {

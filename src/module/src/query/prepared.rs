@@ -9,10 +9,10 @@ use super::recheck::KeptSnapshot;
 use super::{ClusterAdapter, Execution, SqlRuntime, Tally, read_params, search_path, table_statistics};
 use crate::access::{self, latest};
 use crate::host::{Deadline, Session, clock, logical_clock, session};
+use crate::node;
 use crate::router::coordinator::StatementScope;
 use crate::router::fragments::{ExecutionReads, SendOptions, StatementHost};
 use crate::router::{self, RoutingSnapshot};
-use crate::{bridge, node};
 use crud::retry::{AttemptFailure, RequestKind};
 use light::Abort;
 use light::planner::unsupported;
@@ -275,7 +275,7 @@ impl Invocation<'_> {
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());
         let (is_forced, deadline) = (self.is_forced, self.deadline.instant());
-        let compiled = bridge::run(self.deadline, async move {
+        let compiled = super::workers::plan(self.session, self.text.as_str(), self.deadline, async move {
             let prepare = || sql.executor.prepare(&cluster, &text, &arguments, &context);
             let first = prepare();
             let error = first.as_ref().map_or_else(Some, |compiled| compiled.statement.as_ref().err());

@@ -107,7 +107,7 @@ pub fn serve_confirm(call: &mut Call<'_>) -> Result<()> {
     let (replica, node): (InstanceName, _) = (reader.str()?.into(), node::get()?);
     check_awaited(node, &replica)?;
     // A transaction is acknowledged before all its masters have written its rows.
-    let (visibility, deadline) = (Visibility::latest(), Deadline::after_ms(CONFIRM_TIMEOUT_MS));
+    let (visibility, deadline) = (Visibility::stored(), Deadline::after_ms(CONFIRM_TIMEOUT_MS));
     if !visibility.is_latest_without_commits() {
         let tables = storage::get()?.tables();
         tables.iter().try_for_each(|layout| visibility.await_commits(layout, ReadScope::Table, deadline))?;

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub const LIST_RPC: &str = "picodata.peer.queries";
 pub const CANCEL_RPC: &str = "picodata.peer.query_cancel";
@@ -35,6 +35,7 @@ const CANCEL_TIMEOUT_MS: u64 = 5_000;
 const WRITE_GRACE_S: f64 = 1.0;
 /// Maximum number of instances queried concurrently.
 const FIBERS_MAX: usize = 16;
+const SLOW_PLANNING: Duration = Duration::from_millis(500);
 
 static RUNNING: Mutex<BTreeMap<u64, Entry>> = Mutex::new(BTreeMap::new());
 static LAST: AtomicU64 = AtomicU64::new(0);
@@ -45,6 +46,7 @@ struct Entry {
     /// The id of the user who sent it.
     user: u32,
     began: Instant,
+    listed_after: Duration,
     deadline: Instant,
     /// Its PostgreSQL or console session, if it has one.
     pid: Option<i32>,
@@ -90,6 +92,11 @@ impl RunningQuery {
         Self::insert(session, text, super::deadline_of(session).instant(), None)
     }
 
+    /// Hides planning at first, because the statement gets another id for its execution.
+    pub(super) fn list_only_if_slow(&self) {
+        running().entry(self.0).and_modify(|entry| entry.listed_after = SLOW_PLANNING);
+    }
+
     fn insert(session: &Session, text: &str, deadline: Instant, work: Option<Work>) -> Self {
         let number = LAST.fetch_add(1, Ordering::Relaxed) + 1;
         let entry = Entry {
@@ -97,6 +104,7 @@ impl RunningQuery {
             session: session.origin().id,
             user: session.user(),
             began: Instant::now(),
+            listed_after: Duration::ZERO,
             deadline,
             pid: session.pid(),
             work,
@@ -219,7 +227,9 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
     {
         let running = running();
         let on_fibers: BTreeSet<_> = running.values().filter(|it| it.work.is_none()).map(|it| it.pid).collect();
-        let distinct = || running.iter().filter(|(_, entry)| entry.work.is_none() || !on_fibers.contains(&entry.pid));
+        let now = Instant::now();
+        let listed = || running.iter().filter(|(_, entry)| entry.began + entry.listed_after <= now);
+        let distinct = || listed().filter(|(_, entry)| entry.work.is_none() || !on_fibers.contains(&entry.pid));
         let shown = || distinct().filter(|(_, entry)| user_filter.is_none_or(|user| entry.user == user));
         write_array_len(&mut out, shown().count());
         for (number, entry) in shown() {

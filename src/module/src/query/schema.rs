@@ -332,6 +332,10 @@ impl Schema for CatalogSchema {
         self.state.format >= catalog::op::FORMAT_14
     }
 
+    fn supports_format_17(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_17
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= FORMAT_WITH_SQL_EXPRESSIONS
     }

@@ -11,6 +11,7 @@ pub mod fragments;
 pub mod global;
 mod migrations;
 pub mod operations;
+pub mod ordered_sequences;
 pub mod outage;
 pub mod peer;
 pub mod replicas;

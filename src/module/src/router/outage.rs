@@ -3,7 +3,7 @@
 
 use crate::host::clock;
 use catalog::{Instance, State};
-use model::{Code, Error, ReplicasetName, Result};
+use model::{Code, Error, ReplicasetName, Result, sqlstate};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -42,5 +42,7 @@ pub fn check_not_down_too_long(replicaset: &ReplicasetName) -> Result<()> {
     let down_s = OUTAGES.with_borrow(|outages| outages.get(replicaset).map(|outage| clock::now_s() - outage.since_s));
     let Some(down_s) = down_s.filter(|down_s| *down_s >= WAIT_S) else { return Ok(()) };
     let message = format!("replicaset {replicaset} has no master: no member in sync has been online for {down_s:.0} s");
-    Err(Error::new(Code::Timeout, message).with_hint("start a member that is in sync; picodata.status() lists them"))
+    // With a SQLSTATE of its own, the PostgreSQL port does not take it for the end of `statement_timeout`.
+    Err(Error::precise(Code::Timeout, sqlstate::QUERY_CANCELED, message)
+        .with_hint("start a member that is in sync; picodata.status() lists them"))
 }

@@ -6,7 +6,10 @@
 //! `setval` and ALTER SEQUENCE begin a new epoch of the sequence, which ends its leases. They reach instances as
 //! changes of privileges do (`access::latest`): they return when all that trust their own catalog have applied them,
 //! and any other instance catches up before it uses a lease.
+//!
+//! Only the Raft leader leases the values of an ordered sequence: see `ordered_sequences`.
 
+use super::ordered_sequences;
 use crate::access::latest;
 use crate::host::{Deadline, Event};
 use crate::node::schema_change::{self, ClusterWait};
@@ -19,7 +22,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 
 /// The most values that one statement can take.
-const NUMBERS_MAX: usize = 1_000_000;
+pub(super) const NUMBERS_MAX: usize = 1_000_000;
 
 /// The unused part of a range of sequence values that this instance has reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ struct Lease {
     count: u32,
     increment: i64,
     epoch: u64,
+    /// For an ordered sequence, the Raft term in which this instance took the lease as the leader.
+    term: Option<u64>,
     /// Whether the sequence has a name. Users can neither change nor see that of a hidden key.
     is_named: bool,
 }
@@ -68,6 +73,13 @@ pub fn next_values(
         let message = format!("a statement takes at most {NUMBERS_MAX} numbers of a sequence");
         return Err(Error::new(Code::LimitExceeded, message));
     }
+    if sequence.is_ordered && count > 0 {
+        let numbers = ordered_sequences::next_values(sequence, count, deadline)?;
+        if let Some((client, last)) = client.zip(numbers.last()) {
+            client.sequence_values.record_taken(sequence.id, *last);
+        }
+        return Ok(numbers);
+    }
     let (node, leases, id) = (node::get()?, leases()?, sequence.id);
     let mut numbers = Vec::with_capacity(count);
     loop {
@@ -76,14 +88,39 @@ pub fn next_values(
             node.catch_up(deadline)?;
         }
         let epoch = node.state().sequences.running.get(&id).map(|running| running.epoch);
-        leases.take(id, epoch, count, &mut numbers);
+        leases.take(id, epoch, None, count, &mut numbers);
         if numbers.len() == count {
             if let Some((client, last)) = client.zip(numbers.last()).filter(|_| is_named) {
                 client.sequence_values.record_taken(id, *last);
             }
             return Ok(numbers);
         }
-        leases.renew(id, count - numbers.len(), deadline)?;
+        leases.renew(id, None, count - numbers.len(), deadline)?;
+    }
+}
+
+/// Takes the next numbers of an ordered sequence, or fewer at its end. `confirm_term` returns the Raft term in which
+/// this instance certainly is the only one that takes any.
+///
+/// Errors: those of `confirm_term` and of `next_values`.
+pub(super) fn take_as_leader(
+    id: SequenceId,
+    count: usize,
+    confirm_term: impl Fn() -> Result<u64>,
+    deadline: Deadline,
+) -> Result<Vec<i64>> {
+    let (node, leases, mut numbers) = (node::get()?, leases()?, Vec::with_capacity(count));
+    loop {
+        let term = Some(confirm_term()?);
+        let epoch = node.state().sequences.running.get(&id).map(|running| running.epoch);
+        leases.take(id, epoch, term, count, &mut numbers);
+        if numbers.len() == count {
+            return Ok(numbers);
+        }
+        match leases.renew(id, term, count - numbers.len(), deadline) {
+            Err(error) if error.code == Code::ValueOutOfRange => return Ok(numbers),
+            renewed => renewed?,
+        }
     }
 }
 
@@ -114,11 +151,11 @@ impl Leases {
         self.left.borrow().get(&id).is_some_and(|lease| lease.is_named)
     }
 
-    /// Takes numbers from the lease of a sequence, or drops the lease if it is not of this epoch.
-    fn take(&self, id: SequenceId, epoch: Option<u64>, count: usize, numbers: &mut Vec<i64>) {
+    /// Takes numbers from the lease of a sequence, or drops the lease if it is not of this epoch and term.
+    fn take(&self, id: SequenceId, epoch: Option<u64>, term: Option<u64>, count: usize, numbers: &mut Vec<i64>) {
         let mut left = self.left.borrow_mut();
         let Some(lease) = left.get_mut(&id) else { return };
-        if epoch != Some(lease.epoch) {
+        if epoch != Some(lease.epoch) || term != lease.term {
             lease.count = 0;
         }
         while numbers.len() < count && lease.count > 0 {
@@ -133,12 +170,12 @@ impl Leases {
     }
 
     /// Leases numbers, or waits for the fiber that does.
-    fn renew(&self, id: SequenceId, missing: usize, deadline: Deadline) -> Result<()> {
+    fn renew(&self, id: SequenceId, term: Option<u64>, missing: usize, deadline: Deadline) -> Result<()> {
         if !self.asked.borrow_mut().insert(id) {
             let is_answered = || (!self.asked.borrow().contains(&id)).then_some(());
             return self.answered.wait_until(deadline, "numbers of a sequence", is_answered);
         }
-        let leased = crate::host::guard::catch_panic(|| lease(id, missing, deadline));
+        let leased = crate::host::guard::catch_panic(|| lease(id, term, missing, deadline));
         self.asked.borrow_mut().remove(&id);
         self.answered.notify_all();
         self.left.borrow_mut().insert(id, leased?);
@@ -147,7 +184,7 @@ impl Leases {
 }
 
 /// Leases values from the catalog, retrying when another instance gets there first.
-fn lease(id: SequenceId, missing: usize, deadline: Deadline) -> Result<Lease> {
+fn lease(id: SequenceId, term: Option<u64>, missing: usize, deadline: Deadline) -> Result<Lease> {
     let node = node::get()?;
     loop {
         let state = node.state();
@@ -163,7 +200,7 @@ fn lease(id: SequenceId, missing: usize, deadline: Deadline) -> Result<Lease> {
             // If the entry was applied in a later epoch, the lease is dropped unused.
             Ok(_) => {
                 let (increment, is_named) = (running.sequence.increment, state.sequences.name_of(id).is_some());
-                return Ok(Lease { from, count, increment, epoch: running.epoch, is_named });
+                return Ok(Lease { from, count, increment, epoch: running.epoch, term, is_named });
             }
             Err(error) if error.code == Code::Conflict && !deadline.has_passed() => {
                 // Another instance has leased this range: catch up to see its lease.

@@ -1,13 +1,15 @@
 //! Prepares a pending schema change for commit: checks rows and builds spaces and indexes. A master does the work; a
 //! replica waits for it to arrive by replication.
 
-use super::{reconciler, resharding, rows};
+use super::{provisional_indexes, reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
+use crate::local::memory;
 use crate::node::Node;
 use crate::replication::acks;
 use crate::storage::{self, spaces, watching};
+use boot::memtx::{Demand, INDEX_ENTRY_BYTES, Priority};
 use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
-use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableState};
+use model::{Alteration, Code, Durability, Error, Result, SchemaChange, Table, TableState, sqlstate};
 
 /// Returns when this instance has completed its part of the change.
 ///
@@ -37,7 +39,7 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         }
         // A transaction that was prepared before the change must be applied before rows are checked or indexed.
         storage::get()?.await_operations()?;
-        all.iter().try_for_each(|work| build_table(node, pending, work))?;
+        all.iter().try_for_each(|work| build_table(node, pending, work)).map_err(final_if_out_of_memory)?;
         let mut successors = all.iter().filter(|work| work.rows == ExistingRowsAction::Reshard);
         successors.try_for_each(|work| resharding::copy_rows(node, pending.id, work))?;
         // Wait for the in-sync members: if one becomes master, it must have the rows in the form that the committed
@@ -58,14 +60,33 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
         return Err(storage::lost_table_error(&table.name));
     }
+    check_new_indexes_fit(table)?;
     rows::validate_and_backfill(node, pending.id, work)?;
     if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");
-    let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update(table));
+    let build_index = |index, row: &[u8]| provisional_indexes::build(pending.id, table, index, row);
+    let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update_with(table, build_index));
     watching::remove_unused_trigger(table.id);
     built
+}
+
+/// Tarantool alone would let an index take the memory that is reserved for commits and for the Raft log.
+fn check_new_indexes_fit(table: &Table) -> Result<()> {
+    memory::refresh();
+    let Some(space) = memory::space_stats(table.id)? else { return Ok(()) };
+    let count = table.built_indexes().filter(|index| !spaces::has_index(table.id, index.id).unwrap_or(false)).count();
+    let index_bytes = count as i64 * space.rows * INDEX_ENTRY_BYTES;
+    memory::charge(&Demand { index_bytes, ..Demand::default() }, Priority::Growth)
+}
+
+/// A change that fails with `Storage` is repeated until its timeout, which frees no memory.
+fn final_if_out_of_memory(error: Error) -> Error {
+    match memory::is_out_of_memory(&error) {
+        true => Error { code: Code::LimitExceeded, ..error }.with_sqlstate(sqlstate::OUT_OF_MEMORY),
+        false => error,
+    }
 }
 
 fn makes_durable(change: &SchemaChange) -> bool {

@@ -3,7 +3,7 @@
 
 use super::reconciler::{self, TABLES_PER_YIELD};
 use crate::access::logins;
-use crate::host::{WorkSignal, fiber, space};
+use crate::host::{WorkSignal, fiber, local_writes, space};
 use crate::node::{self, Node, SchemaInspection};
 use crate::router;
 use crate::storage::{self, spaces};
@@ -62,6 +62,7 @@ pub fn on_catalog_change(state: &State) {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn schema_changed(_: *mut lua_State) -> c_int {
+    local_writes::end();
     if let Ok(node) = node::get() {
         node.storage_changed.notify_all();
         node.raft.retry_deferred_writes();
@@ -86,6 +87,10 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
         return Ok(true);
     }
     let can_repair = findings.differs.len() > findings.lost;
+    if can_repair && !has_taken_role(node, &state) {
+        *last = None;
+        return Ok(false);
+    }
     findings.differs.truncate(REPORTED_MAX);
     let found = SchemaInspection {
         version: version(&state),
@@ -106,6 +111,17 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
         reconciler::force_reconcile(node).and(logins::force_sync_users(node))?;
     }
     Ok(!can_repair)
+}
+
+/// Whether this instance is a writable master, or follows the current one. Until then it may lack what a master creates
+/// at its start, such as the functions of a new release.
+fn has_taken_role(node: &Node, state: &State) -> bool {
+    let record = state.topology.instances.get(&node.me.name);
+    let term = record.and_then(|it| state.topology.replicasets.get(&it.replicaset)).map(|it| it.master_term);
+    match node.master_term() {
+        Some(_) => !space::is_read_only(),
+        None => node.status.follows.borrow().as_ref().is_some_and(|(of, peers)| Some(*of) == term && !peers.is_empty()),
+    }
 }
 
 #[derive(Default)]

@@ -4,6 +4,7 @@
 //! A master changes Tarantool's schema, and replicas receive the changes by replication. The work is always derived by
 //! comparison and never stored, so after a crash or a full disk the next attempt simply continues it.
 
+use super::provisional_indexes;
 use crate::host::{Deadline, WorkSignal, failpoint, fiber, space};
 use crate::local::box_cfg;
 use crate::node::Node;
@@ -37,7 +38,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_schema", move || {
         while !fiber::is_cancelled() {
             due.wait();
-            if let Err(error) = reconcile(node) {
+            if let Err(error) = provisional_indexes::drop_stale(node).and(reconcile(node)) {
                 log::error!("schema: this instance's spaces do not match the catalog yet: {error}");
                 due.retry_after_ms(RETRY_MS);
             }

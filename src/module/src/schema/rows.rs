@@ -2,16 +2,17 @@
 //!
 //! Writes continue between slices. They are already checked against the new definition, so a validated row stays valid.
 
-use crate::host::{Deadline, IteratorKind, Space, Transaction, failpoint, fiber};
+use crate::host::{Deadline, IteratorKind, Space, TimeSlice, Transaction, failpoint, fiber};
 use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage;
 use crate::storage::transactions::snapshots;
+use boot::memtx::Priority;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
-use model::{Code, Engine, Error, Result};
+use model::{Code, Error, Result};
 use sharding::MovePhase;
 use std::sync::Arc;
 
@@ -37,8 +38,8 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
     let mut has_more = true;
     while has_more {
-        let (mut short, mut bytes) = (Vec::new(), 0);
-        while bytes < SLICE_BYTES {
+        let (mut short, mut bytes, mut slice) = (Vec::new(), 0, TimeSlice::default());
+        while bytes < SLICE_BYTES && !slice.is_over() {
             let mut row = Vec::new();
             has_more = rows.copy_next(&mut row)?;
             if !has_more {
@@ -122,7 +123,7 @@ fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
         let Some(row) = space.get(0, key)?.map(|row| row.to_vec()) else { continue };
         let completed = layout.prepare_tuple(&row)?;
         if *completed != row {
-            memory::check_row_fits(completed.len(), || layout.table.engine == Engine::Vinyl)?;
+            memory::charge_row(layout.table.id, completed.len(), Priority::Growth)?;
             space.replace(&completed)?;
         }
     }

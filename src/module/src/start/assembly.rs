@@ -129,6 +129,7 @@ fn on_catalog_change(state: &Arc<State>) {
     tell(&|| crate::local::tls::follow_setting(state.settings.boolean(catalog::Setting::RequireTls)));
     tell(&|| latest::on_catalog_change(node, state));
     tell(&|| audited::on_catalog_change(state));
+    tell(&|| query::activity::on_catalog_change(state));
     tell(&|| query::temporary::orphans::on_catalog_change(state));
     tell(&|| query::on_catalog_change(node, state));
     tell(&|| crate::interactive::on_catalog_change(state));

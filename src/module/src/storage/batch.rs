@@ -85,7 +85,7 @@ impl Storage {
         self.check_lease();
         let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
-        let answers = Batch::new(BoxStore::default(), &*tables, &self.guard).run(operations);
+        let answers = Batch::new(BoxStore::for_routers(), &*tables, &self.guard).run(operations);
         self.operation_ended.notify_all();
         answers
     }
@@ -104,7 +104,7 @@ impl Storage {
 
     /// Runs one operation in a transaction of its own and returns its encoded result.
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
-        self.run_in(BoxStore::default(), operation)
+        self.run_in(BoxStore::for_routers(), operation)
     }
 
     /// Like `run_one`, for the rows of a backup.

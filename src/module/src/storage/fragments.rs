@@ -119,7 +119,7 @@ impl Storage {
         out
     }
 
-    fn write_response(&self, outcome: Outcome<(Vec<u8>, Validity)>, out: &mut Vec<u8>) {
+    pub(super) fn write_response(&self, outcome: Outcome<(Vec<u8>, Validity)>, out: &mut Vec<u8>) {
         match outcome {
             Ok((rows, validity)) if logical_clock::cluster_has_transactions() => {
                 protocol::write_rows_with_validity(rows, validity, out)

@@ -185,11 +185,11 @@ pub fn get() -> Result<&'static Storage> {
         Some(storage) => Ok(*storage),
         None => {
             // After a failed commit Tarantool rolls changes back without firing triggers.
-            txn::on_failed_commit(|| {
+            txn::on_failed_commit(|error| {
                 watching::invalidate_views_and_caches(None);
                 disk_full::on_write_failed();
                 index_build::on_failed_commit();
-                transactions::on_failed_commit();
+                transactions::on_failed_commit(error.sqlstate() == model::sqlstate::DISK_FULL);
             });
             let storage: &'static Storage = Box::leak(Box::new(Storage {
                 guard: RefCell::new(BucketGuard::new("")),

@@ -115,9 +115,10 @@ impl Storage {
         visibility.old_versions(&layout, &buckets)?;
         visibility.record(|reads| reads.add_table(id));
         visibility.check_definitions(&self.served_tables())?;
-        let own_rows = visibility.own_rows_for_scan(id)?;
+        let mut own_rows = visibility.stuck_rows(id);
+        own_rows.extend(visibility.own_rows_for_scan(id)?);
         let counted =
-            self.count_without_scan(request, &layout, &buckets, &view.borrow())?.filter(|_| own_rows.is_none());
+            self.count_without_scan(request, &layout, &buckets, &view.borrow())?.filter(|_| own_rows.is_empty());
         let yields = request.table.engine == Engine::Vinyl;
         let slices = SliceRequest {
             index: request.index,

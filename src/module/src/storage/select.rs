@@ -110,7 +110,8 @@ impl Storage {
         let present = served.layout(id).ok_or_else(|| served.missing_table_error(id))?;
         check_tiering_version(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
-        let found = if count_only && visibility.is_latest() && self.covers_whole_space(layout, selection, buckets) {
+        let is_as_stored = visibility.is_latest() && visibility.stuck_rows(id).is_empty();
+        let found = if count_only && is_as_stored && self.covers_whole_space(layout, selection, buckets) {
             FoundRows { count: Space(id).len(0)? as u64, ..FoundRows::default() }
         } else {
             let walk = &mut visibility.cursor(layout, selection.index, buckets, BoxCursor::new(id, selection.index))?;

@@ -4,7 +4,7 @@
 //! Space ids are table ids, index ids those of the catalog. A sharded table's first field is the bucket.
 
 use super::{index_build, truncation};
-use crate::host::{IteratorKind, Space, Transaction};
+use crate::host::{IteratorKind, Space, Transaction, local_writes};
 use crate::node::names::BUCKET_FIELD;
 use catalog::SchemaChangeId;
 use crud::compare::field_of;
@@ -26,8 +26,12 @@ const ADMIN: u64 = 1;
 const LOCAL_GROUP: u64 = 1;
 /// Field numbers in `_space` and `_index`.
 const NAME: usize = 2;
+const INDEX_TYPE: usize = 3;
 const INDEX_PARTS: usize = 5;
 const SPACE_FORMAT: usize = 6;
+/// Marks a provisional index, whose row in `_index` is not replicated: see `schema::provisional_indexes`. Tarantool
+/// ignores the case of a type, so removing the mark rebuilds nothing.
+const PROVISIONAL_TYPE: &str = "tREE";
 
 /// Whether the table's space and all its indexes exist.
 ///
@@ -117,11 +121,12 @@ fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
     Ok((index, true))
 }
 
-/// Whether the table's space and all its indexes exist, and the space matches the definition.
+/// Whether the table's space and all its indexes exist, none is provisional, and the space matches the definition.
 ///
 /// Errors: any Tarantool error.
 pub fn matches_definition(table: &Table) -> Result<bool> {
-    Ok(exists(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
+    let is_published = !index_rows(table.id)?.values().any(|row| is_provisional(row));
+    Ok(is_published && exists(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
 }
 
 /// Updates the name and format of the table's space from its definition, if the space exists.
@@ -141,6 +146,11 @@ pub fn update_format(table: &Table) -> Result<()> {
 /// Errors: `AlreadyExists` when another table's space has the id or the name, `DuplicateKey` when a unique index finds
 /// equal rows, and any Tarantool error.
 pub fn create_or_update(table: &Table) -> Result<()> {
+    create_or_update_with(table, |index, row| build_index(table, index, row))
+}
+
+/// Like `create_or_update`. Calls `build` with the id and the row of each index that an existing space needs.
+pub fn create_or_update_with(table: &Table, build: impl Fn(u32, &[u8]) -> Result<()>) -> Result<()> {
     match find_space(table.id)? {
         Some(space) if name_of(&space)? == table.name => {}
         Some(space) => {
@@ -155,21 +165,53 @@ pub fn create_or_update(table: &Table) -> Result<()> {
     let present = index_rows(table.id)?;
     for (id, row) in defined_index_rows(table) {
         if present.get(&id) != Some(&row) {
-            // The primary index is only ever built for an empty table.
-            match table.engine {
-                Engine::Memtx if id != 0 => index_build::build(table, id, &row)?,
-                Engine::Memtx | Engine::Vinyl => put_index(&row)?,
-            }
+            build(id, &row)?;
         }
     }
     truncation::ensure_truncation_record(table.id)
 }
 
+/// Creates or changes an index; `row` is its row in `_index`. Yields.
+///
+/// Errors: those of `index_build::build`.
+pub fn build_index(table: &Table, index: u32, row: &[u8]) -> Result<()> {
+    // The primary index is only ever built for an empty table.
+    match table.engine {
+        Engine::Memtx if index != 0 => index_build::build(table, index, row),
+        Engine::Memtx | Engine::Vinyl => put_index(row),
+    }
+}
+
+/// Returns a row of `_index` with the mark of a provisional index.
+pub fn marked_provisional(row: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    msgpack::write_array_len(&mut out, INDEX_PARTS + 1);
+    for at in 0..=INDEX_PARTS {
+        match at {
+            INDEX_TYPE => msgpack::write_str(&mut out, PROVISIONAL_TYPE),
+            _ => out.extend_from_slice(field_of(row, at).unwrap_or_default()),
+        }
+    }
+    out
+}
+
+fn is_provisional(row: &[u8]) -> bool {
+    field_of(row, INDEX_TYPE).and_then(|field| Reader::new(field).str().ok()) == Some(PROVISIONAL_TYPE)
+}
+
+/// Whether an index exists and is provisional.
+///
+/// Errors: any Tarantool error.
+pub fn has_provisional_index(table: TableId, index: u32) -> Result<bool> {
+    Ok(INDEX.get(0, &key(&[table.into(), index.into()]))?.is_some_and(|row| is_provisional(&row.to_vec())))
+}
+
 /// Writes a row to `_index`, which builds the index if necessary. May yield.
 ///
 /// Errors: any Tarantool error.
-pub(super) fn put_index(row: &[u8]) -> Result<()> {
-    INDEX.replace(row).map(drop)
+pub fn put_index(row: &[u8]) -> Result<()> {
+    let put = || INDEX.replace(row).map(drop);
+    if is_provisional(row) { local_writes::run(INDEX, put) } else { put() }
 }
 
 /// Renames existing spaces after their tables. A name that Tarantool rejects does not stop the other renames.
@@ -253,7 +295,9 @@ pub fn existing_indexes(first: TableId) -> Result<Vec<(TableId, u32)>> {
 ///
 /// Errors: any Tarantool error.
 pub fn drop_index(table: TableId, index: u32) -> Result<()> {
-    INDEX.delete(0, &key(&[table.into(), index.into()])).map(drop)
+    let delete = || INDEX.delete(0, &key(&[table.into(), index.into()])).map(drop);
+    let is_local = has_provisional_index(table, index)? && local_writes::are_supported();
+    if is_local { local_writes::run(INDEX, delete) } else { delete() }
 }
 
 /// Drops the space with its rows and indexes.

@@ -1,19 +1,27 @@
 //! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `IndexCursor` for an index.
 
 use super::transactions::locks::{self, VinylWrite};
+use super::transactions::stuck;
 use super::undo::{self, UndoRecord};
 use super::{constraints, index_build};
 use crate::host::txn::Savepoint;
-use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logical_clock, tuple};
+use crate::host::{IteratorKind, Space, TimeSlice, Transaction, TupleIterator, fiber, logical_clock, tuple};
 use crate::local::memory;
 use crate::replication::acks;
+use boot::memtx::Priority;
 use crud::Layout;
 use crud::batch::{RowRef, Store, duplicate_key_error, duplicate_row_error};
+use crud::overlay::Version;
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::FIRST_FIELD_NUMBER;
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
+
+/// Updates up to this size are not charged until memory is short, because that takes a read.
+const SMALL_UPDATE_BYTES: usize = 1_024;
+/// A row that grows by no more than this, as it does with a larger number, is not refused as new data.
+const SMALL_GROWTH_BYTES: usize = 32;
 
 /// Access to Tarantool's spaces within one transaction: its own, or the caller's if `begin` is never called.
 #[derive(Default)]
@@ -22,13 +30,17 @@ pub struct BoxStore {
     has_written: bool,
     /// The old versions of written rows, kept while a native rollback is unsafe: see `undo`.
     undo: Option<Vec<UndoRecord>>,
-    /// Whether the rows may use the reserve of memory.
-    uses_reserve: bool,
+    /// Whether the caller has charged the memory of the rows.
+    is_charged: bool,
     /// Whether the rows come from a backup, and are not checked against other rows.
     is_restoring: bool,
     vinyl_writes: Vec<VinylWrite>,
+    /// Limits the time of CHECK constraints and computed columns, if a router can send the write again.
+    slice: Option<TimeSlice>,
     /// The table of the running operation, if it has constraints between rows.
     constrained: Option<Arc<Layout>>,
+    /// The row of the running read, if it belongs to a stuck commit.
+    stuck_row: Option<Version>,
 }
 
 /// A state of a `BoxStore` that it can be rolled back to.
@@ -101,7 +113,15 @@ impl Store for BoxStore {
                 super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();
             self.constrained.as_ref().ok_or_else(|| constraints::needs_transaction_error(&layout.table.name))?;
         }
-        locks::check_access(layout, row, is_write)?;
+        if is_write && layout.has_constraints() && self.slice.as_mut().is_some_and(TimeSlice::is_over) {
+            // With this code, the router sends the operation again as a transaction, which can yield.
+            return Err(Error::new(Code::RowLocked, "the rows take too long to check without locks"));
+        }
+        self.stuck_row = None;
+        if let Err(locked) = locks::check_access(layout, row, is_write) {
+            let stuck = if is_write { None } else { stuck::version(layout, row)? };
+            self.stuck_row = Some(stuck.ok_or(locked)?);
+        }
         if is_write && layout.table.engine == Engine::Vinyl {
             self.vinyl_writes.push(VinylWrite::begin(layout, row)?);
         }
@@ -109,6 +129,9 @@ impl Store for BoxStore {
     }
 
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        if let Some(version) = self.stuck_row.take() {
+            return Ok(version.row().inspect(|tuple| out.extend_from_slice(tuple)).is_some());
+        }
         append(Space(space).get(0, key).map_err(translate_error)?, out)
     }
 
@@ -149,6 +172,7 @@ impl Store for BoxStore {
             old.map(|old| tuple::updated(old, operations)).transpose()
         })?;
         self.note_write(space);
+        self.check_update_memory(space, key, operations)?;
         self.save_for_undo(space, RowRef::Key(key))?;
         let updated = Space(space).update(0, key, operations, FIRST_FIELD_NUMBER);
         append(updated.map_err(|error| translate_update_error(space, error, key, operations))?, out)
@@ -156,19 +180,19 @@ impl Store for BoxStore {
 }
 
 impl BoxStore {
-    /// Returns a store for the rows of a prepared transaction, which must not be refused for lack of memory.
-    pub fn for_prepared_rows() -> Self {
-        Self { uses_reserve: true, ..Self::default() }
+    /// Returns a store for the operations of routers.
+    pub fn for_routers() -> Self {
+        Self { slice: logical_clock::cluster_has_transactions().then(TimeSlice::default), ..Self::default() }
+    }
+
+    /// Returns a store for the rows and records of a commit, whose memory is not charged row by row.
+    pub fn for_commit() -> Self {
+        Self { is_charged: true, ..Self::default() }
     }
 
     /// Returns a store for the rows of a backup, which arrive in any order.
     pub fn for_restored_rows() -> Self {
         Self { is_restoring: true, ..Self::default() }
-    }
-
-    /// Lets the following writes use the reserve of memory.
-    pub fn allow_reserved_memory(&mut self) {
-        self.uses_reserve = true;
     }
 
     /// Runs writes in a box transaction of their own, and waits for the local log.
@@ -224,13 +248,26 @@ impl BoxStore {
     /// Checks that there is enough free memory for a row. Writes applied from the Raft log, in the caller's
     /// transaction, have their own reserve.
     fn check_memory(&self, space: TableId, tuple: &[u8]) -> Result<()> {
-        if self.transaction.is_none() || self.uses_reserve {
+        if self.transaction.is_none() || self.is_charged {
             return Ok(());
         }
-        let is_vinyl = |layout: &Arc<Layout>| layout.table.engine == Engine::Vinyl;
-        memory::check_row_fits(tuple.len(), || {
-            super::get().is_ok_and(|all| all.tables().get(space).is_some_and(is_vinyl))
-        })
+        memory::charge_row(space, tuple.len(), Priority::Growth)
+    }
+
+    /// Like `check_memory`, for an update that may move its row to another size class.
+    fn check_update_memory(&self, space: TableId, key: &[u8], operations: &[u8]) -> Result<()> {
+        if self.transaction.is_none() || operations.len() <= SMALL_UPDATE_BYTES && !memory::is_short() {
+            return Ok(());
+        }
+        let Some(stats) = memory::space_stats(space)? else { return Ok(()) };
+        // The update itself reports a wrong key or operation.
+        let Ok(Some(old)) = Space(space).get(0, key).map(|old| old.map(|old| old.to_vec())) else { return Ok(()) };
+        let Ok(new) = tuple::updated(&old, operations) else { return Ok(()) };
+        if memory::class_of(&stats, old.len()) == memory::class_of(&stats, new.len()) {
+            return Ok(());
+        }
+        let grows = new.len() > old.len() + SMALL_GROWTH_BYTES;
+        memory::charge_row(space, new.len(), if grows { Priority::Growth } else { Priority::Replacement })
     }
 }
 

@@ -115,6 +115,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_operator_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_opfamily_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_FAMILIES.map(|f| f.0))),
     function("pg_relation_is_publishable", BY_CLASS, BOOL, is_users_table),
+    function("pg_relation_is_updatable", &[&[CLASS, BOOL]], INT4, supported_writes),
     function("pg_relation_size", BY_CLASS, INT8, sizes::relation_size),
     function("pg_size_pretty", &[&[INT8]], TEXT, sizes::size_pretty),
     // Scans are not counted, so there is no result for any object.
@@ -276,6 +277,13 @@ fn is_users_table(call: &Call<'_>) -> Result<Value> {
 fn is_column_updatable(call: &Call<'_>) -> Result<Value> {
     let (class, number, _with_triggers) = (call.class(0)?, call.integer(1)?, call.flag(2)?);
     found(number > 0 && class.is_some_and(|class| matches!(class.kind, ClassKind::Table(_))))
+}
+
+/// Implements `pg_relation_is_updatable`, which has a bit for each of UPDATE, INSERT and DELETE.
+fn supported_writes(call: &Call<'_>) -> Result<Value> {
+    const ALL_WRITES: i32 = 4 | 8 | 16;
+    let (class, _with_triggers) = (call.class(0)?, call.flag(1)?);
+    found(if class.is_some_and(|class| matches!(class.kind, ClassKind::Table(_))) { ALL_WRITES } else { 0 })
 }
 
 fn find(call: &Call<'_>, ty: Type) -> Result<Value> {

@@ -123,7 +123,8 @@ pub fn fill_pg_sequence(catalog: &Catalog, rows: &mut Rows) {
     for (class, sequence, ty) in all_sequences(catalog) {
         row!(rows,
             seqrelid: class.oid, seqtypid: ty, seqstart: sequence.start, seqincrement: sequence.increment,
-            seqmax: sequence.max, seqmin: sequence.min, seqcache: sequence.cache, seqcycle: sequence.cycle,
+            seqmax: sequence.max, seqmin: sequence.min, seqcache: sequence.declared_cache(),
+            seqcycle: sequence.cycle,
         );
     }
 }
@@ -138,7 +139,8 @@ pub fn fill_pg_sequences(catalog: &Catalog, rows: &mut Rows) {
         row!(rows,
             schemaname: class.schema(), sequencename: &class.name, sequenceowner: catalog.role_name(catalog.owner(class)),
             data_type: ty, start_value: sequence.start, min_value: sequence.min, max_value: sequence.max,
-            increment_by: sequence.increment, cache_size: sequence.cache, last_value: last.filter(|_| may_read),
+            increment_by: sequence.increment, cache_size: sequence.declared_cache(),
+            last_value: last.filter(|_| may_read),
             cycle: sequence.cycle,
         );
     }

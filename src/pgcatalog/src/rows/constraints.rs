@@ -10,7 +10,7 @@ use model::{Column, Deferral, Generated, PrivilegeTarget, Table};
 use postgres::oids;
 use postgres::types::Type;
 
-fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
+pub(super) fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
     catalog.classes().filter_map(|class| match &class.kind {
         ClassKind::Index(key) => Some((class, key)),
         _ => None,

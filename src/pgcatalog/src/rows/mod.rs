@@ -25,6 +25,7 @@ mod roles;
 mod routines;
 pub mod session_objects;
 pub mod settings;
+mod statistics;
 mod time_zones;
 mod triggers;
 mod user_types;
@@ -80,7 +81,13 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_rewrite" => classes::fill_pg_rewrite,
         "pg_roles" => roles::fill_pg_roles,
         "pg_sequence" => classes::fill_pg_sequence,
-        "pg_stat_user_tables" => classes::fill_pg_stat_tables,
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => {
+            statistics::fill_for_indexes
+        }
+        "pg_stat_archiver" | "pg_stat_bgwriter" | "pg_stat_wal" => statistics::fill_for_server,
+        "pg_stat_database" | "pg_stat_database_conflicts" => statistics::fill_for_database,
+        "pg_statio_all_sequences" | "pg_statio_user_sequences" => statistics::fill_for_sequences,
+        "pg_stat_all_tables" | "pg_stat_user_tables" => classes::fill_pg_stat_tables,
         "pg_statio_all_tables" | "pg_statio_user_tables" => classes::fill_pg_statio_tables,
         "pg_tables" => classes::fill_pg_tables,
         "pg_tablespace" => fixed::fill_pg_tablespace,

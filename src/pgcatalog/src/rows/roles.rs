@@ -21,6 +21,7 @@ fn add_role(catalog: &Catalog, role: &Role, rows: &mut Rows) {
     row!(rows,
         oid: oids::of_role(role.id), rolname: &role.name, rolcanlogin: role.can_log_in, rolsuper: is_superuser,
         rolcreaterole: is_superuser, rolcreatedb: is_superuser, rolbypassrls: is_superuser,
+        rolvaliduntil: role.valid_until_us.map(model::Value::TimestampTz),
     );
 }
 
@@ -48,6 +49,7 @@ pub fn fill_pg_user(catalog: &Catalog, rows: &mut Rows) {
         row!(rows,
             usename: &role.name, usesysid: oids::of_role(role.id), usesuper: is_superuser, usecreatedb: is_superuser,
             usebypassrls: is_superuser, useconfig: own_parameters(catalog, role),
+            valuntil: role.valid_until_us.map(model::Value::TimestampTz),
         );
     }
 }

@@ -21,7 +21,7 @@ pub fn fill_pg_timezone_names(_: &Catalog, rows: &mut Rows) {
 }
 
 pub fn fill_pg_timezone_abbrevs(_: &Catalog, rows: &mut Rows) {
-    for (name, offset_us, is_daylight_saving) in TimeZone::abbreviations() {
+    for (name, offset_us, is_daylight_saving) in TimeZone::abbreviations(now_us()) {
         row!(rows, abbrev: name, utc_offset: offset_us, is_dst: is_daylight_saving);
     }
 }

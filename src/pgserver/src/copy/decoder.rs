@@ -7,6 +7,7 @@ use super::lines::LineSplitter;
 use super::options::{CopyFormat, CopyOptions, Header};
 use model::{ColumnType, Error, Result, Value};
 use postgres::copy::{CopyRows, line_context};
+use postgres::encoding::Encoding;
 use postgres::types::Format;
 use postgres::values::{Style, ValueSizeBudget, checked_utf8, read_column};
 
@@ -17,6 +18,7 @@ const EXCERPT_BYTES_MAX: usize = 100;
 #[derive(Debug)]
 pub struct Decoder {
     input: InputBuffer,
+    encoding: Encoding,
     lines: LineSplitter,
     tuples: TupleSplitter,
     fields: LineFields,
@@ -53,7 +55,9 @@ impl Decoder {
             .zip(options.force_null.selected_columns(&names)?);
         let column = |((name, ty), (forces_not_null, forces_null))| Column { name, ty, forces_not_null, forces_null };
         let columns = columns.into_iter().zip(flags).map(column).collect();
+        let (encoding, style) = options.split_encoding(style);
         Ok(Self {
+            encoding,
             input: InputBuffer::default(),
             lines: LineSplitter::new(&options),
             tuples: TupleSplitter::default(),
@@ -99,6 +103,7 @@ impl Decoder {
                 None if self.header == Header::Match && self.lines.has_ended() => b"",
                 None => return Ok(()),
             };
+            let text = &*self.encoding.decode(text)?;
             let (format, fields, line) = (&self.rows, &mut self.fields, self.lines.number);
             let header = std::mem::replace(&mut self.header, Header::Absent);
             if header != Header::Absent {

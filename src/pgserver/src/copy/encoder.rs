@@ -5,6 +5,7 @@ use super::fields::CONTROL_CHARACTERS;
 use super::options::{CopyFormat, CopyOptions, Header};
 use model::Result;
 use model::msgpack::Reader;
+use postgres::encoding::Encoding;
 use postgres::types::{Field, Format};
 use postgres::values::{Style, write_field, write_row};
 
@@ -13,6 +14,7 @@ pub struct Encoder<'a> {
     fields: &'a [Field],
     options: &'a CopyOptions,
     style: Style,
+    encoding: Encoding,
     forces_quote: Vec<bool>,
     /// The bytes that need an escape in text, or quotes in CSV.
     is_special: [bool; 256],
@@ -32,13 +34,16 @@ impl<'a> Encoder<'a> {
         }
         add(options.delimiter);
         let forces_quote = options.force_quote.selected_columns(&names)?;
-        Ok(Self { fields, options, style, forces_quote, is_special, binary_header: binary::HEADER })
+        let (encoding, style) = options.split_encoding(style);
+        Ok(Self { fields, options, style, encoding, forces_quote, is_special, binary_header: binary::HEADER })
     }
 
     /// Appends the message before the first row, if there is one.
-    pub fn write_header(&self, out: &mut Vec<u8>) {
+    ///
+    /// Errors: `WrongType` for a name that the encoding cannot hold.
+    pub fn write_header(&self, out: &mut Vec<u8>) -> Result<()> {
         if self.options.header == Header::Absent {
-            return;
+            return Ok(());
         }
         let start = begin_message(out);
         for (at, field) in self.fields.iter().enumerate() {
@@ -48,7 +53,9 @@ impl<'a> Encoder<'a> {
             self.protect(out, name, false);
         }
         out.push(b'\n');
+        self.encoding.encode_tail(out, start)?;
         end_message(out, start);
+        Ok(())
     }
 
     /// Consumes a MessagePack row, and appends its message. After an error `out` ends with a part of it.
@@ -61,6 +68,7 @@ impl<'a> Encoder<'a> {
             write_row(row, self.fields, &[Format::Binary], &self.style, out)?;
         } else {
             self.write_line(row, out)?;
+            self.encoding.encode_tail(out, start)?;
         }
         end_message(out, start);
         Ok(())

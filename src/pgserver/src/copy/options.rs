@@ -1,6 +1,8 @@
 //! The options of COPY, with PostgreSQL's defaults, rules and SQLSTATEs.
 
 use model::{Code, Error, Result, sqlstate};
+use postgres::encoding::Encoding;
+use postgres::values::Style;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub struct ColumnSet {
 pub struct CopyOptions {
     pub format: CopyFormat,
     pub header: Header,
+    /// None for the client's encoding.
+    pub encoding: Option<Encoding>,
     pub delimiter: u8,
     pub null: String,
     pub quote: u8,
@@ -72,10 +76,11 @@ impl CopyOptions {
         written.check_applicable(format, direction)?;
         // FREEZE is accepted and ignored, because there is no vacuum that new rows would need.
         written.switch("freeze", false)?;
-        written.text("encoding")?.iter().try_for_each(|name| check_encoding(name))?;
+        let encoding = written.text("encoding")?.map(|name| Encoding::named(&name)).transpose()?;
         let (is_csv, quote) = (format == CopyFormat::Csv, written.byte("quote")?.unwrap_or(b'"'));
         let options = Self {
             format,
+            encoding,
             header: written.switch("header", true)?,
             delimiter: written.byte("delimiter")?.unwrap_or(if is_csv { b',' } else { b'\t' }),
             null: written.text("null")?.unwrap_or_else(|| if is_csv { "" } else { "\\N" }.into()),
@@ -88,6 +93,15 @@ impl CopyOptions {
         match written.0.into_keys().next() {
             Some(name) => Err(Error::new(Code::Syntax, format!("COPY has no option \"{name}\""))),
             None => options.check(direction).map(|()| options),
+        }
+    }
+
+    /// Returns the encoding of lines, and the style of the values in them. As in PostgreSQL, the strings of the binary
+    /// format always have the client's encoding.
+    pub(super) fn split_encoding(&self, client: Style) -> (Encoding, Style) {
+        match self.format {
+            CopyFormat::Binary => (Encoding::UTF8, client),
+            _ => (self.encoding.unwrap_or(client.encoding), client.with_encoding(Encoding::UTF8)),
         }
     }
 
@@ -203,16 +217,6 @@ impl Written {
             Some(_) => return Err(invalid(format!("the option {} needs a list of columns", option.to_uppercase()))),
         };
         Ok(ColumnSet { option, names })
-    }
-}
-
-fn check_encoding(name: &str) -> Result<()> {
-    let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-    match letters.to_lowercase().as_str() {
-        "utf8" | "unicode" => Ok(()),
-        _ => {
-            Err(unsupported(format!("the ENCODING \"{name}\" is not supported")).with_hint("convert the data to UTF8"))
-        }
     }
 }
 

@@ -40,7 +40,7 @@ fn decode(clause: &str, data: &[u8], piece_bytes: usize) -> Result<CopyRows> {
 fn encode(clause: &str, rows: &[Row]) -> Vec<u8> {
     let (fields, options) = (["a", "b"].map(|name| Field::new(name, Type::TEXT)), options(clause));
     let (mut encoder, mut out) = (Encoder::new(&fields, &options, Style::default()).unwrap(), Vec::new());
-    encoder.write_header(&mut out);
+    encoder.write_header(&mut out).unwrap();
     for row in rows {
         let mut bytes = Vec::new();
         write_array_len(&mut bytes, row.len());

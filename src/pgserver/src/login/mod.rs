@@ -82,10 +82,11 @@ struct Login<'a> {
 
 impl Login<'_> {
     async fn start_tls(&mut self, transport: Transport) -> Option<Transport> {
-        let credentials = self.context.certificate.as_ref()?.credentials();
+        let certificate = self.context.certificate.as_ref()?;
+        let credentials = certificate.credentials();
         self.channel_binding = credentials.channel_binding;
         let secured = timeout_at(self.deadline, transport.start_tls(&credentials.acceptor)).await.ok()?;
-        secured.inspect_err(|error| log::debug!("pg: the TLS handshake with {} has failed: {error}", self.peer)).ok()
+        secured.inspect_err(|error| certificate.log_failure("pg", self.peer, &tls::explain(error))).ok()
     }
 
     async fn run(
@@ -131,6 +132,7 @@ impl Login<'_> {
         } else {
             return Ok(());
         };
+        certificate.log_failure("pg", self.peer, message);
         Err(Error::precise(Code::AccessDenied, sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, message).with_hint(hint))
     }
 

@@ -39,7 +39,8 @@ impl Session<'_> {
 
     async fn copy_in(&mut self, sql: &SqlStatement, table: String, options: CopyOptions) -> Result<u64> {
         let (variables, format) = (self.variables(), options.format);
-        let (feed, source, width) = source::copy_channel(table, options, variables.style());
+        let (feed, source, width) =
+            source::copy_channel(table, options, self.input_style().with_encoding(variables.encoding));
         self.client.offer_copy_source(Box::new(source));
         let (text, scope) = (Arc::clone(&sql.text), self.transaction.join());
         let request = Request { text, parameters: Parameters::default(), scope, variables, is_resumable: false };
@@ -104,10 +105,11 @@ impl Session<'_> {
             return Err(Error::new(Code::Unsupported, "the statement in COPY must have a RETURNING clause"));
         };
         let fields = Arc::clone(&rows.fields);
-        let mut encoder = Encoder::new(&fields, options, self.variables().style())?;
+        let mut encoder =
+            Encoder::new(&fields, options, self.variables().style().with_encoding(self.transport.encoding))?;
         messages::write_copy_response(self.transport.output(), CopyDirection::Out, options.format, fields.len());
         let (mut chunk, mut count) = (Vec::new(), 0);
-        encoder.write_header(&mut chunk);
+        encoder.write_header(&mut chunk)?;
         while let Some(batch) = self.next_batch(&mut rows).await? {
             let mut reader = Reader::new(&batch.bytes);
             for _ in 0..batch.count {

@@ -165,8 +165,8 @@ impl Session<'_> {
     }
 
     pub(super) fn reword_statement_timeout(&self, error: Error) -> Error {
-        match error.code == Code::Timeout && self.variables().statement_timeout.is_some() {
-            true => statement_timeout_error().with_detail(error.message),
+        match error.code == Code::Timeout && !error.has_own_sqlstate() && self.variables().statement_timeout.is_some() {
+            true => Error { hint: error.hint, ..statement_timeout_error().with_detail(error.message) },
             false => error,
         }
     }

@@ -98,7 +98,8 @@ impl Session<'_> {
         if count == 0 {
             return Ok(Vec::new());
         }
-        let (style, mut out) = (self.variables().style(), Vec::with_capacity(16 * count));
+        let (style, mut out) =
+            (self.input_style().with_encoding(self.transport.encoding), Vec::with_capacity(16 * count));
         write_array_len(&mut out, count);
         for (at, (value, ty)) in bind.parameters.iter().zip(types).enumerate() {
             values::write_parameter(value.as_deref(), *ty, Format::of_column(&formats, at), &style, &mut out)
@@ -115,7 +116,12 @@ impl Session<'_> {
             if fields.is_some() {
                 self.check_not_failed(&portal.statement.command)?;
             }
-            messages::write_row_description(self.transport.output(), fields.as_deref(), &portal.formats);
+            messages::write_row_description(
+                self.transport.encoding,
+                self.transport.output(),
+                fields.as_deref(),
+                &portal.formats,
+            );
             return Ok(());
         }
         let statement = self.statements.get(name)?;
@@ -125,7 +131,7 @@ impl Session<'_> {
             self.revalidate(&statement).await?;
         }
         messages::write_parameter_description(self.transport.output(), &statement.parameters);
-        messages::write_row_description(self.transport.output(), fields.as_deref(), &[]);
+        messages::write_row_description(self.transport.encoding, self.transport.output(), fields.as_deref(), &[]);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use crate::copy::{CopyDirection, CopyFormat};
 use bytes::{BufMut, BytesMut};
+use postgres::encoding::Encoding;
 use postgres::errors::message_fields;
 use postgres::notices::QueuedNotice;
 use postgres::notifications::Received;
@@ -31,8 +32,8 @@ fn message(out: &mut BytesMut, message_type: u8, body: impl FnOnce(&mut BytesMut
 }
 
 /// Writes a string with its terminator, which must not occur within it.
-fn string(out: &mut BytesMut, text: &str) {
-    text.split('\0').for_each(|part| out.put_slice(part.as_bytes()));
+fn string(encoding: Encoding, out: &mut BytesMut, text: &str) {
+    text.split('\0').for_each(|part| out.put_slice(&encoding.encode_lossy(part)));
     out.put_u8(0);
 }
 
@@ -55,25 +56,30 @@ pub fn write_command_complete(out: &mut BytesMut, tag: &Tag, count: u64) {
     });
 }
 
-pub fn write_parameter_status(out: &mut BytesMut, name: &str, value: &str) {
-    message(out, b'S', |out| [name, value].into_iter().for_each(|text| string(out, text)));
+pub fn write_parameter_status(encoding: Encoding, out: &mut BytesMut, name: &str, value: &str) {
+    message(out, b'S', |out| [name, value].into_iter().for_each(|text| string(encoding, out, text)));
 }
 
-pub fn write_notice(out: &mut BytesMut, notice: &QueuedNotice) {
-    message(out, b'N', |out| {
-        for (kind, text) in message_fields(&notice.content, notice.severity.name()) {
+pub fn write_notice(encoding: Encoding, out: &mut BytesMut, notice: &QueuedNotice) {
+    write_report(encoding, out, b'N', message_fields(&notice.content, notice.severity.name()));
+}
+
+/// Writes ErrorResponse or NoticeResponse.
+pub fn write_report(encoding: Encoding, out: &mut BytesMut, message_type: u8, fields: Vec<(u8, String)>) {
+    message(out, message_type, |out| {
+        for (kind, text) in fields {
             out.put_u8(kind);
-            string(out, &text);
+            string(encoding, out, &text);
         }
         out.put_u8(0);
     });
 }
 
-pub fn write_notification(out: &mut BytesMut, received: &Received) {
+pub fn write_notification(encoding: Encoding, out: &mut BytesMut, received: &Received) {
     message(out, b'A', |out| {
         out.put_i32(received.pid);
-        string(out, &received.notification.channel);
-        string(out, &received.notification.payload);
+        string(encoding, out, &received.notification.channel);
+        string(encoding, out, &received.notification.payload);
     });
 }
 
@@ -95,13 +101,13 @@ pub fn write_copy_response(out: &mut BytesMut, direction: CopyDirection, format:
 }
 
 /// Writes RowDescription, or NoData for a statement that returns no rows.
-pub fn write_row_description(out: &mut BytesMut, fields: Option<&[Field]>, formats: &[Format]) {
+pub fn write_row_description(encoding: Encoding, out: &mut BytesMut, fields: Option<&[Field]>, formats: &[Format]) {
     let Some(fields) = fields else { return write_bodyless(out, BodylessMessage::NoData) };
     message(out, b'T', |out| {
         out.put_u16(fields.len() as u16);
         for (at, field) in fields.iter().enumerate() {
             let (table, column) = field.source.unwrap_or_default();
-            string(out, &field.name);
+            string(encoding, out, &field.name);
             out.put_u32(table);
             out.put_i16(column);
             out.put_u32(field.ty.0);

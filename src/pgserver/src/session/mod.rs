@@ -29,6 +29,8 @@ mod temporary;
 mod transaction;
 mod writes;
 
+pub(crate) use messages::write_report;
+
 use crate::Transport;
 use crate::backend::SessionBackend;
 use crate::error::{ReadError, protocol_violation};
@@ -39,6 +41,7 @@ use portals::Portals;
 use postgres::activity::SessionState;
 use postgres::errors::ErrorSeverity;
 use postgres::session::{ClientSession, Notice, Severity};
+use postgres::values::Style;
 use postgres::variables::TypedVariables;
 use prepared::PreparedStatements;
 use std::pin::pin;
@@ -222,7 +225,7 @@ impl Session<'_> {
         }
         let reports = self.client.variables().take_changed_parameters();
         for (name, value) in reports {
-            messages::write_parameter_status(self.transport.output(), name, &value);
+            messages::write_parameter_status(self.transport.encoding, self.transport.output(), name, &value);
         }
         let status = match self.transaction.block {
             BlockState::None => b'I',
@@ -244,13 +247,21 @@ impl Session<'_> {
         self.client.variables().current()
     }
 
+    /// The style in which the client's values are read.
+    fn input_style(&self) -> Style {
+        let mut variables = self.client.variables();
+        Style { now_us: Some(variables.transaction_start_us()), ..variables.current().style() }
+    }
+
     fn notify(&self, severity: Severity, sqlstate: &'static str, message: &str) {
         self.client.notify(Notice { severity, sqlstate, message: message.to_owned() });
     }
 
+    /// This follows every command, so it also applies a change of `client_encoding`.
     fn send_notices(&mut self) {
+        self.transport.encoding = self.variables().encoding;
         for notice in self.client.take_notices() {
-            messages::write_notice(self.transport.output(), &notice);
+            messages::write_notice(self.transport.encoding, self.transport.output(), &notice);
         }
     }
 

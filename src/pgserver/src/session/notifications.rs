@@ -17,8 +17,12 @@ impl Session<'_> {
     /// statements.
     pub(super) async fn send_notifications(&mut self) -> io::Result<()> {
         for _ in 0..self.client.listener.queued_batches() {
-            let output = self.transport.output();
-            self.client.listener.take_batch(|received| messages::write_notification(output, received));
+            let (encoding, output) = (self.transport.encoding, self.transport.output());
+            self.client.listener.take_batch(|received| {
+                if !self.client.activity.is_locked_out() {
+                    messages::write_notification(encoding, output, received);
+                }
+            });
             self.transport.flush_if_full().await?;
         }
         Ok(())

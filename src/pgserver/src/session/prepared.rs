@@ -260,7 +260,7 @@ impl Session<'_> {
         };
         let casts: Vec<String> = arguments.iter().zip(types).filter_map(cast).collect();
         let mut computed = if casts.is_empty() { Vec::new() } else { self.compute(&casts).await? }.into_iter();
-        let (style, mut out) = (self.variables().style(), Vec::new());
+        let (style, mut out) = (self.input_style(), Vec::new());
         write_array_len(&mut out, types.len());
         for (argument, ty) in arguments.iter().zip(types) {
             let text = match argument {

@@ -76,7 +76,7 @@ impl Session<'_> {
     ) -> Result<u64> {
         let variables = self.variables();
         let deadline = variables.statement_timeout.map(|timeout| Instant::now() + timeout);
-        let (style, mut count) = (variables.style(), 0);
+        let (style, mut count) = (variables.style().with_encoding(variables.encoding), 0);
         let mut chunk = Vec::with_capacity((2 * rows.bytes() + 32).min(CHUNK_BYTES));
         while count < rows_max {
             if rows.batch.count == 0 && (rows.rest.is_none() || !Box::pin(self.refill(rows, deadline)).await?) {

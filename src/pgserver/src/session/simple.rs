@@ -53,13 +53,23 @@ impl Session<'_> {
         let (tag, count) = match self.run_command(&command, invocation).await? {
             CommandOutcome::Done(tag, count) => (tag, count),
             CommandOutcome::Rows(tag, mut rows) => {
-                messages::write_row_description(self.transport.output(), Some(&rows.fields), &[]);
+                messages::write_row_description(
+                    self.transport.encoding,
+                    self.transport.output(),
+                    Some(&rows.fields),
+                    &[],
+                );
                 (tag, self.send_rows(&mut rows, Some(&[]), u64::MAX).await?)
             }
             CommandOutcome::Fetch(tag, cursor, count) => {
                 let portal = self.portals.cursor(&cursor)?;
                 let formats: Vec<Format> = portal.formats.clone();
-                messages::write_row_description(self.transport.output(), portal.fields().as_deref(), &formats);
+                messages::write_row_description(
+                    self.transport.encoding,
+                    self.transport.output(),
+                    portal.fields().as_deref(),
+                    &formats,
+                );
                 (tag, self.read_cursor(&cursor, Some(&formats), count).await?)
             }
         };

@@ -94,9 +94,12 @@ impl Session<'_> {
         self.transaction.block == BlockState::None && !self.transaction.is_open && has_default_modes(self.variables())
     }
 
+    /// A failed transaction, and one whose user may not log in any more, can only be ended.
     pub(super) fn check_not_failed(&self, command: &Command) -> Result<()> {
         if self.transaction.block == BlockState::Failed && !command.is_allowed_in_failed_transaction() {
             Err(failed_error())
+        } else if self.client.activity.is_locked_out() && !command.is_allowed_in_failed_transaction() {
+            Err(postgres::activity::dropped_user_error())
         } else {
             Ok(())
         }

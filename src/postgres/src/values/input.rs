@@ -5,6 +5,7 @@ use super::{
     JSONB_VERSION, Style, array, bits, exactly, float, inet, invalid_binary, invalid_text, numeric, out_of_range,
     temporal,
 };
+use crate::encoding::Encoding;
 use crate::types::{Format, Type};
 use model::interval::{self, IntervalUnitName};
 use model::{Code, ColumnType, Error, Result, Value, msgpack, sqlstate, text};
@@ -29,7 +30,7 @@ pub fn checked_utf8(bytes: &[u8]) -> Result<&str> {
 pub fn write_parameter(bytes: Option<&[u8]>, ty: Type, format: Format, style: &Style, out: &mut Vec<u8>) -> Result<()> {
     match bytes {
         None => msgpack::write_nil(out),
-        Some(bytes) if ty.is_string() => msgpack::write_str(out, checked_utf8(bytes)?),
+        Some(bytes) if ty.is_string() && style.encoding.is_utf8() => msgpack::write_str(out, checked_utf8(bytes)?),
         Some(bytes) => match read_value(bytes, ty, format, style)? {
             Value::TimestampTz(instant) => write_local_instant(instant, style, out),
             value => value.write_external(out),
@@ -72,6 +73,9 @@ pub fn read_column(bytes: &[u8], ty: ColumnType, format: Format, style: &Style) 
 /// array; `Unsupported` for a type without an input format.
 pub fn read_value(bytes: &[u8], ty: Type, format: Format, style: &Style) -> Result<Value> {
     match format {
+        _ if style.converts(ty, format) => {
+            read_value(&style.encoding.decode(bytes)?, ty, format, &style.with_encoding(Encoding::UTF8))
+        }
         Format::Text => read_text(checked_utf8(bytes)?, ty, style),
         Format::Binary => read_binary(bytes, ty, style),
     }

@@ -19,8 +19,11 @@ mod tests;
 pub use budget::ValueSizeBudget;
 pub use input::{checked_utf8, read_column, read_value, write_parameter};
 pub use output::{write_field, write_row, write_value};
+pub(crate) use temporal::outside_calendar;
 
-use crate::types::Type;
+use crate::datetime::DateOrder;
+use crate::encoding::Encoding;
+use crate::types::{Format, Type};
 use model::text::quoted;
 use model::{Code, Error, sqlstate};
 use zones::TimeZone;
@@ -33,10 +36,14 @@ const JSONB_VERSION: u8 = 1;
 pub struct Style {
     /// The zone in which instants are printed, and in which those without an offset are read.
     pub time_zone: TimeZone,
+    /// See `DateContext`, also for `now_us`.
+    pub date_order: Option<DateOrder>,
+    pub now_us: Option<i64>,
     /// If positive, floats have the fewest digits that identify them. Otherwise it is added to their 6 or 15 digits.
     pub extra_float_digits: i32,
     pub bytea_output: ByteaOutput,
     pub interval_style: IntervalStyle,
+    pub encoding: Encoding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,10 +62,29 @@ impl Default for Style {
     fn default() -> Self {
         Self {
             time_zone: TimeZone::UTC,
+            date_order: None,
+            now_us: None,
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
             interval_style: IntervalStyle::Postgres,
+            encoding: Encoding::UTF8,
         }
+    }
+}
+
+impl Style {
+    pub fn with_encoding(self, encoding: Encoding) -> Self {
+        Self { encoding, ..self }
+    }
+
+    /// Whether a value's bytes are text that needs a conversion. A binary array converts its elements one by one.
+    #[inline]
+    fn converts(&self, ty: Type, format: Format) -> bool {
+        !self.encoding.is_utf8()
+            && (format == Format::Text
+                || ty.is_string()
+                || ty.is_enum()
+                || matches!(ty, Type::JSON | Type::JSONB | Type::JSONPATH))
     }
 }
 
@@ -67,7 +93,7 @@ fn is_temporal(ty: Type) -> bool {
 }
 
 #[cold]
-fn invalid_text(text: &str, ty: Type) -> Error {
+pub(crate) fn invalid_text(text: &str, ty: Type) -> Error {
     let state = if is_temporal(ty) { sqlstate::INVALID_DATETIME_FORMAT } else { sqlstate::INVALID_TEXT_REPRESENTATION };
     Error::precise(Code::WrongType, state, format!("invalid input syntax for type {ty}: {}", quoted(text)))
 }

@@ -8,6 +8,7 @@ use super::{
     ByteaOutput, IntervalStyle, JSONB_VERSION, Style, array, bits, float, inet, numeric, out_of_range, temporal,
 };
 use super::{write_digits, write_formatted};
+use crate::encoding::Encoding;
 use crate::types::{Field, Format, Type};
 use model::interval::{self, IntervalUnitName};
 use model::msgpack::Reader;
@@ -107,6 +108,11 @@ pub fn write_value(
     style: &Style,
     out: &mut Vec<u8>,
 ) -> Result<bool> {
+    if style.converts(ty, format) {
+        let start = out.len();
+        let is_present = write_value(reader, ty, format, &style.with_encoding(Encoding::UTF8), out)?;
+        return style.encoding.encode_tail(out, start).map(|()| is_present);
+    }
     let mut writer = Writer { ty, format, style, out };
     match reader.peek()? {
         _ if ty == Type::VOID => reader.skip()?,

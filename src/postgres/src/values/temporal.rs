@@ -3,17 +3,16 @@
 //! Results carry them as text in PostgreSQL's ISO style, with instants in UTC, so most are sent unchanged. The binary
 //! format counts days or microseconds from 2000-01-01.
 
-use super::{Style, exactly, invalid_binary, invalid_text, out_of_range, take, write_digits};
+use super::{Style, exactly, invalid_binary, out_of_range, take, write_digits};
+use crate::datetime::{DateContext, value_of};
 use crate::types::Type;
 use model::interval::{self, Interval};
-use model::temporal::{self, MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
-use model::{Code, Error, Result, Value};
-use zones::TimeZone;
+use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
+use model::{Error, Result, Value};
 
 /// The days from 1970-01-01 to 2000-01-01.
 const EPOCH_DAYS: i64 = 10_957;
 const EPOCH_MICROS: i64 = EPOCH_DAYS * MICROS_PER_DAY;
-const OFFSET_HOURS_MAX: i64 = 15;
 
 /// Reads the fixed forms that results have, without allocating.
 struct Scanner<'a>(&'a [u8]);
@@ -105,20 +104,9 @@ pub(super) fn write_instant(instant_us: i64, offset_s: i32, out: &mut Vec<u8>) {
 }
 
 #[cold]
-fn outside_calendar(text: &str, ty: Type) -> Error {
+pub(crate) fn outside_calendar(text: &str, ty: Type) -> Error {
     let hint = if ty == Type::TIME { "a time is below 24:00" } else { "the years are 1 to 9999, without infinity" };
     out_of_range(text, ty).with_hint(hint)
-}
-
-/// Makes a value of days or microseconds. None outside the range that columns can hold.
-fn value_of(number: i64, ty: Type) -> Option<Value> {
-    let value = match ty {
-        Type::DATE => Value::Date(number),
-        Type::TIME => Value::Time(number),
-        Type::TIMESTAMP => Value::Timestamp(number),
-        _ => Value::TimestampTz(number),
-    };
-    value.is_in_calendar_range().then_some(value)
 }
 
 pub(super) fn read_binary(bytes: &[u8], ty: Type) -> Result<Value> {
@@ -140,85 +128,12 @@ fn binary_as_text(sent: i64, ty: Type) -> String {
     String::from(if sent == min { "-infinity" } else { "infinity" })
 }
 
-/// Reads the ISO forms that SQL's literals have, followed by an optional offset or zone. Only `timestamptz` uses that.
+/// Tries the form of results first, which most values have.
 pub(super) fn read_text(text: &str, ty: Type, style: &Style) -> Result<Value> {
-    let number = match parse_result_text(text.as_bytes(), ty) {
-        Some(number) => number,
-        None => parse(text, ty, style)?,
-    };
-    value_of(number, ty).ok_or_else(|| outside_calendar(text, ty))
-}
-
-fn parse(text: &str, ty: Type, style: &Style) -> Result<i64> {
-    let trimmed = text.trim_ascii();
-    let is_word = |word: &str| trimmed.trim_start_matches(['+', '-']).eq_ignore_ascii_case(word);
-    if is_word("infinity") || trimmed.ends_with(" BC") || trimmed.contains(" BC ") {
-        return Err(outside_calendar(text, ty));
+    match parse_result_text(text.as_bytes(), ty) {
+        Some(number) => value_of(number, ty).ok_or_else(|| outside_calendar(text, ty)),
+        None => DateContext { zone: style.time_zone, order: style.date_order, now_us: style.now_us }.read(text, ty),
     }
-    if ty != Type::TIME && trimmed.eq_ignore_ascii_case("epoch") {
-        return Ok(0);
-    }
-    let (local, suffix) = split_suffix(trimmed).ok_or_else(|| invalid_text(text, ty))?;
-    let parsed = match ty {
-        Type::DATE => temporal::parse_date(local),
-        Type::TIME => temporal::parse_time(local).or_else(|error| {
-            let (date, time) = local.split_once(' ').ok_or(error)?;
-            temporal::parse_date(date).and_then(|_| temporal::parse_time(time))
-        }),
-        _ => parse_result_text(local.as_bytes(), Type::TIMESTAMP)
-            .map_or_else(|| temporal::parse_local_timestamp(local), Ok),
-    };
-    let local = parsed.map_err(|error| match error.code {
-        Code::ValueOutOfRange => outside_calendar(text, ty),
-        _ => Error { message: invalid_text(text, ty).message, ..error },
-    })?;
-    let instant = match suffix {
-        _ if ty != Type::TIMESTAMPTZ => Some(local),
-        Suffix::None => style.time_zone.to_instant(local),
-        Suffix::Zone(zone) => zone.to_instant(local),
-        Suffix::OffsetSeconds(offset) => local.checked_sub(offset * MICROS_PER_SECOND),
-    };
-    instant.ok_or_else(|| outside_calendar(text, ty))
-}
-
-/// The offset or the time zone that follows a date or a time, if any.
-enum Suffix {
-    None,
-    OffsetSeconds(i64),
-    Zone(TimeZone),
-}
-
-/// Splits off `Z`, `+02`, `-0330`, `+00:53:28` or the name of a zone. None if the offset or the name is invalid.
-fn split_suffix(text: &str) -> Option<(&str, Suffix)> {
-    if let Some((local, name)) = text.rsplit_once(' ')
-        && name.starts_with(|first: char| first.is_ascii_alphabetic())
-    {
-        // Reject an offset before the zone's name, because the two could contradict each other.
-        let (local, Suffix::None) = split_offset(local.trim_ascii_end())? else { return None };
-        return Some((local, Suffix::Zone(TimeZone::parse_with_abbreviations(name)?)));
-    }
-    split_offset(text)
-}
-
-fn split_offset(text: &str) -> Option<(&str, Suffix)> {
-    if let Some(local) = text.strip_suffix(['Z', 'z']) {
-        return Some((local, Suffix::OffsetSeconds(0)));
-    }
-    // A minus within the date is not the sign of an offset.
-    let date_end = text.find([' ', 'T', 't', ':', '+']).unwrap_or(text.len());
-    let Some(sign) = text[date_end..].find(['+', '-']).map(|at| date_end + at) else {
-        return Some((text, Suffix::None));
-    };
-    let mut scanner = Scanner(&text.as_bytes()[sign + 1..]);
-    let (hours, minutes) = match scanner.digits(1..=4)? {
-        (both, 3..) => (both / 100, both % 100),
-        (hours, _) if scanner.0.is_empty() => (hours, 0),
-        (hours, _) => (hours, scanner.two_digits_after(b":", 60)?),
-    };
-    let seconds = if scanner.0.is_empty() { 0 } else { scanner.two_digits_after(b":", 60)? };
-    let offset = ((hours * 60 + minutes) * 60 + seconds) * if text[sign..].starts_with('-') { -1 } else { 1 };
-    (scanner.0.is_empty() && hours <= OFFSET_HOURS_MAX && minutes < 60)
-        .then(|| (text[..sign].trim_ascii_end(), Suffix::OffsetSeconds(offset)))
 }
 
 pub(super) fn write_binary_interval(interval: Interval, out: &mut Vec<u8>) {

@@ -72,7 +72,7 @@ pub fn canonical_value(definition: &Definition, value: &str, current: &str) -> R
         ValueKind::Names => {
             split_names(value).map(|_| value.into()).ok_or_else(|| invalid("separate the names by commas"))
         }
-        ValueKind::Encoding => Ok(encoding(value)),
+        ValueKind::Encoding => encoding(value),
         ValueKind::DateStyle => date_style(value, current).ok_or_else(|| invalid("write it as 'ISO, MDY'")),
         ValueKind::TimeZone => {
             time_zone(value).ok_or_else(|| invalid("write it as 'Europe/Berlin', 'UTC' or hours: -7"))
@@ -126,13 +126,9 @@ pub fn write_real(number: f64) -> String {
 }
 
 /// Normalizes the name of an encoding. Case and punctuation are ignored, including the quotes that asyncpg sends.
-fn encoding(value: &str) -> String {
-    let name: String = value.chars().filter(char::is_ascii_alphanumeric).collect();
-    match name.to_ascii_uppercase().as_str() {
-        "UTF8" | "UNICODE" => "UTF8".into(),
-        "SQLASCII" => "SQL_ASCII".into(),
-        _ => value.into(),
-    }
+fn encoding(value: &str) -> Result<String> {
+    let name = crate::encoding::Encoding::named(value).map_err(|error| error.with_subject("client_encoding"))?.name();
+    Ok(if value.to_ascii_uppercase().contains("ASCII") { "SQL_ASCII" } else { name }.into())
 }
 
 fn date_style(value: &str, current: &str) -> Option<String> {

@@ -53,7 +53,7 @@ fn values_are_shown_in_canonical_form() {
 fn values_that_cannot_be_obeyed_are_refused() {
     for (text, code) in [
         ("SET standard_conforming_strings = off", Code::Unsupported),
-        ("SET client_encoding = latin1", Code::Unsupported),
+        ("SET client_encoding = johab", Code::Unsupported),
         ("SET ROLE bob", Code::Unsupported),
         ("SET SESSION AUTHORIZATION bob", Code::Unsupported),
         ("SET server_version = '9'", Code::Config),

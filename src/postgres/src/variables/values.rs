@@ -1,7 +1,9 @@
 //! The parameters that affect statements and connections, in typed form, so that reading them needs no parsing.
 
 use super::syntax::split_names;
+use crate::datetime::DateOrder;
 use crate::dialect::Dialect;
+use crate::encoding::Encoding;
 use crate::session::Severity;
 use crate::values::{ByteaOutput, IntervalStyle, Style};
 use model::namespace::{CATALOG_SCHEMA, PUBLIC_SCHEMA, may_be_user_schema};
@@ -34,7 +36,9 @@ pub struct TypedVariables {
     /// `usize::MAX` if the session sets no limit; the same for `rows_max`.
     pub memory_bytes_max: usize,
     pub rows_max: usize,
+    pub encoding: Encoding,
     pub time_zone: TimeZone,
+    pub date_order: Option<DateOrder>,
     pub extra_float_digits: i32,
     /// Whether `bytea_output` is `escape`.
     pub bytea_escape: bool,
@@ -62,7 +66,9 @@ impl Default for TypedVariables {
             replica_staleness_max: None,
             memory_bytes_max: usize::MAX,
             rows_max: usize::MAX,
+            encoding: Encoding::UTF8,
             time_zone: TimeZone::UTC,
+            date_order: Some(DateOrder::Mdy),
             extra_float_digits: 1,
             bytea_escape: false,
             has_iso_intervals: false,
@@ -82,16 +88,24 @@ impl TypedVariables {
         }
     }
 
-    /// The parameters that affect the text format of values.
+    /// The parameters that affect the text format of values, apart from the encoding.
     pub fn style(&self) -> Style {
         let bytea_output = if self.bytea_escape { ByteaOutput::Escape } else { ByteaOutput::Hex };
         let interval_style = if self.has_iso_intervals { IntervalStyle::Iso8601 } else { IntervalStyle::Postgres };
-        Style { time_zone: self.time_zone, extra_float_digits: self.extra_float_digits, bytea_output, interval_style }
+        Style {
+            time_zone: self.time_zone,
+            date_order: self.date_order,
+            extra_float_digits: self.extra_float_digits,
+            bytea_output,
+            interval_style,
+            ..Style::default()
+        }
     }
 
     pub fn dialect(&self) -> Dialect {
         Dialect {
             time_zone: self.time_zone,
+            date_order: self.date_order,
             rounds_floats: self.extra_float_digits < 1,
             escapes_bytes: self.bytea_escape,
             has_iso_intervals: self.has_iso_intervals,
@@ -125,6 +139,8 @@ impl TypedVariables {
                     || names.iter().any(|name| may_be_user_schema(name))
                         && !names.iter().any(|name| name == PUBLIC_SCHEMA)
             }
+            "DateStyle" => self.date_order = DateOrder::of_style(text),
+            "client_encoding" => self.encoding = Encoding::named(text).unwrap_or_default(),
             "TimeZone" => self.time_zone = TimeZone::parse(text).unwrap_or_default(),
             "extra_float_digits" => self.extra_float_digits = text.parse().unwrap_or_default(),
             "bytea_output" => self.bytea_escape = text == "escape",

@@ -16,6 +16,7 @@ const BOUNDED: &str = "
     abs acos acosh asin asinh atan atan2 atanh cbrt ceil ceiling cos cosh cot degrees div exp floor gcd greatest isnan
     iszero lcm least ln log log10 log2 mod nanvl pi pow power radians random round sign signum sin sinh sqrt tan tanh trunc
     integer_add integer_subtract integer_multiply float_add float_subtract float_multiply float_divide decimal_divide
+    decimal_multiply
 
     ascii bit_length btrim character_length chr concat concat_ws concatenate contains ends_with initcap left like_pattern
     lower ltrim octet_length quote_ident quote_literal quote_nullable replace reverse right rtrim split_part starts_with
@@ -23,11 +24,12 @@ const BOUNDED: &str = "
 
     bytes_of_text convert_from decode digest encode md5 sha224 sha256 sha384 sha512 uuid
     bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
+    bytes_overlay bytes_position bytes_substring get_byte int2send int4send int8send set_byte
 
     age date_bin date_by_template date_part date_trunc justify_days justify_hours justify_interval make_date make_interval
     make_time make_timestamp moment_by_template read_interval to_char to_number to_unixtime date_add_days date_at_time
     date_days_between interval_divide interval_length interval_multiply time_add_interval time_between timestamp_between
-    add_in_zone convert_in_zone round_time
+    add_in_zone convert_in_zone date_format datepart datetrunc overlaps round_time to_iso_8601
 
     json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
     json_part_text json_typeof to_json json_joined json_member json_object_of json_value
@@ -40,7 +42,7 @@ const BOUNDED: &str = "
     bit_count bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor get_bit
     integer_of_bits set_bit
 
-    as_written coalesce convert_to exact_numeric nullif nvl nvl2
+    as_written coalesce convert_to exact_numeric nullif num_nonnulls num_nulls nvl nvl2
 ";
 
 pub(super) fn has_bounded_cost(name: &str) -> bool {

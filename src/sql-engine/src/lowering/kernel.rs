@@ -31,7 +31,6 @@ use sql_functions::limits::value_size::{size_of_scalar, with_folding_budget};
 use sql_functions::types::{UTC, stored_type_of};
 use sql_syntax::server_functions::is_server_function;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// The maximum size of a constant in a plan.
@@ -90,7 +89,7 @@ impl Kernel for ExprKernel {
             arguments.iter().zip(self.schema.fields()).map(|(value, field)| scalar_of(value, field.data_type()));
         let inputs = inputs.collect::<Option<_>>().ok_or_else(mismatch)?;
         // Catch panics: a storage may be in the middle of a transaction, which a panic would not end properly.
-        let result = catch_unwind(AssertUnwindSafe(|| self.evaluate(inputs)));
+        let result = model::budget::catch_panic(|| self.evaluate(inputs));
         value_of(checked(result.map_err(|_| Error::internal("the query engine panicked"))?)?).ok_or_else(mismatch)
     }
 }

@@ -46,18 +46,21 @@ impl<'e> Search<'e> {
             Expr::ScalarFunction(call) if call.args.len() >= 2 => {
                 let is_number = |argument: &Expr| argument.as_literal().is_some_and(|n| n.data_type().is_integer());
                 let flags_at = match call.func.name() {
+                    "regexp_replace" if call.args.len() > 4 || call.args.get(3).is_some_and(is_number) => 5,
                     "regexp_replace" | "regexp_count" => 3,
                     "regexp_instr" if call.args.get(4).is_some_and(is_number) => 5,
-                    "regexp_instr" => 4,
+                    "regexp_instr" | "regexp_substr" => 4,
                     _ => 2,
                 };
                 (&call.args[0], &call.args[1], call.args.get(flags_at))
             }
             _ => return Err(Error::internal("an expression has no regular expression")),
         };
+        // The pattern of `regexp_like` is checked in both dialects, whatever its flags.
+        let is_own_test = matches!(expr, Expr::ScalarFunction(call) if call.func.name() == "regex_test");
         Ok(match (constant(pattern)?, flags.map(constant).transpose()?) {
             (None, _) => None,
-            (_, Some(None)) if !is_regexp_like(expr) => None,
+            (_, Some(None)) if !is_regexp_like(expr) && !is_own_test => None,
             (Some(pattern), flags) => Some(Self { expr, subject, pattern, flags: flags.flatten() }),
         })
     }
@@ -66,7 +69,7 @@ impl<'e> Search<'e> {
     ///
     /// Errors: `InvalidStatement` for an invalid pattern; `Unsupported` for one that is too large.
     pub fn size(&self) -> Result<PatternSize> {
-        PatternSize::of(self.pattern, self.flags.is_some_and(|flags| flags.contains('x')))
+        PatternSize::of(self.pattern, self.flags.unwrap_or_default())
     }
 
     /// Returns the kernel that replaces `kernel`, whose expression is `body` and contains this search.

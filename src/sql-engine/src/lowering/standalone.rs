@@ -13,7 +13,8 @@ use generics::Tree;
 use light::expr::Kernel;
 use light::planner::unsupported;
 use light::{Abort, Budget, Expr};
-use model::{Code, Error, Result, Value};
+use model::{Code, Result, Value};
+use sql_functions::functions::regex::{with_step_limit, work_limit_error};
 use sql_functions::limits::value_size::{check_allocation, size_of_scalar, with_folding_budget, with_row_budget};
 use sql_syntax::parameter::Parameters;
 use std::cell::Cell;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 
 /// The maximum work of an expression for one row, in comparisons of bytes. One LIKE has the same limit.
 const WORK_MAX: usize = 100_000_000;
+/// The same for the regular expressions that count their steps, each of which costs several comparisons.
+const PATTERN_STEPS_MAX: usize = 20_000_000;
 /// The maximum size of an expression's compiled regular expressions, which bounds the time of planning.
 const PATTERN_BYTES_MAX: usize = 16 << 20;
 
@@ -30,11 +33,11 @@ thread_local! {
 
 // The functions whose time is linear in their arguments, by their names in plans, in addition to those in `functions`.
 const LINEAR: &str = "
-    arrow_field arrow_metadata arrow_typeof cardinality compare_with_elements convert_to_array date_format empty
+    arrow_field arrow_metadata arrow_typeof cardinality compare_with_elements convert_to_array empty
     factorial find_in_set from_unixtime get_field map_entries map_keys map_values msgpack_to_json overlay parse_ident
     json_strip_nulls jsonb_path_exists jsonb_path_exists_opr jsonb_path_match jsonb_path_match_opr jsonb_path_query_array
     jsonb_path_query_first jsonb_path_text jsonb_pretty jsonb_set_lax
-    similar_pattern substr_index timezone to_date to_local_time to_time to_timestamp to_timestamp_micros
+    similar_pattern similar_regex substr_index timezone to_date to_local_time to_time to_timestamp to_timestamp_micros
     to_timestamp_millis to_timestamp_nanos to_timestamp_seconds
 ";
 const COLLECTING: &str = "make_array map named_struct struct";
@@ -42,8 +45,8 @@ const GROWING: &str = "concat_ws format lpad repeat replace rpad";
 /// The functions whose time is the product of two arguments' sizes. So is that of the functions whose names begin with
 /// `array_`, and of those of `is_quadratic` that are not `GROWING`.
 const PAIRWISE: &str = "arrays_zip cosine_distance flatten inner_product levenshtein map_extract string_to_array";
-const FIRST_MATCH: &str = "first_match regexp_like substring_by_pattern";
-const ALL_MATCHES: &str = "regexp_count regexp_instr regexp_replace regexp_split_to_array";
+const FIRST_MATCH: &str = "first_match regex_operator regex_test regexp_like substring_by_pattern";
+const ALL_MATCHES: &str = "regexp_count regexp_instr regexp_replace regexp_split_to_array regexp_substr";
 
 /// How the time of an operation depends on its arguments.
 #[derive(Clone, Copy, PartialEq)]
@@ -155,7 +158,7 @@ pub fn with_row_limits<T>(evaluate: impl FnOnce() -> T) -> T {
 
 fn with_work_limit<T>(evaluate: impl FnOnce() -> T) -> T {
     WORK_LEFT.set(WORK_MAX);
-    evaluate()
+    with_step_limit(PATTERN_STEPS_MAX, evaluate)
 }
 
 /// A kernel that refuses arguments which would take too long, or too much memory.
@@ -212,8 +215,7 @@ impl Kernel for LimitedKernel {
         let matching = self.states.saturating_mul(longest).saturating_mul(searches);
         let comparing = if self.is_pairwise { longest.saturating_mul(total - longest) } else { 0 };
         let Some(left) = WORK_LEFT.get().checked_sub(matching.max(comparing)) else {
-            let message = "a string is too long for a function in a table's definition or in a procedure that writes";
-            return Err(Error::new(Code::LimitExceeded, message));
+            return Err(work_limit_error());
         };
         WORK_LEFT.set(left);
         checked(check_allocation(total))?;

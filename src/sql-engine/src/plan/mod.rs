@@ -4,6 +4,7 @@
 //! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical` has our physical optimiser rules.
 
 mod distinct_on;
+pub mod interruptible;
 pub mod large_constants;
 pub mod physical;
 pub mod replace;

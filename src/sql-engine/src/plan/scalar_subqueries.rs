@@ -15,6 +15,13 @@ use std::sync::Arc;
 /// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one. Leaves out those with
 /// calls, which run only if a row reaches them.
 pub fn find_uncorrelated(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
+    let mut found = find_at_any_depth(plan)?;
+    let nested = found.iter().map(|it| find_at_any_depth(&it.subquery)).collect::<DfResult<Vec<_>>>()?.concat();
+    found.retain(|subquery| !nested.contains(subquery));
+    Ok(found)
+}
+
+fn find_at_any_depth(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     let mut found = Vec::new();
     plan.apply_deep(&mut |node| {
         node.apply_exprs(&mut |expr| {
@@ -30,9 +37,6 @@ pub fn find_uncorrelated(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
             })
         })
     })?;
-    let nested: Vec<Subquery> =
-        found.iter().map(|s| find_uncorrelated(&s.subquery)).collect::<DfResult<Vec<_>>>()?.concat();
-    found.retain(|subquery| !nested.contains(subquery));
     Ok(found)
 }
 

@@ -190,9 +190,16 @@ impl CallMaker<'_> {
             if effect == Effect::Notify && first.reached_count(&batches) > 0 {
                 self.caller.inspect(|caller| caller.before_notification());
             }
+            let paused = self.caller.filter(|_| matches!(effect, Effect::Lock { waits: true, .. }));
+            if let Some(caller) = paused {
+                caller.pause_query().await;
+            }
             let mut arrays = Vec::with_capacity(batches.len());
             for batch in &batches {
                 arrays.push(self.running.call_for_rows(effect, first.arguments(batch), first.reached(batch)).await?);
+            }
+            if let Some(caller) = paused {
+                caller.resume_query().await?;
             }
             let results = [AddedColumn { field: result_field(effect).with_name(&first.result), arrays }];
             round.input_with(&batches, &results).map_err(from_datafusion_error)?

@@ -1,6 +1,6 @@
 //! Runs a query whose rows are encoded and passed on as they are computed, so that its result needs no memory.
 
-use super::{Engine, QueryInput, RunningQuery, result_columns, too_many_result_rows, with_deadline};
+use super::{Engine, QueryInput, RunningQuery, result_columns, too_many_result_rows, with_budget};
 use crate::distribution::DistributionOptions;
 use crate::encode;
 use datafusion::arrow::datatypes::Schema;
@@ -30,7 +30,7 @@ impl Engine {
     ) -> Result<RowSet> {
         let query = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, outputs) = self.logical_plan(&mut running, &input)?;
+            let (logical, outputs) = self.logical_plan(&mut running, &input).await?;
             let declared = Arc::clone(logical.schema().inner());
             let logical = self.run_first_parts(&mut running, logical, input.caller).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
@@ -45,7 +45,7 @@ impl Engine {
                 }
             }
         };
-        with_deadline(input.limits.deadline, query).await
+        with_budget(&input, query).await
     }
 
     /// Executes the plan and sends its rows to `sink`. Returns the last rows, which are too few to be sent on their own.

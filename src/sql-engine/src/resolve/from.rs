@@ -71,6 +71,7 @@ impl Resolver<'_> {
 
     /// Returns a planned name for a table that differs from all others visible within its query.
     pub fn unique_table_name(&self, name: &str, before: &[Scope]) -> String {
+        model::budget::checkpoint();
         let around = self.levels.iter().flat_map(QueryLevel::relations);
         let beside = before.iter().flat_map(|scope| &scope.relations);
         let seen = around.chain(beside).map(|relation| &relation.planned);

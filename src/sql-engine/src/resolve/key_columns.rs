@@ -11,23 +11,31 @@
 //!
 //! An outer join pads rows with NULL in the key columns too, while `coalesce(a, 0)` would be 0. So a clause is
 //! rewritten only for the tables that it sees unpadded.
+//!
+//! Equal texts may have different values, if another protocol or release has created the index. So it is used only if
+//! its expressions have the same plans under the rules of the query.
 
 use crate::resolve::scope::QueryLevel;
-use model::{Index, Result, Table};
-use sql_cluster::HIDDEN_COLUMNS_SCHEMA;
+use model::expression::SqlExpression;
+use model::program::Step;
+use model::{CompiledExpression, Index, Table};
+use sql_cluster::expression::computes_same;
+use sql_cluster::rules::Rules;
+use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::fold_case;
 use sql_syntax::index_matching::{IndexPattern, compared_operands, implied_conditions, leaf_conditions, normal_form};
 use sql_syntax::parts::{alias, column, quoted};
-use sql_syntax::types::{dimensions_and_element, is_plain_numeric};
-use sql_syntax::walk::{self, ReadingVisitor};
 use sqlparser::ast::{
     BinaryOperator, Expr, GroupByExpr, JoinConstraint, JoinOperator, ObjectName, OrderByExpr, Select, TableFactor,
 };
 
-pub fn use_key_columns(select: &mut Select, sorts: &mut [OrderByExpr], level: &QueryLevel) {
+pub fn use_key_columns(select: &mut Select, sorts: &mut [OrderByExpr], level: &QueryLevel, schema: &dyn Schema) {
     if !level.relations().flat_map(|it| &it.table).any(|table| table.indexes.iter().any(Index::has_key_columns)) {
         return;
     }
+    let mut rules = Rules::of_query(schema);
+    // An index refuses the rows with a date that depends on this setting.
+    rules.dialect.date_order = None;
     let sorts_table_rows =
         select.distinct.is_none() && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let sorts = if sorts_table_rows { sorts } else { &mut [] };
@@ -35,14 +43,14 @@ pub fn use_key_columns(select: &mut Select, sorts: &mut [OrderByExpr], level: &Q
         if item.joins.iter_mut().any(|join| inner_or_left(&mut join.join_operator).is_none()) {
             continue;
         }
-        rewrite_table(&mut item.relation, level, select.selection.iter_mut().collect(), sorts);
+        rewrite_table(&mut item.relation, level, rules, select.selection.iter_mut().collect(), sorts);
         for join in &mut item.joins {
             match inner_or_left(&mut join.join_operator) {
                 Some((on, true)) => {
                     let conditions = on.into_iter().chain(&mut select.selection).collect();
-                    rewrite_table(&mut join.relation, level, conditions, sorts);
+                    rewrite_table(&mut join.relation, level, rules, conditions, sorts);
                 }
-                Some((on, false)) => rewrite_table(&mut join.relation, level, Vec::from_iter(on), &mut []),
+                Some((on, false)) => rewrite_table(&mut join.relation, level, rules, Vec::from_iter(on), &mut []),
                 None => {}
             }
         }
@@ -60,12 +68,18 @@ fn inner_or_left(join: &mut JoinOperator) -> Option<(Option<&mut Expr>, bool)> {
 }
 
 /// A row of the table reaches the result only if all `conditions` are true for it.
-fn rewrite_table(factor: &mut TableFactor, level: &QueryLevel, conditions: Vec<&mut Expr>, sorts: &mut [OrderByExpr]) {
+fn rewrite_table(
+    factor: &mut TableFactor,
+    level: &QueryLevel,
+    rules: Rules,
+    conditions: Vec<&mut Expr>,
+    sorts: &mut [OrderByExpr],
+) {
     let TableFactor::Table { name, alias: known_as, .. } = factor else { return };
     let planned = known_as.as_ref().map(|it| &it.name).or_else(|| name.0.last()?.as_ident()).map(fold_case);
     if let Some(relation) = planned.and_then(|name| level.relations().find(|it| it.planned == name.text))
         && let Some(table) = relation.table.as_ref().filter(|_| !relation.is_counted)
-        && rewrite_clauses(table, &relation.planned, conditions, sorts)
+        && rewrite_clauses(table, &relation.planned, rules, conditions, sorts)
     {
         *name = ObjectName::from(vec![quoted(HIDDEN_COLUMNS_SCHEMA), quoted(&table.name)]);
         *known_as = Some(alias(&relation.planned));
@@ -73,21 +87,28 @@ fn rewrite_table(factor: &mut TableFactor, level: &QueryLevel, conditions: Vec<&
 }
 
 /// Returns whether the clauses now read a key column.
-fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, sorts: &mut [OrderByExpr]) -> bool {
+fn rewrite_clauses(
+    table: &Table,
+    name: &str,
+    rules: Rules,
+    mut conditions: Vec<&mut Expr>,
+    sorts: &mut [OrderByExpr],
+) -> bool {
     let mut patterns: Vec<IndexPattern<'_>> = IndexPattern::all(table).collect();
     if patterns.is_empty() {
         return false;
     }
     let facts: Vec<Expr> = conditions.iter_mut().flat_map(|it| implied_conditions(it, table, Some(name))).collect();
-    let is_replaceable = |normal: &Expr| is_replaceable(normal, table);
-    patterns.retain(|pattern| pattern.covers(&facts) && pattern.conditions.iter().all(is_replaceable));
+    let is_replaceable = |program: &CompiledExpression| is_replaceable(program, rules);
+    let has_same_values = |at: usize| table.columns[at].expression.as_deref().is_some_and(is_replaceable);
+    patterns.retain(|pattern| pattern.covers(&facts) && pattern.index.predicate().is_none_or(is_replaceable));
     let keys = patterns.iter().flat_map(|pattern| pattern.keys.iter().zip(pattern.index.columns_of_keys()));
-    let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_)) && is_replaceable(key)).collect();
+    let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_))).collect();
     let mut is_changed = false;
     let operands = conditions.iter_mut().flat_map(|it| leaf_conditions(it)).flat_map(compared_operands);
     for operand in operands.chain(sorts.iter_mut().map(|sort| &mut sort.expr)) {
         let normal = normal_form(operand, table, Some(name));
-        if let Some((_, at)) = keys.iter().find(|(key, _)| Some(*key) == normal.as_ref()) {
+        if let Some((_, at)) = keys.iter().find(|(key, at)| Some(*key) == normal.as_ref() && has_same_values(**at)) {
             (*operand, is_changed) = (column(name, &table.columns[**at].name), true);
         }
     }
@@ -102,47 +123,16 @@ fn rewrite_clauses(table: &Table, name: &str, mut conditions: Vec<&mut Expr>, so
 }
 
 /// Whether a key column can stand for this expression in a query. A constant cannot, because its place gives it its
-/// type. Nor can a cast to NUMERIC without a precision, which rounds in a definition but not for a PostgreSQL client.
-/// Nor can the length or the order of arrays that come from no array column: see `semantics::array_rules`.
-fn is_replaceable(normal: &Expr, table: &Table) -> bool {
-    let mut parts = Parts::default();
-    if walk::read(normal, &mut parts).is_err() {
-        return false;
-    }
-    let is_array =
-        |name: &String| table.column_position(name).is_some_and(|at| table.columns[at].ty.element().is_some());
-    let has_other_array_rules = parts.builds_array && parts.measures_or_orders && !parts.columns.iter().any(is_array);
-    !parts.columns.is_empty() && !parts.has_numeric_cast && !has_other_array_rules
+/// type.
+fn is_replaceable(program: &CompiledExpression, rules: Rules) -> bool {
+    // The key column of a partial index reads that of the predicate first.
+    let reads_row = program.columns().count() > usize::from(program.steps.last() == Some(&Step::OnlyIf));
+    reads_row && program.sql_step().is_none_or(|sql| computes_same(sql, rules) && !depends_on_other_columns(sql))
 }
 
-/// The contents of an expression in normal form.
-#[derive(Default)]
-struct Parts {
-    columns: Vec<String>,
-    has_numeric_cast: bool,
-    builds_array: bool,
-    measures_or_orders: bool,
-}
-
-impl ReadingVisitor for Parts {
-    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-        use BinaryOperator::{ArrowAt, AtArrow, Gt, GtEq, Lt, LtEq};
-        match expr {
-            Expr::Identifier(name) => self.columns.push(name.value.clone()),
-            Expr::Array(_) => self.builds_array = true,
-            Expr::Cast { data_type, .. } => {
-                let (dimensions, element) = dimensions_and_element(data_type);
-                self.builds_array |= dimensions > 0;
-                self.has_numeric_cast |= is_plain_numeric(element);
-            }
-            Expr::Function(call) => {
-                let name = call.name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text);
-                self.builds_array |= name.as_ref().is_some_and(|name| name.ends_with("_to_array"));
-                self.measures_or_orders |= name.as_deref() == Some("array_length");
-            }
-            Expr::BinaryOp { op: Lt | LtEq | Gt | GtEq | AtArrow | ArrowAt, .. } => self.measures_or_orders = true,
-            _ => {}
-        }
-        Ok(())
-    }
+/// Whether the value in a query may depend on whether any of its tables has an array: see `semantics::array_rules`.
+fn depends_on_other_columns(sql: &SqlExpression) -> bool {
+    let text = sql.text().to_ascii_lowercase();
+    ["array_to_string", "array_join"].iter().any(|name| text.contains(name))
+        && sql.inputs().iter().all(|ty| ty.element().is_none())
 }

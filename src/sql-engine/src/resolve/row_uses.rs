@@ -103,10 +103,10 @@ impl Resolver<'_> {
 
     /// Resolves `row_to_json(row, flag)` or `array_to_json(array, flag)`. The flag puts each part on its own line.
     ///
-    /// Errors: `Unsupported` in a stored expression, which instances of earlier builds must plan from its text.
+    /// Errors: `Unsupported` under the old rules, by which instances of earlier builds must plan the text too.
     fn resolve_call_with_flag(&mut self, function: &Function) -> Result<Expr> {
         let (name, mut values) = (built_in_name(function), arguments(function));
-        if self.schema.is_for_stored_expression() {
+        if self.schema.has_old_rules() {
             return Err(Error::new(Code::Unsupported, format!("{name} with a flag is supported only in queries")));
         }
         values.truncate(1);

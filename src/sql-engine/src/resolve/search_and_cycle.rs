@@ -14,7 +14,7 @@ use crate::resolve::whole_rows::{Row, only_if};
 use crate::rewrite::{binary, call, literal_one, text};
 use model::{Code, Error, Result, Value};
 use sql_syntax::parts::{self, alias, column, derived_table, quoted, without_joins};
-use sql_syntax::search_and_cycle::{ADDED_PREFIX, NEXT_PREFIX, Traversal, TraversalKind, traversals};
+use sql_syntax::search_and_cycle::{NEXT_PREFIX, TRAVERSAL_COLUMN_PREFIX, Traversal, TraversalKind, traversals};
 use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{BinaryOperator, Expr, Query, SelectItem, SetExpr, TableFactor, TableWithJoins};
 
@@ -72,7 +72,7 @@ impl Resolver<'_> {
                 if cte.columns.iter().any(|(known, _)| known == name) {
                     return Err(Error::new(Code::Syntax, format!("\"{}\" already has a column \"{name}\"", cte.name)));
                 }
-                last = format!("{ADDED_PREFIX}{}", names.len());
+                last = format!("{TRAVERSAL_COLUMN_PREFIX}{}", names.len());
                 names.push(last.clone());
                 cte.columns.push((name.clone(), last.clone()));
             }

@@ -69,7 +69,7 @@ impl Resolver<'_> {
         groups::ensure_single_group(select, &level, self.is_aggregate);
         let outputs = self.named_outputs(select, &level, naming, sorts, &positions)?;
         if self.uses_key_columns {
-            key_columns::use_key_columns(select, sorts, &level);
+            key_columns::use_key_columns(select, sorts, &level, self.schema);
         }
         align_distinct_keys(select, order_by);
         level.scopes.iter().for_each(|scope| add_outer_join_match_columns(&mut select.from, scope));

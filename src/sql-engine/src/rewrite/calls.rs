@@ -73,6 +73,7 @@ impl QueryRewriter<'_> {
         if let ("array_fill" | "width_bucket", _) | ("enum_range", 2) = (name.as_str(), plain.len()) {
             self.require_format_14(&format!("this call of {name}"))?;
         }
+        self.check_arguments_known(&name, &plain)?;
         if let Some(other) = self.rewrite_session_call(&name, &plain)? {
             return Ok(Some(other));
         }
@@ -121,6 +122,24 @@ impl QueryRewriter<'_> {
             rename(function, renamed);
         }
         Ok(other)
+    }
+
+    /// Errors: `Unsupported` for arguments that an instance of an earlier build may get, and could not evaluate.
+    pub(super) fn check_arguments_known(&self, name: &str, args: &[Expr]) -> Result<()> {
+        use model::Value::{Integer, Text};
+        let is_new = match (name, args) {
+            ("regexp_substr", _) | ("regexp_replace", [_, _, _, _, _, ..]) => true,
+            ("regexp_replace", [_, _, _, start]) => matches!(literal::constant_value(start), Some(Ok(Integer(_)))),
+            ("timezone", [zone, ..]) if !self.schema.supports_format_17() => {
+                matches!(literal::constant_value(zone), Some(Ok(Text(zone))) if zones::TimeZone::needs_format_17(&zone))
+            }
+            _ => false,
+        };
+        if is_new && !self.schema.supports_format_17() {
+            let error = Error::new(Code::Unsupported, format!("this call of {name} needs cluster format 17"));
+            return Err(error.with_hint("upgrade all instances"));
+        }
+        Ok(())
     }
 
     /// Returns the statement's time as a literal or a placeholder, so that it is the same throughout the statement.

@@ -10,11 +10,17 @@ const SETS_MAX: usize = 4_096;
 /// The maximum total number of expressions in all sets.
 const ITEMS_MAX: usize = 50_000;
 
+/// The maximum number of keys in a CUBE that is left to the planner.
+const CUBE_KEYS_MAX: usize = 16;
+
 type Sets = Vec<Vec<Expr>>;
 
 /// Whether the planner cannot handle this grouping expression.
 pub fn needs_expansion(expr: &Expr) -> bool {
     match expr {
+        // The planner would build all its sets before it counts them.
+        Expr::Cube(lists) if lists.len() > CUBE_KEYS_MAX => true,
+        Expr::Rollup(lists) | Expr::GroupingSets(lists) if lists.len() > SETS_MAX => true,
         Expr::Rollup(lists) | Expr::Cube(lists) => {
             let mut seen = HashSet::new();
             lists.iter().any(|list| list.len() > 1 || matches!(&list[..], [Expr::Tuple(_)]) || !seen.insert(list))

@@ -25,6 +25,7 @@ mod array_casts;
 mod arrays;
 mod calls;
 mod catalog_casts;
+mod composed_calls;
 mod frame_offsets;
 mod grouping;
 pub mod interpreted;
@@ -34,9 +35,11 @@ mod lateral;
 mod named_casts;
 mod newlines;
 mod numeric_casts;
+mod patterns;
 mod quantified;
 mod rows;
 mod session;
+pub mod shared_queries;
 mod similar_substring;
 mod time_precision;
 mod typed;
@@ -78,7 +81,7 @@ pub fn rewrite_query(
     if !schema.supports_format_14() {
         walk::read(&*query, &mut sql_syntax::jsonpath::BeforeFormat14)?;
     }
-    if client.is_some() {
+    if schema.has_postgres_types() {
         numeric_casts::rewrite(query, parameters)?;
     }
     walk::change(
@@ -98,7 +101,7 @@ pub fn rewrite_query(
             first_casts: HashMap::new(),
         },
     )?;
-    if !schema.is_for_stored_expression() {
+    if !schema.has_old_rules() {
         rows::construct_computed_rows(query)?;
     }
     arrays::rewrite_as_calls(query)
@@ -190,7 +193,7 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         jsonb::rewrite_path_cast(expr);
         typed::cast_literal_compared_with_uuids(expr);
         typed::rename_regex_substring_call(expr);
-        if !self.schema.is_for_stored_expression() {
+        if !self.schema.has_old_rules() {
             typed::subscripts_to_slices(expr);
         }
         typed::slice_last_dimension(expr);
@@ -199,7 +202,10 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        newlines::let_dot_match_newline(expr);
+        if let Expr::AtTimeZone { time_zone, .. } = expr {
+            self.check_arguments_known("timezone", std::slice::from_ref(&**time_zone))?;
+        }
+        self.rewrite_pattern(expr);
         let digits = time_precision::take_precision(expr);
         if let Some(other) = typed::rewrite_expr(expr) {
             *expr = other;
@@ -244,7 +250,7 @@ impl QueryRewriter<'_> {
             Expr::AnyOp { left, compare_op, right, .. } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
-                    let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
+                    let compare = |item: &Expr| self.compare_with_item(left, compare_op, item);
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
                 None => match self.rewrite_row_any(left, compare_op, right)? {
@@ -255,7 +261,7 @@ impl QueryRewriter<'_> {
             Expr::AllOp { left, compare_op, right } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
-                    let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
+                    let compare = |item: &Expr| self.compare_with_item(left, compare_op, item);
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
                 None => match self.rewrite_row_all(left, compare_op, right)? {
@@ -306,7 +312,7 @@ impl QueryRewriter<'_> {
                 let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
-            Expr::Function(function) => self.rewrite_call(function)?,
+            Expr::Function(function) => self.compose_or_rewrite_call(function)?,
             Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {
                 let parentheses = text("()");
@@ -378,8 +384,12 @@ impl QueryRewriter<'_> {
         };
         self.copies.take(&**value, patterns.len())?;
         let mut each = Vec::with_capacity(patterns.len());
+        let mut template = expr.clone();
+        if let Expr::Like { pattern, .. } | Expr::ILike { pattern, .. } = &mut template {
+            **pattern = null();
+        }
         for one in patterns {
-            let mut like = expr.clone();
+            let mut like = template.clone();
             if let Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } = &mut like {
                 *any = false;
                 **pattern = one.clone();

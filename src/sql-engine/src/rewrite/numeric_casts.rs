@@ -144,7 +144,9 @@ impl Rewriter<'_> {
         match (unnested(expr), self.parameter_type(expr)) {
             (_, Some(ParameterType::Integer | ParameterType::BigInt)) => Ok(Some(0)),
             (_, Some(ParameterType::Decimal { scale, .. })) => Ok(Some(scale.into())),
-            (_, Some(ParameterType::Text { fraction_digits: digits })) if usize::from(digits) < FRACTION_DIGITS_MAX => {
+            (_, Some(ParameterType::Text { fraction_digits: digits, .. }))
+                if usize::from(digits) < FRACTION_DIGITS_MAX =>
+            {
                 Ok(Some(digits.into()))
             }
             (Expr::Array(array), _) => {

@@ -129,9 +129,9 @@ impl QueryRewriter<'_> {
         }
     }
 
-    /// Stored expressions keep their results, in which a NULL field is less than any value.
+    /// Expressions with the old rules keep their results, in which a NULL field is less than any value.
     pub fn rewrite_row_between(&mut self, row: &Expr, low: &Expr, high: &Expr, negated: bool) -> Result<Option<Expr>> {
-        if self.schema.is_for_stored_expression() {
+        if self.schema.has_old_rules() {
             return Ok(None);
         }
         let from = self.rewrite_row_comparison(row, &BinaryOperator::GtEq, low)?;
@@ -245,6 +245,10 @@ fn lengths_differ(length: usize) -> Error {
 
 /// Builds the comparison of two rows, value by value from the left.
 fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr> {
+    // An inequality nests one level deeper for each field.
+    if !matches!(op, BinaryOperator::Eq | BinaryOperator::NotEq) {
+        sql_functions::limits::value_size::check_column_limit(left.len())?;
+    }
     use BinaryOperator as B;
     if left.len() != right.len() {
         return Err(lengths_differ(left.len()));

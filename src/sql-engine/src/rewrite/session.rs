@@ -105,7 +105,7 @@ impl QueryRewriter<'_> {
             }
             ("pg_notification_queue_usage", []) => cast(text(&queue_usage().to_string()), DataType::DoublePrecision),
             ("pg_postmaster_start_time", []) => instant(server_start_us()),
-            ("user", []) => text(&identity.user),
+            ("user", []) => text(self.schema.path_overrides().owner.as_deref().unwrap_or(&identity.user)),
             ("statement_timestamp", _) => match &self.client_time_placeholder {
                 Some(name) => return Ok(Some(Expr::value(sqlparser::ast::Value::Placeholder(name.clone())))),
                 None => instant(client.activity.statement_start_us()),
@@ -139,7 +139,7 @@ impl QueryRewriter<'_> {
     pub(super) fn cast_to_client_type(&mut self, expr: &mut Expr) {
         let decimal = |precision, scale| DataType::Decimal(ExactNumberInfo::PrecisionAndScale(precision, scale));
         let ty = match &*expr {
-            _ if self.client.is_none() => return,
+            _ if !self.schema.has_postgres_types() => return,
             Expr::Extract { field, .. } => match field.to_string().trim_matches('\'').to_ascii_lowercase().as_str() {
                 "epoch" | "second" | "seconds" => return,
                 "millisecond" | "milliseconds" => decimal(18, 3),

@@ -42,6 +42,7 @@ pub fn transform_local_nodes(
     plan: Arc<dyn ExecutionPlan>,
     change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
+    model::budget::checkpoint();
     let elsewhere = usize::from(plan.is::<GatherExec>());
     let below = plan.children().into_iter().cloned().enumerate();
     let children: Vec<Arc<dyn ExecutionPlan>> = below

@@ -8,6 +8,7 @@ pub mod dispatch;
 pub mod fragment;
 pub mod frames;
 pub mod gather;
+mod long_arrays;
 pub mod lookups;
 pub mod partitioner;
 pub mod provider;

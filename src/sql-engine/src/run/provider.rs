@@ -1,5 +1,6 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
+use crate::plan::semantics::materialize::SharedSubplan;
 use crate::run::ranges::{can_narrow_scan, choose_access_path};
 use crate::run::scan::{ScanExec, ScanStatistics};
 use crate::run::series::{self, Series};
@@ -17,8 +18,8 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner, TypePlanner};
 use datafusion::logical_expr::{
-    AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, ScalarUDF, TableProviderFilterPushDown, TableSource, TableType,
-    WindowUDF,
+    AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, LogicalTableSource, ScalarUDF, TableProviderFilterPushDown,
+    TableSource, TableType, WindowUDF,
 };
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::PartitionStream;
@@ -122,7 +123,10 @@ impl TypePlanner for CastTypePlanner {
 }
 
 /// Resolves names for DataFusion's planner, against one version of the schema and the session's functions.
+#[derive(Clone)]
 pub struct CatalogContext<'a> {
+    /// The WITH queries that run before the statement. Their scans are only placeholders.
+    pub shared: &'a [SharedSubplan],
     pub state: &'a SessionState,
     pub schema: Arc<dyn Schema>,
     pub catalog: &'a Arc<QueryCatalog>,
@@ -171,6 +175,9 @@ fn streaming_table(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn Tab
 
 impl ContextProvider for CatalogContext<'_> {
     fn get_table_source(&self, name: TableReference) -> DfResult<Arc<dyn TableSource>> {
+        if let Some(shared) = self.shared.iter().find(|shared| shared.name == name) {
+            return Ok(Arc::new(LogicalTableSource::new(shared.row_schema())));
+        }
         let is_whole = name.schema() == Some(HIDDEN_COLUMNS_SCHEMA);
         let in_schema = name.schema().unwrap_or(PUBLIC_SCHEMA);
         if let Some(columns) = self.schema.system_columns(in_schema, name.table()) {
@@ -250,10 +257,12 @@ impl ContextProvider for CatalogContext<'_> {
     }
 }
 
-/// Returns all tables that a plan and its subqueries scan.
-pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<Arc<Table>>> {
+/// Returns all tables that some plans and their subqueries scan.
+pub fn tables_of<'p>(plans: impl IntoIterator<Item = &'p LogicalPlan>) -> DfResult<Vec<Arc<Table>>> {
     let mut tables = BTreeMap::new();
-    visit_tables(plan, &mut |known| drop(tables.insert(known.table.id, Arc::clone(&known.table))))?;
+    for plan in plans {
+        visit_tables(plan, &mut |known| drop(tables.insert(known.table.id, Arc::clone(&known.table))))?;
+    }
     Ok(tables.into_values().collect())
 }
 

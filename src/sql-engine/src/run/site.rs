@@ -9,6 +9,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
+use model::budget::Budget;
 use model::{Error, ReplicasetName, Result};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{BucketRange, DataReader, ReadView, Schema};
@@ -54,6 +55,10 @@ impl std::fmt::Debug for ExecutionSite {
 }
 
 impl ExecutionSite {
+    pub fn budget(&self) -> Budget {
+        Budget { stop: self.stop.clone(), deadline: self.deadline, memory_bytes_max: self.memory_bytes_max }
+    }
+
     pub fn of(context: &TaskContext) -> DfResult<Arc<ExecutionSite>> {
         let site = context.session_config().get_extension::<ExecutionSite>();
         site.ok_or_else(|| to_datafusion_error(Error::internal("the query's session config has no ExecutionSite")))

@@ -1,15 +1,17 @@
 //! Splits batches whose rows share a long string before they reach nodes that copy values: aggregates and sorts.
 //!
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
-//! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
+//! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`. The input of `unnest` is split too: see
+//! `long_arrays`.
 
 use crate::plan::physical::inputs::with_children;
 use crate::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::run::gather::{GatherExec, transform_local_nodes};
+use crate::run::long_arrays;
 use crate::run::lookups::CollectKeysExec;
 use crate::run::scan::ScanExec;
 use crate::run::shuffle::ShuffleReadExec;
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
@@ -25,10 +27,12 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::StreamExt;
 use futures::stream::iter;
 use generics::Tree;
+use sql_functions::limits::check_budget;
 use sql_functions::limits::value_size::{may_be_large, size_of as size_of_array, size_of_scalar, sub_batch_row_counts};
 use std::fmt;
 use std::sync::Arc;
@@ -39,6 +43,12 @@ const SHORT_BYTES: usize = 1 << 10;
 /// Inserts a `SplitBatchesExec` below each local node that needs one.
 pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
+        if let Some(unnest) = node.downcast_ref::<UnnestExec>()
+            && let expanded @ Some(_) = lists_beside_arrays(unnest)
+        {
+            let input = unnest.input().clone();
+            return with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants: 0, expanded })]);
+        }
         if !copies_values(&*node) {
             return Ok(node);
         }
@@ -47,8 +57,17 @@ pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn Exec
         if constants <= SHORT_BYTES && !may_share(&*input)? {
             return Ok(node);
         }
-        with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants })])
+        with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants, expanded: None })])
     })
+}
+
+/// Returns the columns that `unnest` expands, if it repeats other arrays for their elements.
+fn lists_beside_arrays(unnest: &UnnestExec) -> Option<Arc<[usize]>> {
+    let (schema, lists) = (unnest.input().schema(), unnest.list_column_indices());
+    let expanded: Arc<[usize]> = lists.iter().map(|list| list.index_in_input_schema).collect();
+    let are_plain = lists.iter().all(|list| list.depth == 1)
+        && expanded.iter().all(|at| matches!(schema.field(*at).data_type(), DataType::List(_)));
+    (are_plain && long_arrays::has_arrays(&schema, &expanded)).then_some(expanded)
 }
 
 /// Whether a node copies the strings of many rows of a batch before its memory is accounted for.
@@ -134,6 +153,8 @@ pub struct SplitBatchesExec {
     input: Arc<dyn ExecutionPlan>,
     /// The bytes of constants that the node above adds to each row.
     constants: usize,
+    /// The columns that the node above expands, if it is `unnest`.
+    expanded: Option<Arc<[usize]>>,
 }
 
 impl SplitBatchesExec {
@@ -171,15 +192,17 @@ impl ExecutionPlan for SplitBatchesExec {
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let input = children.pop().unwrap_or_else(|| self.input.clone());
-        Ok(Arc::new(Self { input, constants: self.constants }))
+        Ok(Arc::new(Self { input, constants: self.constants, expanded: self.expanded.clone() }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let constants = self.constants;
-        let parts = self.input.execute(partition, context)?.flat_map(move |batch| match batch {
-            Ok(batch) => iter(split_batch(batch, constants).map(Ok)).left_stream(),
-            error => iter([error]).right_stream(),
+        let (constants, expanded) = (self.constants, self.expanded.clone());
+        let parts = self.input.execute(partition, context)?.flat_map(move |batch| match (batch, expanded.clone()) {
+            (Ok(batch), Some(expanded)) => iter(long_arrays::split_for_unnest(batch, expanded)).boxed(),
+            (Ok(batch), None) => iter(split_batch(batch, constants).map(Ok)).boxed(),
+            (error, _) => iter([error]).boxed(),
         });
+        let parts = parts.map(|part| check_budget().and(part));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts)))
     }
 }

@@ -16,6 +16,7 @@ pub mod names;
 pub mod raise;
 
 use crate::statement::{DeclaredType, Statement};
+use model::rules::SqlRules;
 use names::{Names, Scope};
 use raise::{Condition, Raise};
 use sqlparser::ast::{DataType, Expr};
@@ -57,6 +58,8 @@ pub struct Body {
 #[derive(Debug)]
 pub struct WrittenBody {
     pub text: String,
+    /// See `parse::old_rules::rules_of_body`.
+    pub rules: Option<SqlRules>,
     /// The names of built-in functions that mean user-defined ones.
     pub shadowed: BTreeSet<String>,
     /// Whether the names in the trees were looked up in a search path.

@@ -4,6 +4,7 @@
 
 use model::{Code, ColumnType, Error, Result};
 use sql_cluster::expression;
+use sql_cluster::rules::Rules;
 use sql_syntax::printing::to_sql;
 use sql_syntax::walk::ReadingVisitor;
 use sqlparser::ast::{BinaryOperator, Expr, Value};
@@ -16,7 +17,9 @@ pub(super) struct CaseLiterals<'a> {
 
 impl CaseLiterals<'_> {
     fn type_of(&self, expr: &Expr) -> Result<Option<ColumnType>> {
-        Ok(expression::plan(&to_sql(expr.clone())?, self.inputs).ok().and_then(|planned| planned.result_type()))
+        Ok(expression::plan(&to_sql(expr.clone())?, self.inputs, Rules::old())
+            .ok()
+            .and_then(|planned| planned.result_type()))
     }
 }
 

@@ -2,7 +2,9 @@
 
 use crate::ddl::function_calls;
 use crate::parse::ddl::check_text;
-use crate::program::{AllowedSteps, ExprContext, Scope, columns_of, compile_with_cast, is_assignable, type_class_of};
+use crate::program::{
+    AllowedSteps, ExprContext, Scope, columns_of, compile_with_cast, is_assignable, rules_of, type_class_of,
+};
 use crate::statement::DeclaredType;
 use model::conversion::convert;
 use model::precision::{DIGITS_MAX, fit, rounded_digits};
@@ -26,7 +28,7 @@ pub(crate) fn type_change_alterations(
     using: Option<&Expr>,
     schema: &dyn Schema,
 ) -> Result<Vec<Alteration>> {
-    let (column, form) = (&table.columns[at], AllowedSteps::of(schema));
+    let (column, form) = (&table.columns[at], AllowedSteps::for_rows_of(table, schema));
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
     let mut using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
@@ -56,6 +58,7 @@ pub(crate) fn type_change_alterations(
     }
     for check in table.checks.iter().filter(is_affected) {
         let Some(expr) = condition_of(check, table)? else { continue };
+        let form = AllowedSteps::with_rules(rules_of(&check.program)?, schema);
         let program = compile_check(check, &function_calls::inline(&expr, Some(&after), schema)?, &after, form)?;
         if program.steps != check.program.steps {
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });

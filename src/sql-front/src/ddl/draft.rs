@@ -205,6 +205,12 @@ impl GroupWriter for DdlRecorder {
 impl CatalogWriter for DdlRecorder {
     async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
         let mut recorded = self.recorded();
+        // The drops of a CASCADE are authorized together.
+        if let [_, .., SchemaChange::DropTable { .. } | SchemaChange::DropRoutine { .. }] = change.parts() {
+            recorded.schema = recorded.schema.with_change(&change)?;
+            recorded.changes.extend_from_slice(change.parts());
+            return Ok(());
+        }
         let (mut schema, mut parts, mut created) = (Arc::clone(&recorded.schema), Vec::new(), Vec::new());
         for part in change.parts().iter().cloned() {
             let is_new = schema.table(part.object_name()).is_some_and(|table| recorded.created.contains(&table.id));

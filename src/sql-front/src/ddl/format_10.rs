@@ -8,6 +8,7 @@ use crate::program::{AllowedSteps, ExprContext, Scope, columns_of, compile, pars
 use crate::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
 use model::user_type::HasTypes;
 use model::{Code, Column, CompiledExpression, Error, Generated, Result, Routine, Table};
+use sql_cluster::rules::Rules;
 use sql_syntax::fold_case;
 use sql_syntax::jsonb::spell_as_json;
 use sql_syntax::types::time_rounding;
@@ -40,7 +41,7 @@ fn adapt_table(table: &mut Table) -> Result<()> {
     let columns = columns_of(table);
     for check in &mut table.checks {
         if let Some(condition) = expression_to_recompile(&check.program)? {
-            check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql)?;
+            check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql(Rules::old()))?;
         }
     }
     Ok(())
@@ -51,8 +52,13 @@ fn adapt_column(column: &mut Column) -> Result<()> {
     if let Some(Generated::Computed(program)) = &mut column.generated
         && let Some(default) = expression_to_recompile(program)?
     {
-        let scope =
-            Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form: AllowedSteps::Sql };
+        let scope = Scope {
+            table: "",
+            columns: &[],
+            variables: &[],
+            context: ExprContext::Default,
+            form: AllowedSteps::Sql(Rules::old()),
+        };
         (*program, _) = compile(&default, scope)?;
     }
     Ok(())

@@ -20,6 +20,7 @@ use model::{
     Routine, SchemaChange, Table, Value,
 };
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::{literal, parts};
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use std::sync::Arc;
@@ -104,14 +105,21 @@ fn called_routines(expr: &Expr, schema: &dyn Schema) -> Result<Vec<Arc<Routine>>
     Ok(function::called_functions(&query, schema)?.iter().filter_map(|called| schema.routine(&called.name)).collect())
 }
 
-/// Compiles the constraints and defaults of a new table that the parser has postponed.
+/// Compiles the constraints and defaults of a new table that the parser has postponed, or has given a time zone that
+/// the table cannot have.
 pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Table> {
     let (mut compiled, columns) = (table.clone(), columns_of(table));
+    let form = AllowedSteps::Sql(AllowedSteps::for_rows_of(table, schema).rules());
     for check in &mut compiled.checks {
         if let Some(condition) = parse_if_calling(&check.program) {
             let condition = inline(&condition, Some(table), schema)?;
             check_no_named_zones(table, &condition)?;
-            check.program = check_text::compile(&condition, &table.name, &columns, AllowedSteps::Sql)?;
+            check.program = check_text::compile(&condition, &table.name, &columns, form)?;
+        } else if table.is_global()
+            && check.program.sql_step().is_some_and(|sql| sql.time_zone().is_some())
+            && let Some(condition) = check_text::parse_condition(check, table)
+        {
+            check.program = check_text::compile(&condition, &table.name, &columns, form)?;
         }
     }
     compiled.columns.iter_mut().try_for_each(|column| compile_postponed_default(column, schema))?;
@@ -122,7 +130,7 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
     let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
     let Some(value) = parse_if_calling(program) else { return Ok(()) };
-    let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql, schema);
+    let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql(Rules::of_definition(schema)), schema);
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
         DefaultDraft::Constant(value) => {

@@ -9,7 +9,9 @@ use model::precision::rounded_digits;
 use model::program::Step;
 use model::{Alteration, Code, Column, ColumnType, CompiledExpression, Error, Result, Table};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sqlparser::ast::Expr;
+use zones::TimeZone;
 
 /// Compiles an expression whose value is stored with each row, as a value of type `to` or else of its own type.
 ///
@@ -18,13 +20,15 @@ pub(super) fn compile_immutable(
     expr: &Expr,
     to: Option<ColumnType>,
     table: &Table,
+    rules: Rules,
     schema: &dyn Schema,
 ) -> Result<(CompiledExpression, ColumnType)> {
     // As in PostgreSQL, an inlined function is judged by its body and not by its declared volatility.
     let expr = &function_calls::inline(expr, Some(table), schema)?;
     check_no_named_zones(table, expr)?;
     let (columns, context) = (&columns_of(table), ExprContext::Conversion);
-    let scope = Scope { table: &table.name, columns, variables: &[], context, form: AllowedSteps::Sql };
+    let form = AllowedSteps::Sql(rules.in_zone(TimeZone::UTC));
+    let scope = Scope { table: &table.name, columns, variables: &[], context, form };
     let (steps, ty) = program::compile_immutable_expression(expr, to, scope)?;
     Ok((CompiledExpression { text: check_text::to_sql(written_form(expr).clone())?, steps }, ty))
 }
@@ -37,7 +41,8 @@ fn compile(
     schema: &dyn Schema,
 ) -> Result<CompiledExpression> {
     let expr = parse_text(written).ok_or_else(|| Error::new(Code::Unsupported, "it cannot be stored as text"));
-    let compiled = expr.and_then(|expr| compile_immutable(&expr, Some(column.ty), table, schema));
+    let compiled =
+        expr.and_then(|expr| compile_immutable(&expr, Some(column.ty), table, Rules::of_definition(schema), schema));
     let (mut program, _) = compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))?;
     program.steps.extend(rounded_digits(column.spelling).map(Step::RoundTime));
     Ok(program)

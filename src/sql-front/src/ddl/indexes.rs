@@ -4,11 +4,13 @@ use crate::ddl::constraints::{add_global_unique, alter_table_change, version_che
 use crate::ddl::generated_columns::compile_immutable;
 use crate::names::NameResolver;
 use crate::parse::ddl::check_text;
+use crate::program::rules_of;
 use crate::statement::IndexDraft;
 use model::index::{IndexDefinition, IndexKey, KeyValue};
 use model::{Alteration, Code, ColumnType, CompiledExpression, Error, Index, Result, SchemaChange, Table, sqlstate};
 use pgcatalog::indexes::resolve_operator_class;
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::position::error_at;
 use sql_syntax::{Name, fold_case};
 use sqlparser::ast::Expr;
@@ -26,6 +28,7 @@ pub(super) fn check_name_is_free(table: &Table, name: &Name, names: NameResolver
 ///
 /// Errors: `NoSuchColumn`, `Unsupported`, and those of the expressions.
 pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameResolver<'_>) -> Result<IndexDefinition> {
+    let rules = Rules::of_definition(names.schema);
     let mut keys = Vec::with_capacity(draft.keys.len());
     for (expr, options) in &draft.keys {
         let (value, ty) = match expr {
@@ -33,7 +36,7 @@ pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameRes
                 let at = names.column(table, &fold_case(name))?;
                 (KeyValue::Column(at), table.columns[at].ty)
             }
-            _ => compile_immutable(expr, None, table, names.schema)
+            _ => compile_immutable(expr, None, table, rules, names.schema)
                 .map(|(program, ty)| (KeyValue::Expression(program, ty), ty))?,
         };
         let mut options = options.clone();
@@ -42,13 +45,16 @@ pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameRes
         }
         keys.push(IndexKey { value, options });
     }
-    let predicate =
-        draft.predicate.as_ref().map(|predicate| compile_predicate(predicate, table, names.schema)).transpose()?;
+    let predicate = draft
+        .predicate
+        .as_ref()
+        .map(|predicate| compile_predicate(predicate, table, rules, names.schema))
+        .transpose()?;
     Ok(IndexDefinition { method: draft.method, keys, included: names.columns(table, &draft.included)?, predicate })
 }
 
-fn compile_predicate(expr: &Expr, table: &Table, schema: &dyn Schema) -> Result<CompiledExpression> {
-    match compile_immutable(expr, None, table, schema)? {
+fn compile_predicate(expr: &Expr, table: &Table, rules: Rules, schema: &dyn Schema) -> Result<CompiledExpression> {
+    match compile_immutable(expr, None, table, rules, schema)? {
         (program, ColumnType::Boolean) => Ok(program),
         _ => Err(Error::precise(
             Code::WrongType,
@@ -118,11 +124,11 @@ fn recompile(
     };
     for key in &mut definition.keys {
         if let KeyValue::Expression(program, ty) = &mut key.value {
-            (*program, *ty) = compile_immutable(&parse(program)?, None, after, schema)?;
+            (*program, *ty) = compile_immutable(&parse(program)?, None, after, rules_of(program)?, schema)?;
         }
     }
     if let Some(predicate) = &mut definition.predicate {
-        *predicate = compile_predicate(&parse(predicate)?, after, schema)?;
+        *predicate = compile_predicate(&parse(predicate)?, after, rules_of(predicate)?, schema)?;
     }
     Ok(definition)
 }

@@ -76,7 +76,8 @@ pub(super) fn with_sequence(table: &Table, column: &Column) -> Vec<SchemaChange>
             min: Some(OptionValue::Given(sequence.min)),
             max: Some(OptionValue::Given(sequence.max)),
             start: Some(sequence.start),
-            cache: Some(sequence.cache),
+            cache: (!sequence.is_ordered).then_some(sequence.cache),
+            is_ordered: sequence.is_ordered,
             cycle: Some(sequence.cycle),
             ..SequenceOptions::default()
         };

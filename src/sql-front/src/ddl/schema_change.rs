@@ -53,10 +53,11 @@ pub(crate) async fn run(
         super::json_formats::check(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)
     });
-    let change = match checked {
+    let mut change = match checked {
         Err(error) if if_exists::is_skipped(action, error.code, &*schema) => return Ok(None),
         checked => checked?,
     };
+    sequences::restrict_ordering(&mut change, &*schema);
     let change = if schema.supports_format_14() { change } else { change.without_default_texts() };
     match cluster.change_schema(change.clone(), deadline).await {
         Err(error) if if_exists::is_skipped_after_refusal(action, &change, error.code, &*schema) => Ok(None),
@@ -80,7 +81,7 @@ fn change(
             conditions.try_for_each(|condition| check_no_named_zones(table, &condition))?;
             let table = match AllowedSteps::of(names.schema) {
                 AllowedSteps::Basic => older_formats::recompile_to_basic_steps(table)?,
-                AllowedSteps::Sql => Table::clone(table),
+                AllowedSteps::Sql(_) => Table::clone(table),
             };
             let table = generated_columns::compile_generated_columns(table, names.schema)?;
             constraints::create_table(table, foreign_keys, names)?
@@ -88,10 +89,10 @@ fn change(
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::SetConstraints(_) => return Err(Error::internal("SET CONSTRAINTS is not a schema change")),
         SchemaAction::DropTable { table, cascade: true, .. } => {
-            routines::drop_table_with_functions(names.table(table)?.name.clone(), names.schema)
+            routines::drop_table_with_functions(names.table_to_drop(table)?.name.clone(), names.schema)
         }
         SchemaAction::DropTable { table, cascade, .. } => {
-            SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
+            SchemaChange::DropTable { table: names.table_to_drop(table)?.name.clone(), cascade: *cascade }
         }
         SchemaAction::Truncate { table, cascade: true, .. } => {
             constraints::truncate_with_children(names.table(table)?, names.schema)
@@ -133,12 +134,12 @@ fn change(
             names.require_view(name)?;
             SchemaChange::RenameView { view: name.text.clone(), to: to.text.clone() }
         }
-        SchemaAction::CreateSequence { name, sequence, owned_by, .. } => {
-            sequences::create(name, sequence, owned_by.as_ref(), names)
+        SchemaAction::CreateSequence { name, sequence, owned_by, if_not_exists } => {
+            sequences::create(name, sequence, owned_by.as_ref(), *if_not_exists, names)
         }
         SchemaAction::AlterSequence { change, if_exists } => sequences::alter(change, *if_exists, names)?,
         SchemaAction::RestartSequences { table, cascade, .. } => sequences::restart_owned(table, *cascade, names)?,
-        SchemaAction::DropSequence { name, .. } => SchemaChange::DropSequence { name: name.text.clone() },
+        SchemaAction::DropSequence { name, cascade, .. } => sequences::drop(&name.text, *cascade, names.schema),
         SchemaAction::RenameIndex { name, to, .. } => rename_index(name, to, names)?,
         SchemaAction::CreateRoutine { routine, replace, .. } => {
             SchemaChange::CreateRoutine { routine: routine.clone(), replace: *replace }
@@ -196,6 +197,9 @@ fn alter(
             set_default(column(name)?, Some(value), names.schema)?
         }
         TableAlterationDraft::DropDefault { column: name } => set_default(column(name)?, None, names.schema)?,
+        TableAlterationDraft::NameSequence { column, schema, name } => {
+            return sequences::name_identity(table, column, schema.as_deref(), name, names.schema);
+        }
         TableAlterationDraft::Identity { column, change } => {
             let (table, column, change) = (table.name.clone(), name_of(column)?, change.clone());
             return Ok(SchemaChange::Sequence(SequenceChange::Identity { table, column, change }));
@@ -323,7 +327,7 @@ fn is_constraint(table: &Table, name: &str) -> bool {
 }
 
 fn check(table: &Table, name: Option<&Name>, expr: &Expr, schema: &dyn Schema) -> Result<Check> {
-    let program = check_text::compile(expr, &table.name, &columns_of(table), AllowedSteps::of(schema))?;
+    let program = check_text::compile(expr, &table.name, &columns_of(table), AllowedSteps::for_rows_of(table, schema))?;
     let name = match name {
         Some(name) => name.text.clone(),
         None => {

@@ -1,4 +1,4 @@
-//! Refuses the definitions of tables whose meaning would depend on a time zone. Storages evaluate them in UTC.
+//! Refuses the definitions of tables whose literals or conversions would ignore the time zone of the session.
 //!
 //! Every instance evaluates the constraints and conversions of a global table for itself. The rules of a named time
 //! zone come from the instance's operating system, so such expressions may use only fixed offsets.
@@ -42,14 +42,19 @@ impl ReadingVisitor for OnlyFixedZones {
     }
 }
 
-/// Returns the zone in a call of `timezone`.
+/// Returns the zone in a call of `timezone` or `make_timestamptz`.
 fn zone_argument(function: &Function) -> Option<&Expr> {
     let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) = (&function.name.0[..], &function.args)
     else {
         return None;
     };
-    match list.args.first()? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(zone)) if fold_case(name).text == AT_TIME_ZONE => Some(zone),
+    let at = match fold_case(name).text.as_str() {
+        AT_TIME_ZONE => 0,
+        "make_timestamptz" => 6,
+        _ => return None,
+    };
+    match list.args.get(at)? {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(zone)) => Some(zone),
         _ => None,
     }
 }

@@ -182,10 +182,16 @@ impl Printer<'_> {
             "*" | "/" | "%" => Precedence::Product,
             _ => return None,
         };
-        let (own, other) = (operand_type(left.ty, right.ty)?, operand_type(right.ty, left.ty)?);
+        let type_of = |own: &Printed, other: &Printed| match (own.ty, sign, other.ty) {
+            (Type::UNKNOWN, "||", Type::JSONB) if !model::json::is_json(&own.text) => Some(Type::TEXT),
+            _ => operand_type(own.ty, sign, other.ty),
+        };
+        let (own, other) = (type_of(&left, &right)?, type_of(&right, &left)?);
         let (left, right) = (self.converted(left, own), self.converted(right, other));
         let (ty, for_left, for_right) = match precedence {
-            Precedence::Comparison if sign == "||" => (Type::TEXT, Precedence::Atom, Precedence::Atom),
+            Precedence::Comparison if sign == "||" => {
+                (concatenated_type(own, other), Precedence::Atom, Precedence::Atom)
+            }
             Precedence::Comparison => (Type::BOOL, Precedence::Atom, Precedence::Atom),
             Precedence::Sum => (wider(own, other), Precedence::Sum, Precedence::Product),
             _ => (wider(own, other), Precedence::Product, Precedence::Atom),
@@ -260,6 +266,8 @@ fn printed_constant(value: Value) -> Option<Printed> {
         Value::Boolean(_) => Type::BOOL,
         Value::Integer(number) if i32::try_from(number).is_ok() => Type::INT4,
         Value::Integer(_) => Type::INT8,
+        // `1e3` would be read back as an integer.
+        Value::Decimal(number) if number.scale == 0 && i64::try_from(number.unscaled).is_ok() => return None,
         Value::Decimal(_) => Type::NUMERIC,
         _ => return None,
     };
@@ -276,13 +284,31 @@ fn wider(first: Type, second: Type) -> Type {
     }
 }
 
+/// The result of `||`.
+fn concatenated_type(left: Type, right: Type) -> Type {
+    match (left, right) {
+        (Type::TEXT, _) | (_, Type::TEXT) | (Type::BPCHAR, Type::BPCHAR) => Type::TEXT,
+        _ => wider(left, right),
+    }
+}
+
 /// The type to which an operator converts one operand, given the type of the other.
-fn operand_type(own: Type, other: Type) -> Option<Type> {
+fn operand_type(own: Type, sign: &str, other: Type) -> Option<Type> {
     let is_exact = |ty: Type| NUMBERS[..4].contains(&ty);
     Some(match (own, other) {
         (Type::UNKNOWN, Type::UNSPECIFIED) => return None,
         (Type::UNKNOWN, Type::UNKNOWN | Type::VARCHAR) | (Type::VARCHAR, _) => Type::TEXT,
-        (Type::UNKNOWN, other) => other,
+        (Type::UNKNOWN, other) => match sign {
+            "||" | "~" | "!~" | "~~" | "!~~" => match other {
+                // `'01'::bit` would keep one bit.
+                Type::BIT | Type::VARBIT => return None,
+                Type::BYTEA | Type::JSONB => other,
+                _ => Type::TEXT,
+            },
+            // In `moment + '1 day'` and `span * '2'`, the operands have different types.
+            "+" | "-" | "*" | "/" | "%" if !NUMBERS.contains(&other) => return None,
+            _ => other,
+        },
         (own, Type::NUMERIC) if is_exact(own) => Type::NUMERIC,
         (own, Type::FLOAT4 | Type::FLOAT8) if is_exact(own) => Type::FLOAT8,
         (own, _) => own,

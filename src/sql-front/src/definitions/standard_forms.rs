@@ -7,25 +7,27 @@
 //! | the fields of `unnest(numbered_rows(...))`     | a function in FROM, or WITH ORDINALITY     |
 //! | `json_field` of each object                    | `json_to_record` or its kin in FROM        |
 //! | `unnest(series_as_array(...))` and the like    | `generate_series(...)`                     |
+//! | `unnest(json_rows(...))`                       | `(json_each(...)).value` and the like      |
+//! | a constant or a marked key of GROUP BY         | `COALESCE(key)`, which is not a position   |
 //! | `array_or_empty` of a subquery                 | `ARRAY(query)`                             |
 //! | the text of `struct(...)`                      | the text of `ROW(...)`                     |
 //! | the columns that SEARCH and CYCLE have added   | the same with `ARRAY[...]` and `ROW(...)`  |
 
 use model::{Result, Value};
 use sql_syntax::array_rows::{ARRAY_OR_EMPTY, NUMBERED_ROWS, numbered_field};
-use sql_syntax::call::builtin_call;
+use sql_syntax::call::{SINGLE_ROW_FUNCTION, builtin_call};
 use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::json_rows::{ELEMENT_TEXTS, ELEMENTS, JSON_FIELD, JSON_ROWS, KEYS, VALUE_TEXTS, VALUES};
 use sql_syntax::jsonpath::{PATH_QUERY, PATH_QUERY_ARRAY};
 use sql_syntax::literal;
 use sql_syntax::parts::{column, quoted};
-use sql_syntax::search_and_cycle::{ADDED_PREFIX, NEXT_PREFIX};
+use sql_syntax::search_and_cycle::{NEXT_PREFIX, TRAVERSAL_COLUMN_PREFIX};
 use sql_syntax::set_functions::{EXPAND_ARRAY, UNNEST, set_function_of_array_function};
 use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast::{
-    Array, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, TableFactor,
-    TableWithJoins,
+    AccessExpr, Array, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAlias,
+    TableAliasColumnDef, TableFactor, TableWithJoins,
 };
 
 pub fn restore(query: &mut Query) -> Result<()> {
@@ -46,9 +48,12 @@ impl RewritingVisitor for StandardForms {
         if let Some(records) = records_select(select) {
             *select = records;
         }
+        if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
+            keys.iter_mut().for_each(|key| wrap_constant_key(key, &mut select.projection));
+        }
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { expr, alias } = item
-                && [ADDED_PREFIX, NEXT_PREFIX].iter().any(|prefix| alias.value.starts_with(prefix))
+                && [TRAVERSAL_COLUMN_PREFIX, NEXT_PREFIX].iter().any(|prefix| alias.value.starts_with(prefix))
             {
                 walk::change(expr, &mut TraversalColumn)?;
             }
@@ -64,7 +69,10 @@ impl RewritingVisitor for StandardForms {
         }
         let restored = match call_of(expr) {
             Some((ARRAY_OR_EMPTY, arguments)) => array_query(&arguments),
-            Some((UNNEST, arrays)) => set_call(&arrays).map(|(name, arguments)| builtin_call(&name, arguments)),
+            Some((UNNEST, arrays)) => json_call(&arrays).or_else(|| set_call(&arrays)).map(selected_set),
+            Some(("as_written" | SINGLE_ROW_FUNCTION, marked)) => {
+                Some(builtin_call("COALESCE", marked.into_iter().take(1)))
+            }
             _ => None,
         };
         if let Some(restored) = restored {
@@ -72,6 +80,38 @@ impl RewritingVisitor for StandardForms {
         }
         Ok(())
     }
+}
+
+/// PostgreSQL refuses a bare constant in GROUP BY, where resolution has put it in the place of its alias.
+fn wrap_constant_key(key: &mut Expr, projection: &mut [SelectItem]) {
+    match key {
+        Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => {
+            sets.iter_mut().flatten().for_each(|key| wrap_constant_key(key, projection))
+        }
+        Expr::Tuple(keys) => keys.iter_mut().for_each(|key| wrap_constant_key(key, projection)),
+        Expr::Value(_) => {
+            let wrapped = builtin_call("COALESCE", [key.clone()]);
+            for item in projection {
+                if let SelectItem::ExprWithAlias { expr, .. } | SelectItem::UnnamedExpr(expr) = item
+                    && expr == key
+                {
+                    expr.clone_from(&wrapped);
+                }
+            }
+            *key = wrapped;
+        }
+        _ => {}
+    }
+}
+
+/// Builds the call of a set-returning function in a select list. That of `json_each` stands for its values.
+fn selected_set((name, arguments): (String, Vec<Expr>)) -> Expr {
+    let call = builtin_call(&name, arguments);
+    if !name.contains("_each") {
+        return call;
+    }
+    let access_chain = vec![AccessExpr::Dot(Expr::Identifier(Ident::new("value")))];
+    Expr::CompoundFieldAccess { root: Box::new(Expr::Nested(Box::new(call))), access_chain }
 }
 
 /// Rewrites the value of a column that `resolve::search_and_cycle` has added.

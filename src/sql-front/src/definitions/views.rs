@@ -48,7 +48,7 @@ pub fn print(view: &View, names: NamePrinter<'_>, is_pretty: bool) -> Option<Str
     let GroupByExpr::Expressions(groups, _) = &mut select.group_by else { return None };
     let groups = std::mem::take(groups);
     let select = plain_select(&query).filter(|_| query.limit_clause.is_none())?;
-    if select.projection.len() != view.columns.len() {
+    if select.projection.len() != view.columns.len() || groups.iter().any(|key| matches!(key, Expr::Value(_))) {
         return None;
     }
     let factors =
@@ -75,7 +75,7 @@ pub fn print(view: &View, names: NamePrinter<'_>, is_pretty: bool) -> Option<Str
 fn table_of(factor: &TableFactor, schema: &dyn Schema) -> Option<(String, Arc<Table>)> {
     let TableFactor::Table { name, alias, args: None, .. } = factor else { return None };
     let (Relation::Unqualified(name) | Relation::Public(name)) = Relation::named(name).ok()? else { return None };
-    let table = schema.table(&name.text)?;
+    let table = schema.table(&name.text).filter(|_| alias.iter().all(|alias| alias.columns.is_empty()))?;
     Some((alias.as_ref().map_or(name.text, |alias| fold_case(&alias.name).text), table))
 }
 

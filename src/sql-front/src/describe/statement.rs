@@ -104,6 +104,8 @@ impl<'s> StatementQueries<'s> {
             Statement::Compound(compound) => return self.add_compound(compound),
             Statement::Call(call) => return self.add_call(call),
             Statement::Schema(change) => {
+                // Fail before the client's transaction is committed for the schema change.
+                change.check_deferrable_keys(self.names.schema)?;
                 if let [SchemaAction::CreateTableAs { query, .. }] = &change.actions[..] {
                     self.add_query(query.clone(), Vec::new())?;
                 }

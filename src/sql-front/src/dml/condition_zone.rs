@@ -1,5 +1,5 @@
-//! Refuses a WHERE of COPY FROM whose result may depend on the session's time zone. It is compiled like a CHECK, and so
-//! computes in UTC.
+//! Refuses a WHERE of COPY FROM whose result may depend on the session's time zone. It is compiled like a CHECK, which
+//! computes in UTC before format 17.
 
 use crate::names::NameResolver;
 use crate::statement::CopyFrom;

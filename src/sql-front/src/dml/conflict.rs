@@ -74,7 +74,7 @@ impl ConflictUpdate {
         let selection = selection.as_deref().map(bound);
         let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
             Some(value) => {
-                time_zone::assignment_in_zone(bound(value), table.columns[*column].ty, names.schema.time_zone())
+                time_zone::assignment_in_dialect(bound(value), table.columns[*column].ty, names.schema.dialect())
             }
             None => crate::dml::default_expression(table, *column),
         });

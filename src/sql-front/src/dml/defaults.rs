@@ -3,6 +3,7 @@
 use crate::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::expand::calls::keep_functions;
 use crate::parse::template::parse_query_template;
+use crate::program::rules_of;
 use crate::program::times::reads_clock;
 use crate::program::user_calls::parse_if_calling;
 use model::program::{EvalContext, Step};
@@ -10,7 +11,7 @@ use model::{
     Code, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, Result, Sequence, Table, Value, sqlstate,
 };
 use postgres::local_time::convert_for_assignment;
-use sql_cluster::expression::plan_in_zone;
+use sql_cluster::expression::plan;
 use sqlparser::ast::{SelectItem, SetExpr};
 use std::time::{SystemTime, UNIX_EPOCH};
 use zones::TimeZone;
@@ -72,7 +73,7 @@ impl DefaultInputs<'_> {
             None => (program.text.as_str(), Vec::from_iter(program.uses_jsonb().then_some(model::ColumnType::Jsonb))),
         };
         let operands = std::iter::once(Value::TimestampTz(self.now_us)).chain(inputs.iter().map(|_| Value::Null));
-        plan_in_zone(text, &inputs, self.zone)?.evaluate(operands.collect())
+        plan(text, &inputs, rules_of(program)?.in_zone(self.zone))?.evaluate(operands.collect())
     }
 }
 
@@ -154,6 +155,23 @@ impl DmlExecution<'_> {
             generated.push((position, self.defaults(table, position, count).await?));
         }
         complete_rows(table, columns, given, generated)
+    }
+
+    /// Does the part of the assignment of given values that depends on the session.
+    ///
+    /// Errors: `WrongType`, `ValueOutOfRange`.
+    pub(crate) fn apply_dialect(
+        &self,
+        table: &Table,
+        columns: &[usize],
+        given: &mut [Vec<Option<Value>>],
+    ) -> Result<()> {
+        let Some(dialect) = self.cluster.schema().dialect() else { return Ok(()) };
+        let context = dialect.date_context(Some(self.now_us));
+        for (value, column) in given.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+            value.iter_mut().try_for_each(|value| context.prepare_assignment(value, table.columns[*column].ty))?;
+        }
+        apply_time_zone(table, columns, given, self.zone)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::dml::arbiter::Arbiter;
 use crate::dml::returning::Returning;
 use crate::dml::values::{GivenRow, ValuesLayout};
-use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, WritePlan, apply_time_zone, target_types};
+use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, WritePlan, target_types};
 use crate::names::NameResolver;
 use crate::params::substitute;
 use crate::program::variable_of_placeholder;
@@ -41,7 +41,7 @@ impl DmlExecution<'_> {
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
         let mut given = self.evaluate_rows(insert, &table, &inserted.columns, inserted.rows).await?;
-        apply_time_zone(&table, &inserted.columns, &mut given, self.zone)?;
+        self.apply_dialect(&table, &inserted.columns, &mut given)?;
         let rows = self.fill_defaults(&table, &inserted.columns, given).await?;
         let arbiters = arbiters(insert, &table, &NameResolver { schema: &*schema, text: self.text })?;
         let looks_for_keys = arbiters.iter().any(|arbiter| !arbiter.is_primary);

@@ -3,7 +3,7 @@
 use crate::parse::template::parse_query_template;
 use model::{Column, ColumnType, Error, Result, Table, Value};
 use sql_syntax::literal;
-use sql_syntax::parts::quoted;
+use sql_syntax::parts::{quoted, quoted_text};
 pub(super) use sql_syntax::whole_rows::ROW_NUMBER_COLUMN;
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
 
@@ -26,7 +26,7 @@ pub(super) fn relation_of_columns<'r>(
     let casts = columns.iter().enumerate().map(|(at, column)| {
         // The engine takes a cast of untyped NULLs to one of these types for a plain string.
         let as_text = if matches!(column.ty, ColumnType::Json | ColumnType::Uuid) { "::VARCHAR" } else { "" };
-        format!("CAST(\"v\".\"c{at}\"{as_text} AS {}) AS {}", sql_type(column.ty), quoted(&column.name))
+        format!("CAST(\"v\".\"c{at}\"{as_text} AS {}) AS {}", sql_type(column.ty), quoted_text(&column.name))
     });
     let casts: Vec<String> = casts.collect();
     let names: Vec<String> = (0..columns.len()).map(|at| format!("\"c{at}\"")).collect();
@@ -34,7 +34,7 @@ pub(super) fn relation_of_columns<'r>(
         "SELECT 1 FROM (SELECT \"v\".\"{ROW_NUMBER_COLUMN}\", {} FROM (VALUES (1)) AS \"v\" (\"{ROW_NUMBER_COLUMN}\", {})) AS {}",
         casts.join(", "),
         names.join(", "),
-        quoted(name)
+        quoted_text(name)
     );
     let mut query = parse_query_template(&text)?;
     let outer = only_from(&mut query.body)?;

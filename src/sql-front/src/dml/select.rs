@@ -19,7 +19,7 @@ use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::Name;
 use sql_syntax::fold_case;
 use sql_syntax::parts::{self, quoted};
-use sql_syntax::time_zone::assignment_in_zone;
+use sql_syntax::time_zone::assignment_in_dialect;
 use sql_syntax::walk;
 use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
@@ -200,7 +200,7 @@ impl DmlExecution<'_> {
         let selection = parts.selection.map(bound);
         let values = parts.assignments.iter().zip(&set).map(|((_, value), column)| match value {
             None => default_expression(&table, *column),
-            Some(value) => assignment_in_zone(bound(value), table.columns[*column].ty, self.zone),
+            Some(value) => assignment_in_dialect(bound(value), table.columns[*column].ty, schema.dialect()),
         });
         let values: Vec<Expr> = values.collect();
         let qualifier = parts.alias.unwrap_or(parts.table);

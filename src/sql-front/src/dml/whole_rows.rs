@@ -7,8 +7,8 @@ use crate::dml::defaults::{coerce_given_values, merged_rows};
 use crate::dml::moved::row_to_reinsert;
 use crate::dml::values::GivenRow;
 use crate::dml::{
-    Arbiter, ConflictUpdate, DmlExecution, Retries, Returning, TargetRowsQuery, apply_time_zone, arbiters,
-    coerce_to_column, insert_change, missing_defaults,
+    Arbiter, ConflictUpdate, DmlExecution, Retries, Returning, TargetRowsQuery, arbiters, coerce_to_column,
+    insert_change, missing_defaults,
 };
 use crate::names::NameResolver;
 use crate::statement::{Insert, OnConflict};
@@ -88,7 +88,7 @@ impl DmlExecution<'_> {
             }
         };
         let mut given = self.evaluate_rows(insert, &table, &columns, inserted.rows).await?;
-        apply_time_zone(&table, &columns, &mut given, self.zone)?;
+        self.apply_dialect(&table, &columns, &mut given)?;
         Ok(EvaluatedInsert { table, qualifier, columns, given, on_conflict, returning })
     }
 

@@ -5,8 +5,9 @@ use crate::exec::{Execution, session_defaults};
 use crate::names::NameResolver;
 use crate::parse::tokens::current_user::CURRENT_USER;
 use crate::statement::{AccessStatement, Password, RoutineName, SchemaAction};
+use model::access::NO_EXPIRY_US;
 use model::namespace::NamespaceChange;
-use model::{AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Value};
+use model::{AccessChange, Code, ColumnType, Error, PasswordVerifier, PrivilegeTarget, Result, Value, text};
 use sql_cluster::Schema;
 use sql_cluster::result::StatementResult;
 use sql_syntax::Name;
@@ -31,6 +32,12 @@ impl Execution<'_> {
                 other => return Err(Error::internal(format!("{} takes no password", other.describe()))),
             }
         }
+        if let Some(written) = &statement.valid_until
+            && let AccessChange::CreateRole { valid_until_us, .. } | AccessChange::AlterRole { valid_until_us, .. } =
+                &mut change
+        {
+            *valid_until_us = self.expiry_us(written)?;
+        }
         let schema = self.cluster.schema();
         let warning = match &mut change {
             AccessChange::SetSessionDefaults(defaults) => session_defaults::complete(defaults, statement, &*schema)?,
@@ -54,6 +61,19 @@ impl Execution<'_> {
         self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
         Ok(self.result_of_access_change(&statement.ignored_privileges, warning))
+    }
+
+    /// Reads the time of VALID UNTIL. Before format 17 no password expires, so `infinity` changes nothing.
+    fn expiry_us(&self, written: &str) -> Result<Option<i64>> {
+        let ty = ColumnType::TimestampTz;
+        match written.to_ascii_lowercase().as_str() {
+            "infinity" => Ok(self.cluster.schema().supports_format_17().then_some(NO_EXPIRY_US)),
+            "-infinity" => Ok(Some(0)),
+            _ => match text::assignment_cast(self.in_zone(Value::Text(written.to_owned()), ty)?, ty)? {
+                Value::TimestampTz(time_us) => Ok(Some(time_us)),
+                _ => Err(text::invalid_input(written, ty)),
+            },
+        }
     }
 
     /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
@@ -141,7 +161,7 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
                 tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade })
             }
             PrivilegeTarget::Sequence(text) => {
-                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
+                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true, cascade: false })
             }
             PrivilegeTarget::Routine(text) => routines.push(text),
             PrivilegeTarget::NamedSchema(name) => {

@@ -16,7 +16,7 @@ use crate::routine::typed::walk_whole_statement;
 use crate::statement::{Delete, Part, Statement, Update};
 use crate::triggered::fires_triggers;
 use futures::future::BoxFuture;
-use model::{Code, Error, LockMode, LockWait, Result, Value, text};
+use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
 use sqlparser::ast::{Expr, Query};
@@ -33,8 +33,11 @@ impl Executor {
     /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
     /// invalid or needs a worker thread. Needs a deep stack.
     pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
-        let parsed =
-            if schema.has_plain_names() { self.parse_cached(text) } else { self.parse_for_caller(text, schema) };
+        let parsed = if schema.has_plain_names() {
+            self.parse_cached(text, schema)
+        } else {
+            self.parse_for_caller(text, schema)
+        };
         let Parsed { statement, params_count, uses_current_user: false } = &*parsed.ok()? else { return None };
         self.locking_text(statement, *params_count, text, schema)
     }
@@ -151,7 +154,7 @@ impl Execution<'_> {
         let (mut locking, mut step) =
             Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
         if on_change != OnChange::RunAgain {
-            locking.use_rechecks();
+            locking.enable_row_rechecks();
         }
         let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
@@ -207,6 +210,14 @@ impl Execution<'_> {
             return Ok(());
         }
         let Some((table, written)) = fixed_keys(query, &*self.cluster.schema()) else { return Ok(()) };
+        // A user who may only read the table must not be able to keep its writers waiting.
+        let may = |rights| {
+            let on = PrivilegeTarget::Table(table.name.clone());
+            self.cluster.schema().authorize(&[RequiredRights { on, rights }]).is_ok()
+        };
+        if !self.cluster.is_admin() && !may(Rights::UPDATE) && !may(Rights::DELETE) {
+            return Ok(());
+        }
         let mut keys = Vec::with_capacity(written.len());
         for exprs in written {
             let mut key = Vec::with_capacity(exprs.len());

@@ -40,7 +40,7 @@ use crate::parse::name_scope::needs_schemas;
 use crate::parse::scan::TextLimits;
 use crate::parse::secrets;
 use crate::parse::shadowing;
-use crate::parse::{Parsed, needs_user_types, parse_in_schema, parse_with};
+use crate::parse::{Parsed, needs_user_types, parse_by_rules, parse_in_schema};
 use crate::queries::{QueryEngine, QueryRequest};
 use crate::rights;
 use crate::routine::Procedure;
@@ -52,6 +52,7 @@ use postgres::excerpt::with_position_of_name;
 use routine::call_state::CallState;
 use routine::scope::Nesting;
 use sql_cluster::result::{RowSet, RowSink, StatementResult};
+use sql_cluster::rules::Rules;
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, Schema};
 use sqlparser::ast::Query;
@@ -268,7 +269,7 @@ impl Executor {
         if !schema.has_plain_names() {
             return self.parse_for_caller(text, &*schema);
         }
-        match self.parse_cached(text) {
+        match self.parse_cached(text, &*schema) {
             Ok(parsed) if needs_schemas(&parsed.statement) => self.parse_for_caller(text, &*schema),
             parsed => parsed.or_else(|error| self.parse_again(cluster, text, error).map(Arc::new)),
         }
@@ -279,13 +280,15 @@ impl Executor {
         if needs_user_types(&error) { parse_in_schema(text, &self.limits.text, &*cluster.schema()) } else { Err(error) }
     }
 
-    fn parse_cached(&self, text: &str) -> Result<Arc<Parsed>> {
+    fn parse_cached(&self, text: &str, schema: &dyn Schema) -> Result<Arc<Parsed>> {
         // The cache holds plain data, so it is consistent even if a thread panicked while holding the lock.
         if let Some(known) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(text, 0) {
             return Ok(known.clone());
         }
-        let parsed = Arc::new(parse_with(text, &self.limits.text)?);
-        if text.len() > TEXT_BYTES_MAX || secrets::has_secret(text) {
+        let parsed = Arc::new(parse_by_rules(text, &self.limits.text, Rules::of_definition(schema))?);
+        // A definition has the rules of its caller.
+        if text.len() > TEXT_BYTES_MAX || secrets::has_secret(text) || matches!(parsed.statement, Statement::Schema(_))
+        {
             return Ok(parsed);
         }
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(text, 0, parsed.clone());

@@ -6,9 +6,12 @@ use crate::names::NameResolver;
 use crate::statement::{LOGGED, Maintenance, MaintenanceKind, NOT_VALID, SchemaAction, SchemaStatement, UNLOGGED};
 use model::index::IndexMethod;
 use model::namespace::missing_error;
-use model::{Result, sqlstate};
+use model::{Code, Error, Result, sqlstate};
 use postgres::session::{Notice, Severity};
 use sql_cluster::result::StatementResult;
+
+const DEFERRABLE_KEY_WARNING: &str =
+    "DEFERRABLE has no effect on a primary key or UNIQUE constraint: it is checked as each row is written";
 
 impl Execution<'_> {
     /// Executes ANALYZE, or a statement such as VACUUM, which only checks its names.
@@ -68,7 +71,13 @@ impl Execution<'_> {
             _ => None,
         });
         let notices = schema.storage_parameters.iter().map(notice).chain(unbuilt).chain(schema.notices.iter().cloned());
-        self.with_notices(result, notices.collect())
+        let mut notices: Vec<String> = notices.collect();
+        if schema.has_deferrable_key {
+            // A migration and IPROTO's `execute` return no warnings.
+            self.cluster.log_notice(Severity::Warning, &Error::new(Code::Unsupported, DEFERRABLE_KEY_WARNING));
+            notices.push(DEFERRABLE_KEY_WARNING.to_owned());
+        }
+        self.with_notices(result, notices)
     }
 
     pub(super) fn result_of_access_change(&self, ignored: &[String], warning: Option<String>) -> StatementResult {

@@ -23,7 +23,7 @@ use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Re
 use sql_cluster::result::{ResultColumn, StatementResult};
 use sql_cluster::{Cluster, Schema};
 use sql_syntax::Name;
-use sql_syntax::parts::{quoted, quoted_text};
+use sql_syntax::parts::quoted_text;
 use sql_syntax::types::{column_type, is_plain_numeric};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
@@ -33,6 +33,7 @@ use std::time::{Duration, Instant};
 impl Execution<'_> {
     /// Applies all schema changes of the SQL text atomically.
     pub(crate) async fn execute_ddl(&self, schema: &SchemaStatement) -> Result<StatementResult> {
+        schema.check_deferrable_keys(&*self.cluster.schema())?;
         let adapted =
             if self.cluster.schema().supports_jsonb() { None } else { Some(format_10::adapt_to_format_10(schema)?) };
         let schema = adapted.as_ref().unwrap_or(schema);
@@ -116,7 +117,7 @@ impl Execution<'_> {
             if at < next {
                 continue;
             }
-            next = at + 1 + skipped_constraints(action, &*schemas[at]);
+            next = at + 1 + skipped_constraints(action, &*schemas[at]) + skipped_namings(&actions[at..], &*schemas[at]);
             if let Some(parent) = dropped_table(action) {
                 // Tables that are dropped together may reference each other, in any order.
                 let later = actions[at + 1..].iter().map_while(dropped_table);
@@ -239,7 +240,7 @@ impl Execution<'_> {
             return Ok(());
         }
         let mut probe =
-            query_of(&format!("SELECT * FROM {}.{} LIMIT 0", sql_syntax::PUBLIC_SCHEMA, quoted(&view.name)))?;
+            query_of(&format!("SELECT * FROM {}.{} LIMIT 0", sql_syntax::PUBLIC_SCHEMA, quoted_text(&view.name)))?;
         let planned = async {
             self.cluster.authorize(&[RequiredRights {
                 on: PrivilegeTarget::Table(view.name.clone()),
@@ -318,7 +319,7 @@ impl Execution<'_> {
     pub(super) async fn has_rows(&self, table: &str) -> Result<bool> {
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
-        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", sql_syntax::PUBLIC_SCHEMA, quoted(table)))?;
+        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", sql_syntax::PUBLIC_SCHEMA, quoted_text(table)))?;
         let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         while let Some(rows) = stream.next_values().await? {
             if !rows.is_empty() {
@@ -418,6 +419,16 @@ fn skipped_constraints(action: &SchemaAction, schema: &dyn Schema) -> usize {
     if exists { *constraints_after } else { 0 }
 }
 
+/// The number of actions for SEQUENCE NAME that are skipped with the first action, a CREATE TABLE IF NOT EXISTS.
+fn skipped_namings(actions: &[SchemaAction], schema: &dyn Schema) -> usize {
+    let [SchemaAction::CreateTable { table, if_not_exists: true, .. }, rest @ ..] = actions else { return 0 };
+    let is_naming = |action: &&SchemaAction| {
+        matches!(action, SchemaAction::AlterTable { alteration, .. }
+            if matches!(**alteration, TableAlterationDraft::NameSequence { .. }))
+    };
+    if schema.has_relation(&table.name) { rest.iter().take_while(is_naming).count() } else { 0 }
+}
+
 fn dropped_table(action: &SchemaAction) -> Option<&str> {
     if let SchemaAction::DropTable { table, .. } = action { Some(&table.text) } else { None }
 }
@@ -447,7 +458,7 @@ fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)
             let message = format!("the type of \"{name}\" cannot be used for a table column");
             Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
         })?;
-        Ok(format!("{} {ty}", quoted(name)))
+        Ok(format!("{} {ty}", quoted_text(name)))
     };
     let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
     Ok(format!("CREATE TABLE {table} ({}) {clauses}", columns.join(", ")))

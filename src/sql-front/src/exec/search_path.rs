@@ -1,8 +1,8 @@
 //! Parses and caches statements whose names depend on the caller's search path.
 
 use super::Executor;
-use crate::parse::name_scope::creates_temporary_object;
 use crate::parse::{Parsed, parse_in_path, secrets};
+use crate::statement::Statement;
 use model::{Result, Routine};
 use sql_cluster::Schema;
 use std::borrow::Cow;
@@ -30,7 +30,8 @@ impl Executor {
             return Ok(Arc::clone(known));
         }
         let parsed = Arc::new(parse_in_path(text, &self.limits.text, schema, path)?);
-        if !secrets::has_secret(text) && !creates_temporary_object(&parsed.statement) {
+        // A definition has the rules of its caller, and may name the temporary schema of its session.
+        if !secrets::has_secret(text) && !matches!(parsed.statement, Statement::Schema(_)) {
             self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(&key, version, Arc::clone(&parsed));
         }
         Ok(parsed)

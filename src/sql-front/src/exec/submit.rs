@@ -60,7 +60,7 @@ impl Execution<'_> {
             &NameResolver { schema: &*schema, text: self.text },
         )?;
         let mut rows = changer.evaluate_rows(insert, &inserted.table, &inserted.columns, inserted.rows).await?;
-        crate::dml::apply_time_zone(&inserted.table, &inserted.columns, &mut rows, changer.zone)?;
+        changer.apply_dialect(&inserted.table, &inserted.columns, &mut rows)?;
         let count = rows.len();
         if tasks.len() + count > TASKS_MAX {
             let message = format!("a statement or transaction can submit at most {TASKS_MAX} tasks");

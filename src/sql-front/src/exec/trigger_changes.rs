@@ -9,6 +9,7 @@ use model::trigger::{Trigger, TriggerChange, TriggerSelection};
 use model::{Code, Error, PrivilegeTarget, Result, Table, sqlstate};
 use postgres::session::Severity;
 use sql_cluster::result::StatementResult;
+use sql_cluster::rules::Rules;
 use sql_syntax::{Name, parts};
 use sqlparser::ast::SelectItem;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ impl Execution<'_> {
         written.validate(table)?;
         let mut trigger = Trigger { function: resolve_function(&written.function, &*schema)?, ..written.clone() };
         let Some(text) = &written.condition else { return Ok(trigger) };
+        trigger.rules = Rules::of_definition(&*schema).recorded;
         let condition = parse_condition(text)?;
         Box::pin(self.check_trigger_condition(table, &trigger)).await?;
         let query = parts::select(vec![SelectItem::UnnamedExpr(condition.clone())], Vec::new(), None);

@@ -7,6 +7,8 @@
 use crate::expand::aggregates;
 use crate::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::expand::calls::{TableCall, WrittenCall};
+use crate::expand::current_role::depends_on_current_role;
+use crate::expand::first_row::limit_to_first_row;
 use crate::expand::function_tables::result_columns;
 use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::expand::overloads::{self, CallSite};
@@ -23,7 +25,7 @@ use sql_syntax::call::{
 };
 use sql_syntax::extension_calls::ExtensionCall;
 use sql_syntax::functions;
-use sql_syntax::interpreted::{self, InterpretedCall};
+use sql_syntax::interpreted::InterpretedCall;
 use sql_syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
 use sql_syntax::variadic::variadic_array;
@@ -190,6 +192,8 @@ struct Expansion<'a> {
     query_depth: usize,
     /// Whether the current outermost query calls `pg_typeof`.
     has_type_of: bool,
+    /// Whether the statement has a WITH RECURSIVE so far. A correlated LIMIT cannot be planned there.
+    has_recursion: bool,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -198,6 +202,7 @@ impl RewritingVisitor for Expansion<'_> {
         if (self.depth, self.query_depth) == (0, 0) {
             overloads::choose(query, self.site, self.schema, self.budget)?;
         }
+        self.has_recursion |= query.with.as_ref().is_some_and(|with| with.recursive);
         self.query_depth += 1;
         Ok(())
     }
@@ -303,7 +308,7 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false }
+        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false, has_recursion: false }
     }
 
     /// Handles an expression that calls no user-defined function.
@@ -399,11 +404,14 @@ impl<'a> Expansion<'a> {
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);
         }
+        if matches!(function.returns, Returns::Value(_)) && !self.has_recursion {
+            limit_to_first_row(&mut query, function, schema);
+        }
         let mut body = as_body_of_call(query, function)?;
         self.depth += 1;
         walk::change(&mut body, self)?;
         self.depth -= 1;
-        if function.as_owner && self.calls_interpreter(function, &body)? {
+        if function.as_owner && self.acts_as_caller(&body)? {
             return Ok(None);
         }
         // Qualify the function's tables, so that a WITH of the calling statement cannot hide them.
@@ -414,22 +422,11 @@ impl<'a> Expansion<'a> {
         Ok(Some(body))
     }
 
-    /// Whether the expanded query of a function, or a view that it reads, has a call that is left to the interpreter.
-    fn calls_interpreter(&mut self, function: &Routine, body: &Query) -> Result<bool> {
-        struct Finder(bool);
-        impl walk::ReadingVisitor for Finder {
-            fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-                self.0 |= matches!(expr, Expr::Function(call) if interpreted::is_call(&call.name));
-                Ok(())
-            }
-        }
-        if !reaches_routine(&function.needs, self.schema, &|_| true) {
-            return Ok(false);
-        }
-        let (mut whole, mut finder) = (body.clone(), Finder(false));
+    /// Whether the expanded query of a function, or a view that it reads, would act as the calling statement's role.
+    fn acts_as_caller(&mut self, body: &Query) -> Result<bool> {
+        let mut whole = body.clone();
         views::expand_views(&mut whole, self.schema, self.budget)?;
-        walk::read(&whole, &mut finder)?;
-        Ok(finder.0)
+        depends_on_current_role(&mut whole, self.schema)
     }
 }
 

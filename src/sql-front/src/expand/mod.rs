@@ -6,6 +6,8 @@ pub(super) mod arguments;
 mod best_match;
 pub(super) mod calls;
 pub(super) mod cast_calls;
+mod current_role;
+mod first_row;
 pub(super) mod function;
 pub(super) mod function_tables;
 pub(super) mod inlining;

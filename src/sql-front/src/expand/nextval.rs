@@ -4,8 +4,8 @@
 //! This works only where an expression is evaluated once, such as in VALUES or a SELECT without FROM. A query that needs
 //! a value for each row is left to the engine, if the order of its calls does not matter.
 //!
-//! Only the engine can evaluate `setval` or a computed name. A query that has one is left to it, because the order of
-//! all its calls matters.
+//! Only the engine can evaluate `setval`, a computed name, or a call in a branch. A query that has one is left to it,
+//! because the order of all its calls matters.
 
 use model::temporary;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
@@ -15,7 +15,7 @@ use sql_syntax::literal;
 use sql_syntax::nextval::{named_sequence, sequence_function_of};
 use sql_syntax::parts::quoted;
 use sql_syntax::server_functions::SequenceFunction;
-use sql_syntax::walk;
+use sql_syntax::{has_only_body, plain_select, walk};
 use sqlparser::ast::{Expr, Query, Select, SelectItem, SetExpr};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -57,6 +57,9 @@ pub(crate) async fn evaluate_nextval(
     if found.iter().any(Call::is_nextval) && !is_computed_once(&query.body) {
         return if are_independent(&found) { Ok(()) } else { Err(for_each_row()) };
     }
+    if !found.iter().any(|call| call.in_function) && has_conditional_call(query)? {
+        return Ok(());
+    }
     let mut numbers = VecDeque::with_capacity(found.len());
     for Call { call, in_function } in found {
         let name = match call {
@@ -75,6 +78,52 @@ pub(crate) async fn evaluate_nextval(
         numbers.extend(cluster.next_sequence_values(&sequence, 1, deadline).await?);
     }
     walk::change(query, &mut Filler(numbers))
+}
+
+/// Whether a call is within CASE or `coalesce`, where only the engine knows whether it is reached, and all calls are in
+/// the select list, where the engine can make them.
+fn has_conditional_call(query: &Query) -> Result<bool> {
+    #[derive(Default)]
+    struct Branches {
+        depth: usize,
+        has_call: bool,
+        query_depth: usize,
+        has_nested_call: bool,
+    }
+    fn has_branches(expr: &Expr) -> bool {
+        match expr {
+            Expr::Function(call) => call.name.to_string().eq_ignore_ascii_case("coalesce"),
+            other => matches!(other, Expr::Case { .. }),
+        }
+    }
+    impl walk::ReadingVisitor for Branches {
+        fn enter_query(&mut self, _: &Query) -> Result<()> {
+            self.query_depth += 1;
+            Ok(())
+        }
+
+        fn leave_query(&mut self, _: &Query) -> Result<()> {
+            self.query_depth -= 1;
+            Ok(())
+        }
+
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.depth += usize::from(has_branches(expr));
+            if matches!(sequence_function_of(expr), Some((SequenceFunction::Next, _))) {
+                self.has_call |= self.depth > 0;
+            }
+            self.has_nested_call |= self.query_depth > 1 && sequence_function_of(expr).is_some();
+            Ok(())
+        }
+
+        fn leave_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.depth -= usize::from(has_branches(expr));
+            Ok(())
+        }
+    }
+    let mut branches = Branches::default();
+    walk::read(query, &mut branches)?;
+    Ok(branches.has_call && !branches.has_nested_call && has_only_body(query) && plain_select(query).is_some())
 }
 
 /// Replaces the calls with 1, in a query that is only planned.

@@ -7,11 +7,13 @@
 use crate::expand::function::{self, ExpansionBudget};
 use crate::expand::{cast_calls, nextval, overloads};
 use crate::names::Relation;
+use crate::parse::old_rules::keep_meaning_of_view;
 use crate::parse::parse_stored_with;
 use crate::parse::template::parse_query_template;
 use crate::statement::Statement;
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
+use sql_cluster::rules::Rules;
 use sql_cluster::{Schema, SystemColumns};
 use sql_syntax::extension_calls::set_public_prefix;
 use sql_syntax::functions::is_callable_by_users;
@@ -185,6 +187,7 @@ impl Expansion<'_> {
     /// `SELECT inner AS outer, ... FROM (the view's query) AS name`
     fn query_of(&mut self, view: &View, depth: usize) -> Result<Box<Query>> {
         let mut inner = parse_view_query(view)?;
+        keep_meaning_of_view(&mut inner, view.rules, Rules::of_query(self.schema).recorded)?;
         function::expand_in_view(&mut inner, view, self.schema, self.budget)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = parse_query_template("SELECT 1 FROM (SELECT 1) AS v")?;
@@ -302,7 +305,9 @@ pub(crate) fn define_view(
     }
     let uses = relations.into_iter().filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
-    let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, version: 0 };
+    let rules = Rules::of_definition(schema).recorded;
+    let view =
+        View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, rules, version: 0 };
     view.validate()?;
     // A view whose stored SQL does not parse could never be used.
     parse_view_query(&view)?;

@@ -98,7 +98,7 @@ impl Locking {
     }
 
     /// Makes changed rows lead to `Step::Recheck` instead of another `Step::Query`.
-    pub fn use_rechecks(&mut self) {
+    pub fn enable_row_rechecks(&mut self) {
         self.rechecks = Some(Rechecks::default());
     }
 

@@ -7,6 +7,7 @@ use super::targets::Target;
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{ColumnType, Result, Value, text};
 use sql_syntax::literal;
+use sql_syntax::printing::to_sql;
 use sql_syntax::types::column_type;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast::{self, Expr, ValueWithSpan};
@@ -82,7 +83,8 @@ impl LockingText {
         let (limit, offset) = (count(&query.limit)?, count(&query.offset)?);
         let mut renumber = Renumber(Vec::new());
         walk::change(&mut plain, &mut renumber).ok()?;
-        let text = if limit.is_some() { format!("{plain} LIMIT ${}", renumber.0.len() + 1) } else { plain.to_string() };
+        let plain = to_sql(plain).ok()?;
+        let text = if limit.is_some() { format!("{plain} LIMIT ${}", renumber.0.len() + 1) } else { plain };
         Some(Self {
             text,
             targets: Arc::clone(&query.targets),

@@ -348,19 +348,19 @@ struct Options {
     can_log_in: Option<bool>,
     /// `Some(None)`: PASSWORD NULL
     password: Option<Option<Password>>,
+    valid_until: Option<String>,
 }
 
 fn options(source: &mut StatementParser) -> Result<Options> {
     /// Options that hold for every role, so they are accepted and ignored.
     const TRUE: [&str; 6] = ["INHERIT", "NOSUPERUSER", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
-    const OTHERS: [(&str, &str); 11] = [
+    const OTHERS: [(&str, &str); 10] = [
         ("SUPERUSER", "GRANT admin TO the user"),
         ("CREATEROLE", "GRANT admin TO the user"),
         ("CREATEDB", "a cluster is one database"),
         ("NOINHERIT", "a member always has the privileges of its roles"),
         ("REPLICATION", "picodata replicates by itself"),
         ("BYPASSRLS", "there is no row-level security"),
-        ("VALID", "run ALTER USER ... NOLOGIN when the account should expire"),
         ("CONNECTION", "connections are not limited by user"),
         ("IN", "GRANT the role afterwards"),
         ("ROLE", "GRANT the role afterwards"),
@@ -373,10 +373,10 @@ fn options(source: &mut StatementParser) -> Result<Options> {
         if take_any(source, &TRUE).is_some() {
             continue;
         }
-        if take_no_expiry(source) {
-            continue;
-        }
-        if let Some(word) = take_any(source, &["LOGIN", "NOLOGIN"]) {
+        if source.take_word("VALID") {
+            source.expect_word("UNTIL")?;
+            options.valid_until = Some(source.parse_with(|parser| parser.parse_literal_string())?);
+        } else if let Some(word) = take_any(source, &["LOGIN", "NOLOGIN"]) {
             options.can_log_in = Some(word == "LOGIN");
         } else if source.is_word("PASSWORD") || source.is_word("ENCRYPTED") {
             source.take_word("ENCRYPTED");
@@ -388,18 +388,6 @@ fn options(source: &mut StatementParser) -> Result<Options> {
             return Ok(options);
         }
     }
-}
-
-/// Takes `VALID UNTIL 'infinity'`, which holds for every role.
-fn take_no_expiry(source: &mut StatementParser) -> bool {
-    let until = &source.parser.peek_nth_token_ref(2).token;
-    let is_written = source.is_word("VALID")
-        && source.is_word_at(1, "UNTIL")
-        && matches!(until, Token::SingleQuotedString(text) if text == "infinity");
-    if is_written {
-        (0..3).for_each(|_| source.parser.advance_token());
-    }
-    is_written
 }
 
 /// Parses a password (`'...'`, a parameter or NULL) and an optional USING, which names the only verifier to store.
@@ -444,8 +432,8 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
     let name = source.name()?.text;
     let options = options(source)?;
     let can_log_in = options.can_log_in.unwrap_or(kind == Some("USER"));
-    let change = AccessChange::CreateRole { name, can_log_in, verifier: None, if_not_exists };
-    Ok(AccessStatement { password: options.password.flatten(), ..change.into() })
+    let change = AccessChange::CreateRole { name, can_log_in, verifier: None, if_not_exists, valid_until_us: None };
+    Ok(AccessStatement { password: options.password.flatten(), valid_until: options.valid_until, ..change.into() })
 }
 
 fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
@@ -468,13 +456,18 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
             session_defaults::alter_role(source, Some(name))
         };
     }
-    let Options { can_log_in, password } = options(source)?;
-    if can_log_in.is_none() && password.is_none() {
-        return source.expected("LOGIN, NOLOGIN, PASSWORD or RENAME TO");
+    let Options { can_log_in, password, valid_until } = options(source)?;
+    if can_log_in.is_none() && password.is_none() && valid_until.is_none() {
+        return source.expected("LOGIN, NOLOGIN, PASSWORD, VALID UNTIL or RENAME TO");
     }
     let takes_away = matches!(password, Some(None));
-    let change = AccessChange::AlterRole { name, can_log_in, verifier: takes_away.then(PasswordVerifier::default) };
-    Ok(AccessStatement { password: password.flatten(), ..change.into() })
+    let change = AccessChange::AlterRole {
+        name,
+        can_log_in,
+        verifier: takes_away.then(PasswordVerifier::default),
+        valid_until_us: None,
+    };
+    Ok(AccessStatement { password: password.flatten(), valid_until, ..change.into() })
 }
 
 /// Parses `SET audit = 'read,write'` and `RESET audit`.
@@ -545,7 +538,6 @@ mod tests {
             ("GRANT SELECT (a) ON t TO b", "single columns"),
             ("GRANT TRIGGER ON t TO b", "TRIGGER"),
             ("CREATE USER a SUPERUSER", "SUPERUSER"),
-            ("CREATE USER a VALID UNTIL '2030-01-01'", "VALID"),
             ("ALTER DEFAULT PRIVILEGES GRANT USAGE ON TYPES TO a", "ON TYPES"),
             ("GRANT SELECT ON t TO a GRANTED BY b", "GRANTED BY"),
             ("CREATE USER a PASSWORD 'x' USING md5", "USING"),

@@ -7,18 +7,20 @@ use crate::parse::name_scope::{NameScope, unknown_database};
 use crate::parse::query_names;
 use crate::parse::tokens::fetch_counts;
 use model::{Code, ColumnType, Error, Result, Value, text};
+use sql_syntax::array_assignment::part_and_value;
 use sql_syntax::functions;
 use sql_syntax::literal;
 use sql_syntax::locks::misplaced_lock_error;
 use sql_syntax::operators::replace_named_operator;
 use sql_syntax::parts::quoted;
 use sql_syntax::types::{column_type, limit_cast_precision};
-use sql_syntax::variadic::list_steps_of_path;
+use sql_syntax::variadic::{list_steps_of_path, variadic_array};
 use sql_syntax::walk;
 use sql_syntax::{PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{
-    AccessExpr, CastKind, DataType, Expr, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind,
-    Query, Select, SelectFlavor, SetExpr, TableAlias, TableFactor, With,
+    AccessExpr, CastKind, CeilFloorKind, DataType, DateTimeField, Expr, Function, FunctionArgumentClause,
+    FunctionArguments, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
+    SelectFlavor, SetExpr, SetQuantifier, TableAlias, TableFactor, With,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -32,6 +34,8 @@ pub struct CallScope<'a> {
     unqualified_at: BTreeSet<Location>,
     /// The names of built-in functions that mean user-defined ones there: see `parse::shadowing`.
     pub shadowed: BTreeSet<String>,
+    /// The WITH queries before a MERGE, whose parts are resolved one by one.
+    pub outer_ctes: Vec<String>,
     /// None if the text is parsed without the catalog.
     pub names: Option<&'a NameScope<'a>>,
 }
@@ -51,12 +55,13 @@ impl<'a> CallScope<'a> {
             is_stored,
             unqualified_at: calls.map(|it| it[1].span.start).collect(),
             shadowed: shadowed.clone(),
+            outer_ctes: Vec::new(),
             names,
         }
     }
 
     fn resolve_names(&self, tree: &mut impl walk::Tree) -> Result<()> {
-        self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at))
+        self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at, &self.outer_ctes))
     }
 
     fn qualify_if_shadowed(&self, name: &mut ObjectName) {
@@ -107,12 +112,17 @@ fn unquote_count(count: &mut Expr) -> Result<()> {
 
 /// A valid `TABLE name` has become a SELECT before parsing. In any other, the parser skips the tokens after the name.
 ///
-/// Errors: `Syntax`.
-fn reject_malformed_table_queries(body: &SetExpr) -> Result<()> {
+/// Errors: `Syntax` for those; `Unsupported` for BY NAME, unless a view was stored with it.
+fn check_set_operations(body: &SetExpr, is_stored: bool) -> Result<()> {
     let mut operands = vec![body];
     while let Some(operand) = operands.pop() {
         match operand {
-            SetExpr::SetOperation { left, right, .. } => operands.extend([&**left, &**right]),
+            SetExpr::SetOperation { left, right, op, set_quantifier } => {
+                let is_by_position =
+                    matches!(set_quantifier, SetQuantifier::None | SetQuantifier::All | SetQuantifier::Distinct);
+                refuse(!is_by_position && !is_stored, &format!("{op} BY NAME"))?;
+                operands.extend([&**left, &**right]);
+            }
             SetExpr::Table(_) => {
                 let error = Error::new(Code::Syntax, format!("unexpected words around {operand}"));
                 return Err(error.with_hint("for an alias or a condition, write SELECT * FROM"));
@@ -121,6 +131,30 @@ fn reject_malformed_table_queries(body: &SetExpr) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Rejects the expressions of other dialects. The planner would report them as syntax trees, and the rewrite of a call
+/// would drop its clauses.
+fn reject_foreign_expression(expr: &Expr) -> Result<()> {
+    match expr {
+        Expr::RLike { .. } => refuse(true, "RLIKE or REGEXP").map_err(|error| error.with_hint("use the operator ~")),
+        Expr::Convert { .. } => refuse(true, "CONVERT").map_err(|error| error.with_hint("use CAST or convert_to")),
+        Expr::MemberOf(_) => refuse(true, "MEMBER OF"),
+        Expr::InUnnest { .. } => refuse(true, "IN UNNEST"),
+        Expr::IsNormalized { .. } => refuse(true, "IS NORMALIZED"),
+        Expr::Prefixed { .. } => {
+            refuse(part_and_value(expr).is_none() && variadic_array(expr).is_none(), "a character set before a string")
+        }
+        Expr::Cast { format, .. } => refuse(format.is_some(), "FORMAT in a cast"),
+        Expr::Ceil { field, .. } | Expr::Floor { field, .. } => {
+            refuse(*field != CeilFloorKind::DateTimeField(DateTimeField::NoDateTime), "CEIL or FLOOR with a unit")
+        }
+        Expr::Function(Function { args: FunctionArguments::List(list), .. }) => {
+            let other = list.clauses.iter().find(|clause| !matches!(clause, FunctionArgumentClause::OrderBy(_)));
+            other.map_or(Ok(()), |clause| refuse(true, &format!("{clause} in a call")))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl walk::RewritingVisitor for Clauses<'_> {
@@ -141,7 +175,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
         if let Some(clause) = locks.first().filter(|_| !self.allows_locks) {
             return Err(misplaced_lock_error(clause));
         }
-        reject_malformed_table_queries(body)?;
+        check_set_operations(body, self.calls.is_stored)?;
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
         refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
         refuse(!pipe_operators.is_empty(), "the operator |>")?;
@@ -216,6 +250,9 @@ impl walk::RewritingVisitor for Clauses<'_> {
         if let Expr::Function(function) = expr {
             self.calls.qualify_if_shadowed(&mut function.name);
             list_steps_of_path(function);
+        }
+        if !self.calls.is_stored {
+            reject_foreign_expression(expr)?;
         }
         replace_named_operator(expr);
         if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {
@@ -365,6 +402,11 @@ mod tests {
             ("CREATE VIEW v AS SELECT a FROM t FOR UPDATE", "FOR UPDATE"),
             ("CREATE TABLE u AS SELECT (SELECT a FROM t FOR KEY SHARE)", "FOR KEY SHARE"),
             ("SELECT * FROM (SELECT 1 INTO u FROM t) s", "SELECT INTO within another statement"),
+            ("SELECT 1 AS a UNION ALL BY NAME SELECT 2 AS a UNION SELECT 3", "UNION BY NAME"),
+            ("SELECT a RLIKE 'b' FROM t", "RLIKE or REGEXP"),
+            ("SELECT mode(1 LIMIT 1)", "LIMIT 1 in a call"),
+            ("SELECT jsonb_build_array(NULL ABSENT ON NULL)", "ABSENT ON NULL in a call"),
+            ("SELECT CAST(a AS DATE FORMAT 'DD') FROM t", "FORMAT in a cast"),
             ("SELECT * FROM t WITH ORDINALITY", "WITH ORDINALITY after a table"),
         ] {
             let error = parse(text).unwrap_err();

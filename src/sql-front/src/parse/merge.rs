@@ -82,9 +82,11 @@ impl StatementParser<'_> {
         if self.take_word("WITH") {
             self.reject_if(self.is_word("RECURSIVE"), "WITH RECURSIVE before MERGE")?;
             let cte_tables = self.parse_with(|parser| parser.parse_comma_separated(Parser::parse_cte))?;
+            let names = cte_tables.iter().map(|cte| fold_case(&cte.alias.name).text).collect();
             let with = With { with_token: AttachedToken::empty(), recursive: false, cte_tables };
             let mut holder = Query { with: Some(with), ..select(Vec::new(), Vec::new(), None) };
             reject_unsupported_in_statement(&mut holder, &self.calls)?;
+            self.calls.outer_ctes = names;
             parts = self.convert_ctes(holder.with.map(|with| with.cte_tables).unwrap_or_default())?;
         }
         self.expect_word("MERGE")?;

@@ -12,13 +12,18 @@ pub(crate) mod copy;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
+mod do_block;
 mod excluded_features;
+#[cfg(test)]
+mod keyword_tests;
 mod maintenance;
 mod merge;
 pub(super) mod name_scope;
 mod notifications;
+pub(crate) mod old_rules;
 mod query_names;
 pub mod redact;
+mod respelling;
 pub mod scan;
 pub mod secrets;
 mod session_defaults;
@@ -50,10 +55,12 @@ use crate::parse::tokens::path_names::resolve_types_and_sequences;
 use crate::parse::tokens::set_columns::move_set_columns;
 use crate::statement::{IndexDraft, SchemaAction, SchemaStatement, Statement};
 use clauses::CallScope;
+use do_block::{block, end_of_block};
 use model::error::closest_name;
 use model::namespace::SearchPath;
 use model::{Code, Error, Result, Routine, TransactionModes};
 use postgres::control::leading_modes;
+use sql_cluster::rules::Rules;
 use sql_cluster::{PlacementStatement, Schema};
 use sql_syntax::balance::balance;
 use sql_syntax::dialect::PicodataDialect;
@@ -62,7 +69,8 @@ use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 pub use type_scope::needs_user_types;
@@ -94,19 +102,24 @@ pub fn parse(text: &str) -> Result<Parsed> {
 
 /// Like `parse`, with custom limits.
 pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
-    parse_text(text, limits, None).map_err(|error| secrets::mask_parse_error(text, error))
+    parse_by_rules(text, limits, Rules::newest())
+}
+
+/// Like `parse_with`, for a statement that will run: its constraints and defaults are compiled by these rules.
+pub(crate) fn parse_by_rules(text: &str, limits: &TextLimits, rules: Rules) -> Result<Parsed> {
+    parse_text(text, limits, None, rules).map_err(|error| secrets::mask_parse_error(text, error))
 }
 
 /// Like `parse_with`, for texts that use enums, domains or shadowed built-in functions. The result holds only for this
 /// schema and its caller.
 pub fn parse_in_schema(text: &str, limits: &TextLimits, schema: &dyn Schema) -> Result<Parsed> {
-    parse_text(text, limits, Some(&TypeScope::new(text, schema)))
+    parse_text(text, limits, Some(&TypeScope::new(text, schema)), Rules::of_definition(schema))
         .map_err(|error| secrets::mask_parse_error(text, error))
 }
 
 /// Like `parse_in_schema`, but with any search path, and for all users: no built-in function is shadowed.
 pub fn parse_in_path(text: &str, limits: &TextLimits, schema: &dyn Schema, path: SearchPath) -> Result<Parsed> {
-    parse_text(text, limits, Some(&TypeScope::in_path(schema, path)))
+    parse_text(text, limits, Some(&TypeScope::in_path(schema, path)), Rules::of_definition(schema))
         .map_err(|error| secrets::mask_parse_error(text, error))
 }
 
@@ -118,58 +131,21 @@ pub fn parse_with_names(text: &str, schema: &dyn Schema) -> Result<Parsed> {
     parse_in_path(text, &TextLimits::default(), schema, schema.search_path())
 }
 
-fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
+fn parse_text(text: &str, limits: &TextLimits, types: Option<&TypeScope<'_>>, rules: Rules) -> Result<Parsed> {
     let scanned = scan(text, limits)?;
     match block(&scanned.tokens) {
         Some(inner) => {
             end_of_block(text, &scanned.tokens)?;
             let TokenizedSql { text, tokens, params_count, .. } = scan(inner, limits)?;
             let plain =
-                begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true, types));
+                begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true, types, rules));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
                 _ => Statement::Do(Arc::new(body::parse_do_block(text, types)?)),
             };
             Ok(Parsed { statement, params_count, uses_current_user: false })
         }
-        None => parse_scanned(scanned, types),
-    }
-}
-
-/// The text of `DO $$ BEGIN ... END $$`, which is another way to write a transaction.
-fn block(tokens: &[TokenWithSpan]) -> Option<&str> {
-    match after_language(tokens.get(1..)?).first().map(|token| &token.token) {
-        Some(Token::DollarQuotedString(quoted)) if word_is(tokens.first(), "do") => Some(&quoted.value),
-        _ => None,
-    }
-}
-
-/// Skips `LANGUAGE plpgsql`, which may precede or follow the text of a block.
-fn after_language(tokens: &[TokenWithSpan]) -> &[TokenWithSpan] {
-    match tokens {
-        [keyword, name, rest @ ..] if word_is(Some(keyword), "language") && is_plpgsql(&name.token) => rest,
-        _ => tokens,
-    }
-}
-
-fn is_plpgsql(token: &Token) -> bool {
-    match token {
-        Token::Word(Word { value, .. }) | Token::SingleQuotedString(value) => value.eq_ignore_ascii_case("plpgsql"),
-        _ => false,
-    }
-}
-
-/// Errors: `Syntax` when anything but LANGUAGE follows the block.
-fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
-    let from_body = after_language(tokens.get(1..).unwrap_or_default());
-    let rest = after_language(from_body.get(1..).unwrap_or_default());
-    let is_end = |token: &&TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
-    match rest.iter().find(|token| !is_end(token)) {
-        None => Ok(()),
-        Some(token) => {
-            let what = "a second statement begins: send one statement per call";
-            Err(syntax_error(what, text, Position::of(token.span.start)))
-        }
+        None => parse_scanned(scanned, types, rules),
     }
 }
 
@@ -180,15 +156,15 @@ pub(super) fn parse_as_do_block(text: &str) -> Option<Arc<Routine>> {
 }
 
 /// Like `parse`, for text that `scan` has accepted.
-fn parse_scanned(scanned: TokenizedSql<'_>, types: Option<&TypeScope<'_>>) -> Result<Parsed> {
+fn parse_scanned(scanned: TokenizedSql<'_>, types: Option<&TypeScope<'_>>, rules: Rules) -> Result<Parsed> {
     let TokenizedSql { text, mut tokens, simple, params_count } = scanned;
     current_user::name_output_columns(&mut tokens);
     let uses_current_user = current_user::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
-        Some(body_start) => transaction(text, tokens, body_start, false, types)?,
+        Some(body_start) => transaction(text, tokens, body_start, false, types, rules)?,
         None => {
             let kind = if simple { TextKind::Simple } else { TextKind::General };
-            parse_tokens(text, tokens, kind, shadowed_function_names(types), types)?
+            parse_tokens(text, tokens, kind, shadowed_function_names(types), types, rules)?
         }
     };
     if uses_current_user && let Statement::Schema(schema) = &statement {
@@ -223,6 +199,7 @@ pub(super) fn parse_tokens(
     kind: TextKind,
     shadowed: &BTreeSet<String>,
     types: Option<&TypeScope<'_>>,
+    rules: Rules,
 ) -> Result<Statement> {
     let names = types.map(|types| &types.names);
     let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
@@ -244,6 +221,7 @@ pub(super) fn parse_tokens(
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
+    tokens::key_storage::remove_storage_clauses(&mut tokens);
     normalize_locking_clauses(&mut tokens);
     tokens::search_and_cycle::move_into_queries(&mut tokens);
     tokens::fetch_counts::counts_to_limits(&mut tokens);
@@ -257,7 +235,18 @@ pub(super) fn parse_tokens(
     let parser_of = |tokens, conflict_indexes| {
         let parser =
             Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
-        StatementParser { text, parser, replaces, overriding, calls: calls.clone(), conflict_indexes, types }
+        let (calls, has_deferrable_key) = (calls.clone(), Cell::new(false));
+        StatementParser {
+            text,
+            parser,
+            replaces,
+            overriding,
+            calls,
+            conflict_indexes,
+            has_deferrable_key,
+            types,
+            rules,
+        }
     };
     let mut conflict_indexes = Vec::new();
     for (location, target) in take_conflict_targets(&mut tokens) {
@@ -289,7 +278,7 @@ pub fn parse_stored(text: &str) -> Result<Statement> {
 /// Like `parse_stored`, where these names of built-in functions mean user-defined ones.
 pub(super) fn parse_stored_with(text: &str, shadowed: &BTreeSet<String>) -> Result<Statement> {
     let TokenizedSql { text, tokens, .. } = scan(text, &TextLimits::default())?;
-    parse_tokens(text, tokens, TextKind::Stored, shadowed, None)
+    parse_tokens(text, tokens, TextKind::Stored, shadowed, None, Rules::old())
 }
 
 /// The maximum number of statements in a transaction.
@@ -320,6 +309,7 @@ fn transaction(
     body_start: usize,
     in_block: bool,
     types: Option<&TypeScope<'_>>,
+    rules: Rules,
 ) -> Result<Statement> {
     if in_block && let Some(next) = tokens.get(body_start).map(|token| token.span) {
         tokens.insert(body_start, TokenWithSpan::new(Token::SemiColon, next));
@@ -354,7 +344,7 @@ fn transaction(
             let message = format!("a transaction has at most {TRANSACTION_STATEMENTS_MAX} statements");
             return Err(Error::new(Code::LimitExceeded, message));
         }
-        match parse_tokens(text, part.to_vec(), TextKind::General, &shadowed, types)? {
+        match parse_tokens(text, part.to_vec(), TextKind::General, &shadowed, types, rules)? {
             setting @ Statement::SetConstraints(_) if schema.is_none() => statements.push(setting),
             change @ (Statement::Schema(_) | Statement::SetConstraints(_))
                 if statements.iter().all(|earlier| matches!(earlier, Statement::SetConstraints(_))) =>
@@ -475,8 +465,11 @@ pub(super) struct StatementParser<'a> {
     pub calls: CallScope<'a>,
     /// The targets that `take_conflict_targets` has taken out.
     pub conflict_indexes: Vec<(Location, IndexDraft)>,
+    /// Whether the current statement has declared a key DEFERRABLE.
+    has_deferrable_key: Cell<bool>,
     /// None if the text is parsed without the catalog.
     types: Option<&'a TypeScope<'a>>,
+    rules: Rules,
 }
 
 impl<'a> StatementParser<'a> {
@@ -642,7 +635,11 @@ impl<'a> StatementParser<'a> {
                 }
                 match access_statement(self)? {
                     Some(access) => Ok(Statement::Access(access)),
-                    None => ddl::schema_statement(self).map(Statement::Schema),
+                    None => {
+                        let mut change = ddl::schema_statement(self)?;
+                        change.has_deferrable_key = self.has_deferrable_key.take();
+                        Ok(Statement::Schema(change))
+                    }
                 }
             }
             Keyword::CALL => parse_call(self),

@@ -6,16 +6,19 @@
 
 use super::StatementParser;
 use crate::statement::{SchemaAction, Statement, TableAlterationDraft};
-use model::namespace::{NamespaceChange, SearchPath, is_system_schema, missing_error, split_name, stored_name};
+use model::namespace::{
+    CATALOG_SCHEMA, NamespaceChange, SearchPath, is_system_schema, missing_error, split_name, stored_name,
+};
 use model::sequence_change::SequenceChange;
 use model::temporary::{self, is_meant_as_temporary, is_temporary, is_written_as_temporary};
 use model::user_type::{TypeAlteration, TypeChange};
 use model::{Code, Error, Result, sqlstate};
 use sql_cluster::{Schema, SystemColumns};
 use sql_syntax::position::{Position, error_at};
-use sql_syntax::types::{array_type, dimensions_and_element, user_type_name};
+use sql_syntax::types::{array_type, dimensions_and_element, is_built_in, user_type_name};
 use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case, parts};
 use sqlparser::ast::{DataType, Ident, ObjectName, ObjectNamePart};
+use sqlparser::tokenizer::Location;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +35,9 @@ pub enum NameKind {
     Routine,
 }
 
+/// The schema and the name of the object that each name without a schema means, by its place in the text.
+pub type Lookups = BTreeMap<Location, (String, String)>;
+
 /// The catalog and the search path of a text, as its own earlier statements change them.
 pub struct NameScope<'a> {
     schema: &'a dyn Schema,
@@ -42,6 +48,8 @@ pub struct NameScope<'a> {
     created: RefCell<BTreeSet<(NameKind, String)>>,
     /// The names of a trigger's transition tables, which hide the tables of all schemas.
     pub transition_tables: BTreeSet<String>,
+    /// None outside `lookups_of`.
+    lookups: RefCell<Option<Lookups>>,
 }
 
 impl<'a> NameScope<'a> {
@@ -52,6 +60,7 @@ impl<'a> NameScope<'a> {
             changed_schemas: RefCell::default(),
             created: RefCell::default(),
             transition_tables: BTreeSet::new(),
+            lookups: RefCell::default(),
         }
     }
 
@@ -87,6 +96,40 @@ impl<'a> NameScope<'a> {
         matches!(columns, Some(SystemColumns::Own(_) | SystemColumns::Catalog(_)))
     }
 
+    /// Whether `pg_catalog` has a relation of this name, and is searched before the schema of `stored`. The tables of
+    /// `public` come before it, because they could have these names before there was a `pg_catalog`.
+    fn is_hidden_by_catalog(&self, name: &str, stored: &str) -> bool {
+        stored != name
+            && self
+                .schema
+                .system_columns(CATALOG_SCHEMA, name)
+                .is_some_and(|it| matches!(it, SystemColumns::Catalog(_)))
+            && !self.path.borrow().has_catalog_after(self.split_name(stored).0)
+    }
+
+    /// Returns the lookups that `parse` makes in this scope.
+    pub fn lookups_of(&self, parse: impl FnOnce() -> Result<()>) -> Result<Lookups> {
+        self.lookups.replace(Some(Lookups::new()));
+        parse().map(|()| self.lookups.take().unwrap_or_default())
+    }
+
+    /// Reports to `lookups_of` that the text has a name without a schema.
+    pub fn note_lookup(&self, kind: NameKind, name: &str, at: Location) {
+        let mut lookups = self.lookups.borrow_mut();
+        let Some(lookups) = lookups.as_mut().filter(|_| !name.starts_with(SYSTEM_PREFIX)) else { return };
+        let found = self.find(kind, name);
+        let missing = self.path.borrow().name_of_missing(name);
+        let (schema, name) = match (&found, kind) {
+            (Some(stored), _) => self.split_name(stored),
+            (None, NameKind::Relation) if self.is_system_relation(name) => (CATALOG_SCHEMA, name),
+            (None, NameKind::Relation) => self.split_name(&missing),
+            // A cast that is written as a call, or else a function of an extension.
+            (None, NameKind::Routine) => (if is_built_in(name) { CATALOG_SCHEMA } else { PUBLIC_SCHEMA }, name),
+            (None, NameKind::Type | NameKind::Index) => return,
+        };
+        lookups.entry(at).or_insert_with(|| (schema.to_owned(), name.to_owned()));
+    }
+
     pub fn split_name<'n>(&self, stored: &'n str) -> (&'n str, &'n str) {
         split_name(stored, |schema| self.has_schema(schema))
     }
@@ -111,8 +154,11 @@ impl<'a> NameScope<'a> {
     pub fn find(&self, kind: NameKind, name: &str) -> Option<String> {
         let path = self.path.borrow();
         // Any user can create a temporary table, so none may hide a system table.
-        let exists =
-            |stored: &str| self.exists(kind, stored) && !(is_temporary(stored) && self.is_system_relation(name));
+        let is_hidden = |stored: &str| {
+            is_temporary(stored) && self.is_system_relation(name)
+                || kind == NameKind::Relation && self.is_hidden_by_catalog(name, stored)
+        };
+        let exists = |stored: &str| self.exists(kind, stored) && !is_hidden(stored);
         let found = if kind == NameKind::Routine { path.find_routine(name, exists) } else { path.find(name, exists) };
         found.or_else(|| {
             // Generated SQL has stored names, which include their schema.
@@ -160,6 +206,9 @@ impl<'a> NameScope<'a> {
         let (dimensions, element) = dimensions_and_element(written);
         let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
         let name = user_type_name(written).filter(|_| !is_qualified);
+        if let (Some(name), DataType::Custom(written, _)) = (&name, element) {
+            self.note_lookup(NameKind::Type, name, start_of(written));
+        }
         let Some(stored) = name.and_then(|name| find(&name).filter(|it| *it != name)) else {
             return written.clone();
         };
@@ -226,6 +275,11 @@ impl<'a> NameScope<'a> {
             schemas.insert(to.clone(), true);
         }
     }
+}
+
+/// The place of the last part of a name.
+pub(super) fn start_of(name: &ObjectName) -> Location {
+    name.0.last().and_then(ObjectNamePart::as_ident).map_or_else(Location::empty, |last| last.span.start)
 }
 
 fn no_session_error() -> Error {
@@ -347,7 +401,10 @@ impl StatementParser<'_> {
         let (schema, name) = self.schema_and_name(written)?;
         let text = match (self.calls.names, schema) {
             (Some(names), Some(schema)) => names.qualified(kind, &schema, &name.text)?,
-            (Some(names), None) => names.look_up(kind, &name.text),
+            (Some(names), None) => {
+                names.note_lookup(kind, &name.text, start_of(written));
+                names.look_up(kind, &name.text)
+            }
             (None, Some(schema)) => stored_name(&schema, &name.text),
             (None, None) => return Ok(name),
         };
@@ -368,7 +425,7 @@ impl StatementParser<'_> {
     }
 
     /// Errors: `InvalidStatement` or `Unsupported` for a schema of the system; those of `check_database`.
-    fn schema_and_name(&self, written: &ObjectName) -> Result<(Option<String>, Name)> {
+    pub fn schema_and_name(&self, written: &ObjectName) -> Result<(Option<String>, Name)> {
         let parts: Vec<&Ident> = written.0.iter().filter_map(ObjectNamePart::as_ident).collect();
         let (schema, name) = match &parts[..] {
             [schema, name] => (*schema, *name),

@@ -4,7 +4,7 @@
 //! column `s.t.c` becomes `t.c`. If a query needs the schemas to tell two FROM items named `t` apart, the tables get
 //! their qualified names as aliases instead. A first traversal finds those names, and a second one rewrites the query.
 
-use super::name_scope::{NameKind, NameScope};
+use super::name_scope::{NameKind, NameScope, start_of};
 use model::namespace::{is_system_schema, stored_name};
 use model::temporary::is_written_as_temporary;
 use model::{Code, Error, Result};
@@ -29,12 +29,13 @@ pub(super) fn resolve(
     tree: &mut impl walk::Tree,
     names: &NameScope<'_>,
     unqualified_calls: &BTreeSet<Location>,
+    outer_ctes: &[String],
 ) -> Result<()> {
     let mut resolver = Resolver {
         names,
         unqualified_calls,
         pass: Pass::Survey,
-        ctes: Vec::new(),
+        ctes: vec![outer_ctes.to_vec()],
         detached_withs: Vec::new(),
         meanings: BTreeMap::new(),
         told_apart: BTreeSet::new(),
@@ -111,7 +112,10 @@ impl Resolver<'_> {
         let Some(bare) = parts.last() else { return Ok(()) };
         let stored = match parts.len() {
             1 if self.ctes.iter().flatten().any(|cte| cte == bare) => None,
-            1 => Some(self.names.look_up(NameKind::Relation, bare)),
+            1 => {
+                self.names.note_lookup(NameKind::Relation, bare, start_of(name));
+                Some(self.names.look_up(NameKind::Relation, bare))
+            }
             _ => self.qualified(NameKind::Relation, &parts)?,
         };
         if known_as.is_none() {
@@ -139,7 +143,11 @@ impl Resolver<'_> {
         let (Some(bare), Some(last)) = (parts.last(), name.0.last().and_then(ObjectNamePart::as_ident)) else {
             return Ok(None);
         };
-        let stored = match self.unqualified_calls.contains(&last.span.start) {
+        let is_unqualified = self.unqualified_calls.contains(&last.span.start);
+        if is_unqualified && !is_callable_by_users(bare) {
+            self.names.note_lookup(NameKind::Routine, bare, last.span.start);
+        }
+        let stored = match is_unqualified {
             true if self.names.searches_only_public() || is_callable_by_users(bare) => None,
             true => self.names.find(NameKind::Routine, bare),
             false => self.qualified(NameKind::Routine, &parts)?,

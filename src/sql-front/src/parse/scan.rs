@@ -1,11 +1,12 @@
 //! Tokenizes SQL text and checks, before parsing, that parsing it is safe.
 //!
-//! The parser and all tree walks are recursive; stacks are 8 MB on worker threads and far smaller on the fibers of the
+//! The parser and all tree walks are recursive; stacks are large on worker threads and far smaller on the fibers of the
 //! tx thread. The scan is not recursive. It limits the size of the text, the number of tokens and the depth of the tree
 //! that they can form. It also identifies flat statements, which a fiber may parse. The parser gets the same tokens
 //! that were checked, so the two cannot disagree about what is a string or a comment.
 
-use crate::parse::tokens::{parentheses, question_marks};
+use crate::parse::respelling::respell;
+use crate::parse::tokens::{parentheses, plain_names, question_marks};
 use model::{Code, Error, Result};
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::position::{Position, error_at, from_parser_error, syntax_error};
@@ -48,6 +49,9 @@ impl Default for TextLimits {
     }
 }
 
+/// A longer branch of CASE still counts toward the chain, because the operators after END lie above it.
+const SHORT_BRANCH_MAX: usize = 32;
+
 /// Limits on statements that a fiber may parse; see `is_simple`.
 const SIMPLE_BYTES_MAX: usize = 16 * 1024;
 const SIMPLE_PARENTHESES_MAX: usize = 2;
@@ -75,10 +79,11 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<TokenizedSql<'a>> 
         let message = format!("the statement has {} bytes; at most {} are allowed", text.len(), limits.bytes_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("pass long values and long lists as parameters"));
     }
-    let raw = Tokenizer::new(&PicodataDialect, text)
+    let raw = Tokenizer::new(&PicodataDialect, &respell(text))
         .tokenize_with_location()
         .map_err(|e| from_parser_error(e.into(), text, None))?;
     let mut tokens = join_strings(raw, text)?;
+    plain_names::unmark_keywords(&mut tokens);
     parentheses::add_parentheses(&mut tokens);
     if tokens.len() > limits.tokens_max {
         let message = format!("the statement has {} tokens; at most {} are allowed", tokens.len(), limits.tokens_max);
@@ -177,6 +182,14 @@ struct Level {
     intervals: usize,
     /// The number of dots so far in the current qualified name.
     dots: usize,
+    /// The number of pairs of brackets that directly follow one another.
+    subscripts: usize,
+    /// The value of `chain` after the last CASE. Its branches lie side by side, so each begins there again.
+    case_start: Option<usize>,
+    /// The depth of the deepest closed parentheses since the last comma. The operators that follow lie above them.
+    closed: usize,
+    /// The greatest depth so far, with that of closed parentheses.
+    deepest: usize,
 }
 
 /// Upper bounds on the depth of the tree, derived from the tokens.
@@ -232,6 +245,9 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
     let (mut now, mut highest) = (TreeDepth::default(), TreeDepth::default());
     let mut before = &Token::EOF;
     for token in tokens {
+        if token.token != Token::LBracket {
+            now.parentheses -= std::mem::take(&mut level.subscripts);
+        }
         match &token.token {
             Token::LParen | Token::LBracket | Token::LBrace => {
                 let inner = opened(&level, before);
@@ -245,7 +261,12 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
                     now.chain -= level.chain + level.sets;
                     now.links -= level.links;
                     now.forks -= usize::from(level.fork) + level.intervals + level.dots;
-                    level = outer;
+                    level = Level { closed: outer.closed.max(level.deepest), ..outer };
+                    // Each pair of brackets nests a type or a subscript one level deeper.
+                    if token.token == Token::RBracket {
+                        level.subscripts += 1;
+                        now.parentheses += 1;
+                    }
                 }
             }
             // The next statement of a transaction.
@@ -258,12 +279,15 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
                 if *before != Token::Period && *other != Token::Period {
                     now.forks -= std::mem::take(&mut level.dots);
                 }
-                count(other, &mut level, &mut now);
+                count(other, ends_operand(before), &mut level, &mut now);
             }
         }
         before = &token.token;
         highest = highest.max(now);
-        if let Some((what, max)) = now.excess(limits) {
+        level.deepest = level.deepest.max(level.chain + level.sets + level.closed);
+        // Words that follow parentheses often lie beside them, so together they may reach twice the limit.
+        let chain = now.chain.max((now.chain + level.closed) / 2);
+        if let Some((what, max)) = (TreeDepth { chain, ..now }).excess(limits) {
             let what = format!("the statement has more than {max} {what}");
             return Err(
                 error_at(Code::LimitExceeded, what, text, position(token)).with_hint("use IN, parameters or WITH")
@@ -274,7 +298,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
 }
 
 /// Updates the counters for a token that is not a parenthesis.
-fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
+fn count(token: &Token, follows_operand: bool, level: &mut Level, now: &mut TreeDepth) {
     let keyword = match token {
         Token::Word(word) => word.keyword,
         _ => Keyword::NoKeyword,
@@ -285,6 +309,7 @@ fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
     };
     match (token, keyword) {
         (Token::Comma, _) => {
+            level.closed = 0;
             now.chain -= level.chain;
             now.links -= level.links;
             now.forks -= level.intervals;
@@ -314,6 +339,24 @@ fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
             level.sets += 1;
             now.chain += 1;
         }
+        (_, Keyword::CASE) => {
+            more(level, now);
+            level.case_start = Some(level.chain);
+        }
+        (_, Keyword::WHEN | Keyword::THEN) if follows_operand => {
+            let branch = level.case_start.map_or(0, |start| level.chain.saturating_sub(start));
+            if branch <= SHORT_BRANCH_MAX {
+                level.chain -= branch;
+                now.chain -= branch;
+            } else {
+                level.case_start = Some(level.chain);
+            }
+        }
+        // `OPERATOR(+)` ends with a parenthesis, but is no operand.
+        (_, Keyword::OPERATOR) => {
+            more(level, now);
+            level.case_start = None;
+        }
         (_, Keyword::BETWEEN) => {
             level.betweens += 1;
             more(level, now);
@@ -326,6 +369,16 @@ fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
         Keyword::FROM | Keyword::JOIN => level.in_from = true,
         Keyword::SELECT | Keyword::WHERE | Keyword::GROUP | Keyword::ORDER | Keyword::ON => level.in_from = false,
         _ => {}
+    }
+}
+
+/// Whether a token surely ends an operand. After an operator, the parser would take WHEN or THEN for a name.
+fn ends_operand(token: &Token) -> bool {
+    use Keyword as K;
+    match token {
+        Token::Word(word) => matches!(word.keyword, K::NoKeyword | K::NULL | K::TRUE | K::FALSE | K::END),
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
+        token => matches!(token, Token::RParen | Token::RBracket),
     }
 }
 
@@ -500,6 +553,10 @@ mod tests {
         assert_eq!(fails(&format!("SELECT a{}", " BETWEEN 1 AND 2".repeat(5_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT a FROM t WHERE a = 1{}", " OR a = 1".repeat(30_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT 1{}", " UNION SELECT 1, 2".repeat(5_000))), Code::LimitExceeded);
+        assert_eq!(fails(&format!("SELECT NULL::int{}", "[]".repeat(8_000))), Code::LimitExceeded);
+        assert_eq!(fails(&format!("SELECT CASE WHEN 1{}", " + when".repeat(8_000))), Code::LimitExceeded);
+        let sums = format!("{})", " + 1".repeat(2_000)).repeat(20);
+        assert_eq!(fails(&format!("SELECT {}a{sums}", "(".repeat(20))), Code::LimitExceeded);
         assert_eq!(fails(&"x".repeat(2 << 20)), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT a IN ({}1)", "1,".repeat(300_000))), Code::LimitExceeded);
         assert_eq!(fails(&format!("SELECT CAST(a AS {}", "ARRAY<".repeat(10_000))), Code::Syntax);
@@ -519,6 +576,7 @@ mod tests {
         assert!(
             scan(&format!("BEGIN{}; COMMIT", "; UPDATE t SET v = v + 1 WHERE id = 1".repeat(1_000)), &limits).is_ok()
         );
+        assert!(scan(&format!("SELECT CASE{} END", " WHEN a = 1 THEN b[1]".repeat(10_000)), &limits).is_ok());
         assert!(scan(")))", &limits).is_ok(), "unbalanced parentheses are left to the parser");
     }
 }

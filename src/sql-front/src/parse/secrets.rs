@@ -51,7 +51,9 @@ pub(super) struct LexedSql<'a> {
 impl<'a> LexedSql<'a> {
     pub fn new(text: &'a str) -> Self {
         let mut all = Vec::new();
-        let is_whole = Tokenizer::new(&PicodataDialect, text).tokenize_with_location_into_buf(&mut all).is_ok();
+        let is_whole = Tokenizer::new(&PicodataDialect, &super::respelling::respell(text))
+            .tokenize_with_location_into_buf(&mut all)
+            .is_ok();
         let (mut chars, mut place) = (text.chars(), Location::new(1, 1));
         let mut offset = |of: Location| {
             while place < of
@@ -126,7 +128,21 @@ impl<'a> LexedSql<'a> {
                 || self.is_any(at, &BEFORE_PASSWORD) && (self.literal(at + 1).is_some() || self.is_any(at + 1, &["by"]))
                 || inner.is_some_and(|inner| depth < DEPTH_MAX && LexedSql::new(inner).is_about_users(depth + 1))
         }) || self.end < self.text.len() && self.is_any(self.tokens.len().wrapping_sub(1), &BEFORE_PASSWORD)
+            || depth == 0 && self.builds_user_statement()
             || depth == 0 && self.unclosed_body().is_some_and(|body| LexedSql::new(body).is_about_users(1))
+    }
+
+    /// Whether the literals are parts of a statement that sets a password, as in a query for psql's `\gexec`.
+    fn builds_user_statement(&self) -> bool {
+        let literals = || (0..self.tokens.len()).filter_map(|at| self.literal(at));
+        let is_any = |word: &str, known: &[&str]| known.iter().any(|it| word.eq_ignore_ascii_case(it));
+        let begins = |text: &str| {
+            let mut words = text.split_whitespace();
+            words.next().is_some_and(|verb| is_any(verb, &["create", "alter"]))
+                && words.next().is_some_and(|kind| is_any(kind, &["user", "role", "group"]))
+        };
+        let mut words = literals().flat_map(|text| text.split(|c: char| !c.is_ascii_alphabetic()));
+        literals().any(begins) && words.any(|word| is_any(word, &BEFORE_PASSWORD))
     }
 
     /// The rest of a text whose last literal is not closed, without its opening quote.
@@ -272,6 +288,8 @@ mod tests {
             ("ALTER USER a PASSWORD x!y; z", "ALTER USER a PASSWORD ..."),
             ("ALTER USER a PASSWORD 'x", "ALTER USER a PASSWORD ..."),
             ("/* \u{e4}; */ ALTER\r\n  USR a PASWORD $$x$$", "/* \u{e4}; */ ALTER\r\n  USR a PASWORD ..."),
+            ("SELECT format('ALTER USER %I PASSWORD %L', a, 'x')", "SELECT format('...', a, '...')"),
+            ("SELECT 'create role ' || a || ' password ''x'''", "SELECT '...' || a || '...'"),
             ("CRATE USER a PASSWORD x", "CRATE USER a PASSWORD ..."),
             ("EXPLAIN CREATE USER a PASSWORD 'x'", "EXPLAIN CREATE USER a PASSWORD '...'"),
             ("BEGIN; CREATE USER a IDENTIFIED BY 'x'; END", "BEGIN; CREATE USER a IDENTIFIED BY '...'; END"),

@@ -6,6 +6,7 @@
 
 use crate::statement::{SchemaAction, SchemaStatement};
 use model::routine::{Routine, RoutineKind};
+use model::rules::SqlRules;
 use model::{PrivilegeTarget, RequiredRights, Rights};
 use sql_cluster::Schema;
 use sql_syntax::functions::{is_callable_by_users, is_reserved};
@@ -14,6 +15,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const ADMIN_NAME: &str = "admin";
+/// The functions that are built in since format 17.
+const FORMAT_17_NAMES: &str = "
+get_byte int2send int4send int8send make_timestamptz num_nonnulls num_nulls overlaps pg_relation_is_updatable
+regexp_substr set_byte uuid_send
+";
 
 /// The words of a text that name both a built-in and a user-defined function. If there are any, users cannot share a
 /// plan of the text.
@@ -75,9 +81,14 @@ fn functions_named(name: &str, schema: &dyn Schema) -> impl Iterator<Item = Arc<
     schema.routines_named(name).into_iter().filter(|routine| routine.kind != RoutineKind::Procedure)
 }
 
-/// A function from before format 12 has had the calls of all users, and programs rely on that.
+/// A function from before format 12, or one that is older than the built-in function, has had the calls of all users,
+/// and programs rely on that.
 fn is_trusted(function: &Routine, author: &str, schema: &dyn Schema) -> bool {
-    function.named_in_format.is_none() && !is_reserved(function.sql_name())
+    let is_older = |format| {
+        format < SqlRules::FORMAT_17.format
+            && FORMAT_17_NAMES.split_whitespace().any(|name| name == function.sql_name())
+    };
+    function.named_in_format.is_none_or(is_older) && !is_reserved(function.sql_name())
         || [author, ADMIN_NAME].contains(&schema.owner_of_routine(&function.name).as_str())
 }
 

@@ -207,7 +207,9 @@ pub(super) fn write_key(
         match usage.dependency(value) {
             Dependency::Nothing => key.push('_'),
             Dependency::Type(ParameterType::Integer) => key.push('i'),
-            Dependency::Type(ParameterType::Text { fraction_digits }) => key.extend(['t', digit(fraction_digits)]),
+            Dependency::Type(ParameterType::Text { fraction_digits, is_plain_operand }) => {
+                key.extend([if is_plain_operand { 'p' } else { 't' }, digit(fraction_digits)])
+            }
             Dependency::Type(ParameterType::Decimal { precision, scale }) => {
                 key.extend(['d', digit(precision), digit(scale)]);
             }

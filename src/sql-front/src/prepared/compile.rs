@@ -231,6 +231,7 @@ impl Compiler<'_> {
             overrides: insert.overriding,
             returning,
             zone: self.dml.zone,
+            has_dialect: self.schema.dialect().is_some(),
         })
     }
 

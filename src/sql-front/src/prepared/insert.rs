@@ -22,6 +22,8 @@ pub(super) struct Insert {
     pub overrides: bool,
     pub returning: Option<Returning>,
     pub zone: zones::TimeZone,
+    /// Whether a date that is not in ISO 8601 is left to the other executor, which reads PostgreSQL's forms.
+    pub has_dialect: bool,
 }
 
 /// The source of the rows of a prepared INSERT.
@@ -205,7 +207,11 @@ impl Insert {
         let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
         let abort = |error: model::Error| match &self.source {
-            Source::Values { computed: None, .. } => Abort::from(error),
+            Source::Values { computed: None, .. }
+                if !(self.has_dialect && postgres::datetime::is_format_error(&error)) =>
+            {
+                Abort::from(error)
+            }
             _ => Abort::from_assignment_error(error),
         };
         let missing = dml::missing_defaults(&self.table, &self.columns, &given, self.overrides)?;

@@ -45,6 +45,8 @@ enum Place {
     /// The value is only stored in a column, whatever its type.
     Stored,
     Scalar,
+    /// An operand of `||`.
+    Concatenated,
     Number,
     Integer,
     /// The right side of `= ANY`.
@@ -53,7 +55,8 @@ enum Place {
     Other,
 }
 
-const PLACES: [Place; 6] = [Place::Stored, Place::Scalar, Place::Number, Place::Integer, Place::Array, Place::Other];
+const PLACES: [Place; 7] =
+    [Place::Stored, Place::Scalar, Place::Concatenated, Place::Number, Place::Integer, Place::Array, Place::Other];
 
 impl Place {
     fn accepts(self, value: &Value) -> bool {
@@ -61,7 +64,7 @@ impl Place {
             (Place::Array, Value::Array(_)) => ParameterType::of(value).is_some(),
             (Place::Array | Place::Other, _) | (_, Value::Array(_)) => false,
             (Place::Stored, _) | (_, Value::Integer(_)) => true,
-            (Place::Scalar, value) => ParameterType::of(value).is_some(),
+            (Place::Scalar | Place::Concatenated, value) => ParameterType::of(value).is_some(),
             (Place::Number, value) => matches!(value, Value::Decimal(_) | Value::Double(_)),
             (Place::Integer, _) => false,
         }
@@ -97,7 +100,11 @@ impl Usage {
 
     fn placeholder_type(self, value: &Value) -> Option<ParameterType> {
         let is_typed = self.places().any(|place| place != Place::Stored && place.accepts(value));
-        is_typed.then(|| ParameterType::of(value))?
+        let mut ty = is_typed.then(|| ParameterType::of(value))??;
+        if let (ParameterType::Text { is_plain_operand, .. }, Value::Text(text)) = (&mut ty, value) {
+            *is_plain_operand = self.places().any(|place| place == Place::Concatenated) && !model::json::is_json(text);
+        }
+        Some(ty)
     }
 }
 
@@ -272,7 +279,7 @@ impl Parameterizer<'_> {
             Expr::Tuple(members) if place == Place::Scalar => members.iter_mut().for_each(|one| self.offer(one, place)),
             // The visitor then offers the operand of the CAST.
             Expr::TypedString(TypedString { data_type, value, .. })
-                if place == Place::Scalar
+                if matches!(place, Place::Scalar | Place::Concatenated)
                     && column_type(data_type).is_ok_and(ColumnType::is_temporal)
                     && !self.keeps_values
                     && !self.pinned.contains(&value.span.start) =>
@@ -385,7 +392,7 @@ impl RewritingVisitor for Parameterizer<'_> {
         let (place, operands): (Place, Vec<&mut Expr>) = match expr {
             Expr::BinaryOp { left, op, right } => match op {
                 Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq => (Place::Scalar, vec![left, right]),
-                Op::StringConcat => (Place::Scalar, vec![left, right]),
+                Op::StringConcat => (Place::Concatenated, vec![left, right]),
                 Op::Plus | Op::Minus | Op::Multiply | Op::Divide | Op::Modulo => (Place::Number, vec![left, right]),
                 _ => return Ok(()),
             },

@@ -1,8 +1,9 @@
 //! Compiles the expressions of table definitions and procedures to a `model::program`.
 //!
-//! `sql` leaves the expression to the query engine, so that it means the same as in a query. `basic` is the compiler of
-//! formats 1 to 7. It is used while the cluster has such a format, and for expressions that only it accepts, such as
-//! those that are nested too deeply for the light executor: procedures are stored as text, and must keep compiling.
+//! `sql` leaves the expression to the query engine, and records the rules by which that plans it: see `model::rules`.
+//! `basic` is the compiler of formats 1 to 7. It is used while the cluster has such a format, and for expressions that
+//! only it accepts, such as those that are nested too deeply for the light executor: procedures are stored as text, and
+//! must keep compiling.
 
 mod basic;
 mod sql;
@@ -13,6 +14,7 @@ use model::program::{STEPS_MAX, Step};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, Table};
 use sql_cluster::Schema;
 use sql_cluster::expression::reads_time_zone;
+use sql_cluster::rules::Rules;
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::literal;
 use sql_syntax::printing::to_sql;
@@ -20,6 +22,7 @@ use sql_syntax::types::{column_type_among, data_type_of, time_rounding};
 use sqlparser::ast::{self, CastKind, Expr};
 use sqlparser::parser::Parser;
 use user_calls::written_form;
+use zones::TimeZone;
 
 /// The columns and variables that an expression may refer to.
 #[derive(Clone, Copy)]
@@ -39,14 +42,36 @@ pub(super) struct Scope<'a> {
 pub(super) enum AllowedSteps {
     /// Only those that the builds before format 8 know.
     Basic,
-    Sql,
+    Sql(Rules),
 }
 
 impl AllowedSteps {
     /// The newest form that all instances of the cluster evaluate.
     pub fn of(schema: &dyn Schema) -> Self {
-        if schema.supports_sql_expressions() { Self::Sql } else { Self::Basic }
+        Self::with_rules(Rules::of_definition(schema), schema)
     }
+
+    pub fn with_rules(rules: Rules, schema: &dyn Schema) -> Self {
+        if schema.supports_sql_expressions() { Self::Sql(rules) } else { Self::Basic }
+    }
+
+    /// Like `of`, for an expression over the rows of a table. Each instance evaluates those of a global table for
+    /// itself, and may have other rules for a named time zone, so they compute in UTC.
+    pub fn for_rows_of(table: &Table, schema: &dyn Schema) -> Self {
+        let rules = Rules::of_definition(schema);
+        Self::with_rules(if table.is_global() { rules.in_zone(TimeZone::UTC) } else { rules }, schema)
+    }
+
+    pub fn rules(self) -> Rules {
+        if let Self::Sql(rules) = self { rules } else { Rules::old() }
+    }
+}
+
+/// The rules of a stored program, which it keeps when it is compiled again.
+///
+/// Errors: those of `Rules::of_expression`.
+pub(super) fn rules_of(program: &CompiledExpression) -> Result<Rules> {
+    program.sql_step().map_or(Ok(Rules::old()), Rules::of_expression)
 }
 
 impl Scope<'_> {
@@ -159,6 +184,10 @@ pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -
     // A cast to the new type only spells out the conversion, which rejects long strings instead of truncating them.
     // A bit string has no other way to change its length, so there the cast stays.
     let operand = operand_of_cast(expr, ty).filter(|_| !ty.scalar().is_bit_string());
+    // The conversion itself reads only ISO 8601.
+    let reads_dates =
+        postgres::datetime::is_date_or_time(ty) && scope.form.rules().recorded.is_some_and(|rules| rules.is_postgres);
+    let operand = operand.filter(|it| !(reads_dates && matches!(steps_of(it, None, scope), Ok((_, TypeClass::Text)))));
     let converted = operand.and_then(|operand| steps_of(operand, Some(ty), scope).ok());
     let (steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
     Ok(CompiledExpression { text: format!("{expr} as {ty}"), steps })
@@ -189,7 +218,11 @@ pub(super) fn compile_immutable_expression(
         check_conversion(written, from.map_or(TypeClass::Null, type_class_of), to)
             .map_err(|error| error.with_hint("CAST it"))?;
     }
-    let reads_zone = |step: &Step| matches!(step, Step::Sql(sql) if reads_time_zone(sql.text(), sql.inputs()));
+    // What the old rules take for immutable stays so, and computes in UTC.
+    let reads_zone = |step: &Step| {
+        let Step::Sql(sql) = step else { return false };
+        [Rules::new(sql.rules()), Rules::old()].into_iter().all(|it| reads_time_zone(sql.text(), sql.inputs(), it))
+    };
     let converts_instant =
         from.is_some_and(|from| (from == ColumnType::TimestampTz) != (to == ColumnType::TimestampTz));
     if converts_instant || steps.iter().any(reads_zone) {
@@ -328,10 +361,15 @@ pub(super) fn compile_over_variables(
     check_casts(&program).is_ok().then_some(program)
 }
 
-/// Like `compile_over_variables`, without the basic steps. Returns the steps and the type of their result.
-pub(super) fn plan_over_variables(expr: &Expr, variables: &[ColumnType]) -> Option<(Vec<Step>, Option<ColumnType>)> {
-    let scope = Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form: AllowedSteps::Sql };
-    sql::compile(expr, None, scope).ok()
+/// Like `compile_over_variables`, by these rules alone. Returns the steps and the type of their result.
+pub(super) fn plan_over_variables(
+    expr: &Expr,
+    variables: &[ColumnType],
+    rules: Rules,
+) -> Option<(Vec<Step>, Option<ColumnType>)> {
+    let scope =
+        Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form: AllowedSteps::Sql(rules) };
+    sql::compile_by_rules(expr, None, scope, rules).ok()
 }
 
 fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {

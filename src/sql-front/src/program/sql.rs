@@ -9,6 +9,7 @@ use model::expression::SqlExpression;
 use model::program::Step;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sql_cluster::expression;
+use sql_cluster::rules::Rules;
 use sql_syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use sql_syntax::extension_calls::{self, ExtensionCall, function_name_in_public_schema};
 use sql_syntax::fold_case;
@@ -21,6 +22,7 @@ use sqlparser::ast::{
     self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArguments, Ident, ObjectNamePart, Query,
     ValueWithSpan,
 };
+use zones::TimeZone;
 
 /// Returns the steps of an expression and its type, unless that is an untyped NULL.
 ///
@@ -29,6 +31,18 @@ pub(super) fn compile(
     expr: &Expr,
     target: Option<ColumnType>,
     scope: Scope<'_>,
+) -> Result<(Vec<Step>, Option<ColumnType>)> {
+    let rules = scope.form.rules();
+    compile_by_rules(expr, target, scope, rules)
+        .or_else(|error| rules.fallbacks().find_map(|it| compile_by_rules(expr, target, scope, it).ok()).ok_or(error))
+}
+
+/// Like `compile`, by these rules alone.
+pub(super) fn compile_by_rules(
+    expr: &Expr,
+    target: Option<ColumnType>,
+    scope: Scope<'_>,
+    rules: Rules,
 ) -> Result<(Vec<Step>, Option<ColumnType>)> {
     let (written, inlined) = (written_form(expr), inlined_form(expr));
     let explained = |error: Error| match error.code {
@@ -65,12 +79,28 @@ pub(super) fn compile(
     // The length of a VARCHAR does not affect any expression, so widening the column leaves the steps as they are.
     let unlimited = |ty| if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty };
     let (text, types) = (to_sql(bound)?, types.into_iter().map(unlimited).collect::<Vec<_>>());
-    let planned = expression::plan(&text, &types).map_err(explained)?;
+    let is_stored = scope.context != ExprContext::Procedure;
+    let planned = expression::plan(&text, &types, if is_stored { Rules::new(rules.recorded) } else { rules })
+        .map_err(explained)?;
     let time =
         if planned.reads_time() { scope.check_volatile().map(|()| Step::Now)? } else { Step::Constant(Value::Null) };
     steps.insert(0, time);
-    steps.push(Step::Sql(Box::new(SqlExpression::new(text, types))));
-    Ok((steps, planned.result_type()))
+    // A default that varies is computed for each statement, in the zone of its session.
+    let varies = steps.iter().any(|step| matches!(step, Step::Now | Step::Random | Step::NewUuid));
+    let zone = if is_stored && !varies { zone_to_record(&text, &types, rules) } else { None };
+    let (sql, ty) =
+        (SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string())), planned.result_type());
+    steps.push(Step::Sql(Box::new(if is_stored { sql } else { sql.with_evaluator(planned) })));
+    Ok((steps, ty))
+}
+
+/// The session's time zone, if it affects the expression.
+fn zone_to_record(text: &str, inputs: &[ColumnType], rules: Rules) -> Option<TimeZone> {
+    Some(rules.dialect.time_zone).filter(|zone| {
+        !zone.is_utc()
+            && expression::reads_time_zone(text, inputs, rules)
+            && expression::plan(text, inputs, rules).is_ok()
+    })
 }
 
 /// Lowers the calls of extensions' functions. `ddl::extensions` checks later that these are installed.

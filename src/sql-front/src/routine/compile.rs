@@ -7,8 +7,7 @@ use crate::expand::function;
 use crate::names::{NameResolver, Relation};
 use crate::parse::template::select_expression;
 use crate::program::{
-    AllowedSteps, ExprContext, Scope, TypeClass, check_casts, compile, compile_condition, is_assignable,
-    with_assignment_cast,
+    ExprContext, Scope, TypeClass, check_casts, compile, compile_condition, is_assignable, with_assignment_cast,
 };
 use crate::rights;
 use crate::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable};
@@ -81,6 +80,13 @@ struct Row {
     target: TargetTable,
     qualifier: String,
     columns: Vec<(String, usize, ColumnType)>,
+}
+
+/// Whether a literal is a date or a time that a script cannot read, but the PostgreSQL port may.
+fn needs_date_reader(expr: &Expr, ty: ColumnType, routine: &Routine) -> bool {
+    postgres::datetime::is_date_or_time(ty)
+        && routine.rules.is_some_and(|rules| rules.is_postgres)
+        && matches!(sql_syntax::literal::default_value(expr, ty), Some(Err(_)))
 }
 
 /// The reason why a body must be interpreted.
@@ -211,7 +217,10 @@ impl<'a> Compiler<'a> {
     ) -> Result<CompiledExpression> {
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
-        let scope = scope(row, &types, self.schema);
+        let scope = scope(row, &types, frame.routine, self.schema);
+        if to.is_some_and(|to| needs_date_reader(&expr, to, frame.routine)) {
+            return Err(not_on_keys("a date or a time is not written in ISO 8601"));
+        }
         let (program, _) = compile(&with_assignment_cast(expr, to, scope)?, scope)?;
         Ok(self.relocate(program, frame))
     }
@@ -224,7 +233,7 @@ impl<'a> Compiler<'a> {
     ) -> Result<(CompiledExpression, TypeClass)> {
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
-        let (program, class) = compile(&expr, scope(row, &types, self.schema))?;
+        let (program, class) = compile(&expr, scope(row, &types, frame.routine, self.schema))?;
         Ok((self.relocate(program, frame), class))
     }
 
@@ -233,7 +242,7 @@ impl<'a> Compiler<'a> {
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
         self.inline(&mut expr)?;
-        let program = compile_condition(&expr, scope(row, &types, self.schema))?;
+        let program = compile_condition(&expr, scope(row, &types, frame.routine, self.schema))?;
         Ok(self.relocate(program, frame))
     }
 
@@ -245,6 +254,7 @@ impl<'a> Compiler<'a> {
     /// Rebases the variable positions in a compiled expression from its own procedure body to the whole script.
     fn relocate(&mut self, mut program: CompiledExpression, frame: &Frame<'_>) -> CompiledExpression {
         self.script.creation_error = self.script.creation_error.take().or_else(|| check_casts(&program).err());
+        self.script.expressions.extend(program.sql_step().filter(|sql| sql.rules().is_some()).cloned());
         for step in &mut program.steps {
             match step {
                 Instruction::Column(position) if *position < FIRST_COLUMN_POSITION && *position < frame.types.len() => {
@@ -413,6 +423,7 @@ impl<'a> Compiler<'a> {
                         (None, part) => (part, a),
                     };
                     if let Some(part) = part.filter(|part| key[*part].is_none())
+                        && !needs_date_reader(value, table.columns[table.primary_key[part]].ty, frame.routine)
                         && let Ok((value, class)) = self.typed_program(value, None, frame)
                         && (class == TypeClass::Null || is_assignable(class, table.columns[table.primary_key[part]].ty))
                     {
@@ -629,13 +640,13 @@ fn require_sharded(table: &Table) -> Result<()> {
     }
 }
 
-fn scope<'s>(row: Option<&'s Row>, types: &'s [ColumnType], schema: &dyn Schema) -> Scope<'s> {
+fn scope<'s>(row: Option<&'s Row>, types: &'s [ColumnType], routine: &Routine, schema: &dyn Schema) -> Scope<'s> {
     Scope {
         table: row.map_or("", |row| &row.qualifier),
         columns: row.map_or(&[], |row| &row.columns),
         variables: types,
         context: ExprContext::Procedure,
-        form: AllowedSteps::of(schema),
+        form: super::steps_of_body(routine, schema),
     }
 }
 

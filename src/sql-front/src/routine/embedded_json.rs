@@ -1,6 +1,6 @@
 //! Finds the expressions that build other JSON in a program than in a query.
 //!
-//! Programs are planned as stored expressions are, whose results must never change. There a row, and JSON that has
+//! The programs of a routine from before format 17 are planned by the old rules. There a row, and JSON that has
 //! passed through CASE, `coalesce` or an array, become a JSON string. A query embeds them.
 
 use crate::program::variable_of_placeholder;

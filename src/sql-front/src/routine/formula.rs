@@ -1,7 +1,7 @@
 //! The scalar expressions of an interpreted body, and the values of their placeholders.
 //!
 //! An expression without subqueries and user-defined functions is compiled to a program, once for each combination of
-//! a time zone and the types of its inputs. Any other runs as a query.
+//! rules and the types of its inputs. Any other runs as a query.
 
 use super::compiled::Variants;
 use super::embedded_json;
@@ -13,7 +13,7 @@ use crate::statement::Statement;
 use light::expr::Operator;
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Error, Result, Value};
-use sql_cluster::expression::plan_in_zone;
+use sql_cluster::rules::Rules;
 use sql_syntax::parts::select;
 use sql_syntax::time_zone::defer_instant_literal;
 use sql_syntax::types::is_plain_numeric;
@@ -160,10 +160,10 @@ pub(crate) struct Formula {
     programs: Variants<Program>,
 }
 
-/// A formula as it is compiled for one time zone and these types of its inputs.
+/// A formula as it is compiled for these rules and types of its inputs.
 #[derive(Debug)]
 pub(crate) struct Program {
-    zone: TimeZone,
+    rules: Rules,
     inputs: Vec<ColumnType>,
     /// None if the formula must run as a query.
     pub steps: Option<CompiledExpression>,
@@ -200,21 +200,16 @@ impl Formula {
         Statement::Query(Box::new(select(vec![SelectItem::UnnamedExpr(self.expr.clone())], Vec::new(), None)))
     }
 
-    pub fn program(&self, inputs: &[ColumnType], zone: TimeZone, kind: BodyKind) -> Arc<Program> {
-        self.programs.find(|known| known.zone == zone && known.inputs == inputs).unwrap_or_else(|| {
-            let (steps, ty) = self.compile(inputs, zone, kind).unzip();
+    pub fn program(&self, inputs: &[ColumnType], rules: Rules, kind: BodyKind) -> Arc<Program> {
+        self.programs.find(|known| known.rules == rules && known.inputs == inputs).unwrap_or_else(|| {
+            let (steps, ty) = self.compile(inputs, rules, kind).unzip();
             let steps = steps.map(|steps| CompiledExpression { text: String::new(), steps });
-            self.programs.add(Program { zone, inputs: inputs.to_vec(), steps, ty: ty.flatten() })
+            self.programs.add(Program { rules, inputs: inputs.to_vec(), steps, ty: ty.flatten() })
         })
     }
 
-    fn compile(
-        &self,
-        inputs: &[ColumnType],
-        zone: TimeZone,
-        kind: BodyKind,
-    ) -> Option<(Vec<Step>, Option<ColumnType>)> {
-        let mut expr = self.expr.clone();
+    fn compile(&self, inputs: &[ColumnType], rules: Rules, kind: BodyKind) -> Option<(Vec<Step>, Option<ColumnType>)> {
+        let (mut expr, zone) = (self.expr.clone(), rules.dialect.time_zone);
         defer_instant_literal(&mut expr, zone);
         if let Some(Ok(value)) = literal::constant_value(&expr) {
             return Some((vec![Step::Constant(value)], None));
@@ -225,14 +220,10 @@ impl Formula {
         if needs.reads_state || !is_as_script && (needs.has_client_types || embedded_json::needs_query(&expr, inputs)) {
             return None;
         }
-        let Some((mut steps, ty)) = plan_over_variables(&expr, inputs) else {
-            let program = is_as_script.then(|| compile_over_variables(&expr, inputs, AllowedSteps::Sql))??;
-            return Some((program.steps, None));
-        };
-        if let Some(Step::Sql(planned)) = steps.last_mut().filter(|_| !zone.is_utc()) {
-            **planned = planned.with_evaluator(plan_in_zone(planned.text(), planned.inputs(), zone).ok()?);
-        }
-        Some((steps, ty))
+        plan_over_variables(&expr, inputs, rules).or_else(|| {
+            let program = is_as_script.then(|| compile_over_variables(&expr, inputs, AllowedSteps::Sql(rules)))??;
+            Some((program.steps, None))
+        })
     }
 }
 

@@ -20,13 +20,16 @@ pub use script::{Script, ScriptStorage};
 use crate::body::basic::{Body, Step};
 use crate::expand::variables::bind_basic;
 use crate::parse::body::parse_body;
+use crate::program::AllowedSteps;
 use crate::statement::Statement;
 use compiled::CompiledBody;
 use formula::BodyKind;
 use model::error::closest_name;
 use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Routine, RoutineKind};
+use model::rules::SqlRules;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::Name;
 use sql_syntax::position::error_at;
 use std::sync::Arc;
@@ -69,6 +72,12 @@ impl Procedure {
             _ if counts.writes == 0 && counts.statements != 1 => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
+            // Only the interpreter knows the session, and so can read all forms of dates.
+            Err(error)
+                if postgres::datetime::is_format_error(&error) && routine.rules.is_some_and(|it| it.is_postgres) =>
+            {
+                None
+            }
             Err(error) if error.code == Code::Unsupported => None,
             result => Some(result?),
         };
@@ -83,15 +92,25 @@ impl Procedure {
         Procedure { routine, compiled, basic: None, script: None, transaction: None, is_single: false, writes_in_steps }
     }
 
-    /// The script for a caller in this time zone. A script computes in UTC, so for others the body is interpreted.
-    pub(super) fn script_for(&self, zone: zones::TimeZone) -> Option<&Script> {
-        self.script.as_ref().filter(|_| zone.is_utc())
+    /// The rules by which the interpreter computes for the caller: those of its queries, unless the routine is old.
+    pub(super) fn rules_for(&self, schema: &dyn Schema) -> Rules {
+        if self.routine.rules.is_some_and(SqlRules::has_format_17) { Rules::of_query(schema) } else { Rules::old() }
+    }
+
+    /// The script, if it gives the caller the same results as the interpreter.
+    pub(super) fn script_for(&self, schema: &dyn Schema) -> Option<&Script> {
+        self.script.as_ref().filter(|script| script.follows(Rules::of_query(schema)))
     }
 
     /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
-    pub(super) fn needs_transaction(&self, zone: zones::TimeZone) -> bool {
-        self.writes_in_steps && self.script_for(zone).is_none()
+    pub(super) fn needs_transaction(&self, schema: &dyn Schema) -> bool {
+        self.writes_in_steps && self.script_for(schema).is_none()
     }
+}
+
+/// The steps of a body that is compiled for all callers, and again by a master that has no session.
+fn steps_of_body(routine: &Routine, schema: &dyn Schema) -> AllowedSteps {
+    AllowedSteps::with_rules(Rules::new(routine.rules.filter(|rules| rules.has_format_17())), schema)
 }
 
 /// Errors: `Unsupported` for a Lua procedure, and any syntax error in the body.

@@ -3,18 +3,22 @@
 //! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
 //! terminates. The procedures that it calls are inlined.
 
+use super::compiled::Variants;
 use crate::body::raise::{RaiseOption, raised_error};
 use crate::dml::coerce_to_column;
 use crate::routine::{coerce_variable, no_rows_error, unpadded};
 use crud::wire::{self, OpKind};
 use crud::{Layout, RowWriter, update};
+use model::expression::SqlExpression;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
 use model::{
     BucketId, Code, ColumnType, CompiledExpression, Durability, Error, RequiredRights, Result, Sequence, Value, text,
 };
 use sql_cluster::ScriptInput;
+use sql_cluster::expression::computes_same;
 use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
+use sql_cluster::rules::Rules;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -46,6 +50,10 @@ pub struct Script {
     /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
     /// the faulty step.
     pub(crate) creation_error: Option<Error>,
+    /// The expressions that have the rules of their creator's protocol.
+    pub(super) expressions: Vec<SqlExpression>,
+    /// The cached results of `follows`.
+    followed_rules: Variants<(Rules, bool)>,
 }
 
 #[derive(Debug)]
@@ -122,6 +130,13 @@ pub trait ScriptStorage {
 }
 
 impl Script {
+    /// Whether it computes as a query with these rules does. Its assignments always convert times in UTC.
+    pub(super) fn follows(&self, rules: Rules) -> bool {
+        let compare = || (rules, self.expressions.iter().all(|sql| computes_same(sql, rules)));
+        let known = &self.followed_rules;
+        rules.dialect.time_zone.is_utc() && known.find(|it| it.0 == rules).unwrap_or_else(|| known.add(compare())).1
+    }
+
     /// Returns the number of random UUIDs that the caller must supply to run this script.
     pub fn uuid_count(&self) -> usize {
         self.uuid_count

@@ -5,7 +5,7 @@
 use crate::body::basic::{Body, Step};
 use crate::parse::Parsed;
 use crate::point::recognise;
-use crate::program::{AllowedSteps, compile_over_variables, variable_of_placeholder};
+use crate::program::{compile_over_variables, variable_of_placeholder};
 use crate::routine::typed::walk_whole_statement;
 use crate::statement::Statement;
 use crate::submission::as_task_insert;
@@ -28,7 +28,8 @@ pub(super) fn statements_if_submits_task(
     }
     let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
     let mut initials = body.variables.iter().filter_map(|variable| variable.initial.as_ref());
-    if initials.any(|initial| compile_over_variables(initial, &types, AllowedSteps::of(schema)).is_none()) {
+    if initials.any(|initial| compile_over_variables(initial, &types, super::steps_of_body(routine, schema)).is_none())
+    {
         return None;
     }
     let statement = |step: &Step| match step {

@@ -34,6 +34,8 @@ pub struct DeferredDefinition {
     /// The types that are those of columns, each with its position among those that `HasTypes::visit_types` visits.
     pub column_types: Vec<(usize, ColumnReference)>,
     pub settings: Vec<SettingChange>,
+    /// Whether the body is written with RETURN or BEGIN ATOMIC, so that its names are looked up only once.
+    pub binds_names: bool,
 }
 
 /// The attributes that CREATE or ALTER gives to a routine. Those that it does not name are None.

@@ -204,7 +204,11 @@ fn make_timestamp(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRe
         let days = if is_known { days_from_civil(year, month, day) } else { 0 };
         if !is_known || !is_time || civil_from_days(days) != (year, month, day) {
             let message = format!("{year}-{month}-{day} {hour}:{minute}:{seconds} is not a valid timestamp");
-            return Err(to_datafusion_error(Error::new(Code::ValueOutOfRange, message)));
+            return Err(to_datafusion_error(Error::precise(
+                Code::ValueOutOfRange,
+                model::sqlstate::DATETIME_FIELD_OVERFLOW,
+                message,
+            )));
         }
         let micros = micros_of(seconds).ok_or_else(out_of_range)?;
         Ok(days * MICROS_PER_DAY + (hour * 60 + minute) * 60 * MICROS_PER_SECOND + micros)

@@ -11,7 +11,7 @@
 
 use crate::errors::to_datafusion_error;
 use crate::functions::arrays::dimensions_and_element_type;
-use crate::functions::{floats, out_of_range, wrong_types_error};
+use crate::functions::{floats, out_of_range, rounded_product, wrong_types_error};
 use crate::types::{is_integer_parameter, normalize_zero};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
@@ -346,10 +346,15 @@ pub fn quotient(left: i128, right: i128, shift: u8) -> DfResult<i128> {
     }
     let wide = |value: i128| i256::from_i128(value);
     let scaled = (0..shift).try_fold(wide(left), |value, _| value.checked_mul(wide(10))).ok_or_else(out_of_range)?;
-    let (whole, rest) = (scaled.wrapping_div(wide(right)), scaled.wrapping_rem(wide(right)));
-    let twice = rest.wrapping_abs().wrapping_mul(wide(2));
-    let away = if (scaled < i256::ZERO) == (right < 0) { i256::ONE } else { i256::MINUS_ONE };
-    let rounded = if twice >= wide(right).wrapping_abs() { whole.wrapping_add(away) } else { whole };
+    rounded_quotient(scaled, wide(right))
+}
+
+/// Divides by a number that is not 0, and rounds half away from zero.
+pub(super) fn rounded_quotient(left: i256, right: i256) -> DfResult<i128> {
+    let whole = left.wrapping_div(right);
+    let rest = left.wrapping_sub(whole.wrapping_mul(right)).wrapping_abs();
+    let away = if (left < i256::ZERO) == (right < i256::ZERO) { i256::ONE } else { i256::MINUS_ONE };
+    let rounded = if rest.wrapping_add(rest) >= right.wrapping_abs() { whole.wrapping_add(away) } else { whole };
     fits(rounded.to_i128())
 }
 
@@ -406,6 +411,7 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
             let known = ALL.into_iter().zip(&*FUNCTIONS).find(|(_, function)| **function == call.func);
             match (known, &call.args[..]) {
                 (Some(((_, operation), _)), [left, right]) => (operation, left, right),
+                (None, [left, right]) if call.name() == rounded_product::NAME => (Operation::Multiply, left, right),
                 _ => return Ok(Transformed::no(expr)),
             }
         }
@@ -413,6 +419,12 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
     };
     let (Ok(l), Ok(r)) = (left.get_type(schema), right.get_type(schema)) else { return Ok(Transformed::no(expr)) };
     if !is_number(&l) || !is_number(&r) {
+        return Ok(Transformed::no(expr));
+    }
+    if operation == Operation::Multiply
+        && rounded_product::function_for(&l, &r).is_some()
+        && matches!(&expr, Expr::ScalarFunction(call) if call.name() == rounded_product::NAME)
+    {
         return Ok(Transformed::no(expr));
     }
     let again = match kind_of(operation, &l, &r).and_then(|kind| function(kind, operation)) {
@@ -481,7 +493,10 @@ fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &D
 
 /// Plans operators: with the functions above for numbers, and with those of `temporal` for dates and times.
 #[derive(Debug)]
-pub struct OperatorPlanner;
+pub struct OperatorPlanner {
+    /// Whether products of decimals follow `rounded_product`.
+    pub rounds_products: bool,
+}
 
 impl ExprPlanner for OperatorPlanner {
     /// Subscripts the result of `array_agg` like any other array. DataFusion would use `nth_value`, which ignores
@@ -512,6 +527,14 @@ impl ExprPlanner for OperatorPlanner {
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
+        if matches!(&expr.op, BinaryOperator::Custom(name) if name == super::periods::END_OPERATOR) {
+            return match right {
+                DataType::Interval(_) => {
+                    self.plan_binary_op(RawBinaryExpr { op: BinaryOperator::Plus, ..expr }, schema)
+                }
+                _ => Ok(PlannerResult::Planned(expr.right)),
+            };
+        }
         if let Some(planned) = crate::functions::jsonb::plan_operator(&expr, &left, &right)
             .or_else(|| super::inet::plan_operator(&expr, &left, &right))
             .or_else(|| super::bits::plan_operator(&expr, &left, &right))
@@ -542,6 +565,12 @@ impl ExprPlanner for OperatorPlanner {
         }
         if let Some(operation) = Operation::of(&expr.op)
             && let Some(function) = kind_of(operation, &left, &right).and_then(|kind| function(kind, operation))
+        {
+            return Ok(PlannerResult::Planned(function.call(vec![expr.left, expr.right])));
+        }
+        if self.rounds_products
+            && expr.op == BinaryOperator::Multiply
+            && let Some(function) = rounded_product::function_for(&left, &right)
         {
             return Ok(PlannerResult::Planned(function.call(vec![expr.left, expr.right])));
         }

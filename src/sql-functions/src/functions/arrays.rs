@@ -324,7 +324,7 @@ pub fn format_arrays(array: &ArrayRef) -> DfResult<ArrayRef> {
         Some(booleans) => format_booleans(booleans),
         None => cast(&format_arrays(list.values())?, &DataType::Utf8View)?,
     };
-    let elements = elements.as_string_view();
+    let (elements, mut meter) = (elements.as_string_view(), model::budget::Meter::default());
     let mut texts = LimitedStringBuilder::new(list.len());
     for row in 0..list.len() {
         if list.is_null(row) {
@@ -334,6 +334,7 @@ pub fn format_arrays(array: &ArrayRef) -> DfResult<ArrayRef> {
         let (first, end) = (list.value_offsets()[row] as usize, list.value_offsets()[row + 1] as usize);
         let mut text = String::from("{");
         for at in first..end {
+            meter.add(elements.value(at).len() + 1).map_err(crate::limits::budget_error)?;
             if at > first {
                 text.push(',');
             }

@@ -168,6 +168,7 @@ impl CatalogFunction {
         let rows = if is_constant { 1 } else { call.number_rows };
         let (mut results, mut bytes) = (Vec::with_capacity(rows), 0);
         for row in 0..rows {
+            crate::limits::check_budget()?;
             let arguments = call.args.iter().map(|arg| value_at(arg, row));
             let result = match self.operation {
                 Operation::Mark(_) => return Ok(call.args[0].clone()),
@@ -245,6 +246,6 @@ impl ScalarUDFImpl for CatalogFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.evaluate(args))
+        function_memory::call_with_memory_accounting(args, |args| self.evaluate(args))
     }
 }

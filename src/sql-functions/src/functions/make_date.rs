@@ -1,10 +1,11 @@
 //! `make_date(year, month, day)`. DataFusion's own accepts the year 0, which does not exist.
 
-use crate::functions::{Function, nullable, wrong_types_error, wrong_value};
+use crate::functions::{Function, nullable, range_error, wrong_types_error};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Date32Array};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
+use model::sqlstate::DATETIME_FIELD_OVERFLOW;
 use model::temporal::{civil_from_days, days_from_civil};
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             return Ok(None);
         }
         let (year, month, day) = (years.value(row), months.value(row), days.value(row));
-        let error = || wrong_value(format!("there is no date {year:04}-{month:02}-{day:02}"));
+        let error = || range_error(DATETIME_FIELD_OVERFLOW, format!("there is no date {year:04}-{month:02}-{day:02}"));
         date(year, month, day).map(Some).ok_or_else(error)
     });
     Ok(Arc::new(dates.collect::<DfResult<Date32Array>>()?))

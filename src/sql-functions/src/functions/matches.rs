@@ -1,30 +1,36 @@
 //! Functions that search strings with regular expressions: `substring(text FROM pattern)`, `regexp_matches`,
-//! `regexp_split_to_array`, `regexp_count`, `regexp_instr`.
+//! `regexp_split_to_array`, `regexp_count`, `regexp_instr`, `regexp_substr`, and the tests for a match.
 
 use crate::errors::to_datafusion_error;
-use crate::functions::regex::{Pattern, PatternCache};
+use crate::functions::regex::{Captures, Pattern, PatternCache};
 use crate::functions::{Function, each_row, is_text, nullable, text, wrong_types_error};
 use crate::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
+    Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
 };
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
-use model::{Code, Error};
-use regex::Captures;
+use model::{Code, Error, sqlstate};
+pub use sql_syntax::patterns::SUBSTRING;
 use sql_syntax::set_functions::MATCHES_ARRAY;
 use std::sync::Arc;
 
-/// The internal name of the function that implements `substring(text FROM pattern)`.
-pub const SUBSTRING: &str = "substring_by_pattern";
+/// `~` and `regexp_like` with a marked pattern. They differ in that the operator sees the padding of a CHAR(n).
+pub const OPERATOR: &str = "regex_operator";
+pub const TEST: &str = "regex_test";
 /// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
 pub const FIRST_MATCH_FUNCTION: &str = "first_match";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let parts = |_: &ReturnFieldArgs<'_>| Ok(nullable(array_of_texts()));
     let lists = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(array_of_texts(), true)));
+    let boolean = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::Boolean));
     vec![
+        Function::new(OPERATOR, |types| texts(types, OPERATOR, 3), boolean, is_match).udf(),
+        Function::new(TEST, test_types, boolean, is_match).udf(),
+        Function::new("regexp_substr", |types| coerce_prefix(types, &SUBSTR_TYPES, "regexp_substr"), text, substr)
+            .udf(),
         Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
         Function::new(MATCHES_ARRAY, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
         Function::new(FIRST_MATCH_FUNCTION, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
@@ -50,13 +56,22 @@ fn integer(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(DataType::Int64))
 }
 
-const TEXT: DataType = DataType::Utf8View;
-const NUMBER: DataType = DataType::Int64;
+pub(super) const TEXT: DataType = DataType::Utf8View;
+pub(super) const NUMBER: DataType = DataType::Int64;
 /// The arguments of `regexp_count`: a string, a pattern, the start position, and flags.
 const COUNT_TYPES: [DataType; 4] = [TEXT, TEXT, NUMBER, TEXT];
 
+/// The arguments of `regexp_substr`: a string, a pattern, the start position, the match number, flags, and the group.
+const SUBSTR_TYPES: [DataType; 6] = [TEXT, TEXT, NUMBER, NUMBER, TEXT, NUMBER];
+
+/// Like DataFusion's `regexp_like`, ours takes any scalar as a string.
+fn test_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    let as_text = |ty: &DataType| if ty.is_nested() { ty.clone() } else { TEXT };
+    texts(&types.iter().map(as_text).collect::<Vec<_>>(), TEST, 3)
+}
+
 /// Coerces the given arguments to a prefix of `wanted`.
-fn coerce_prefix(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
+pub(super) fn coerce_prefix(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
     let fits = |(ty, wanted): (&DataType, &DataType)| match wanted {
         &TEXT => is_text(ty),
         _ => ty.is_integer() || ty.is_null(),
@@ -79,15 +94,40 @@ fn instr_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
 
 /// Returns the groups of a match, or the whole match for a pattern without groups.
 fn groups<'a>(captures: &Captures<'a>) -> impl Iterator<Item = Option<&'a str>> {
-    let first = usize::from(captures.len() > 1);
-    (first..captures.len()).map(|group| captures.get(group).map(|found| found.as_str())).collect::<Vec<_>>().into_iter()
+    let count = captures.groups.len();
+    (usize::from(count > 1)..count).map(|group| captures.text_of(group))
+}
+
+fn is_match(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let test = |row: usize| -> DfResult<Option<bool>> {
+        if args.iter().any(|arg| arg.is_null(row)) {
+            return Ok(None);
+        }
+        patterns.for_row(row)?.is_match(texts.value(row)).map(Some).map_err(to_datafusion_error)
+    };
+    Ok(Arc::new((0..texts.len()).map(test).collect::<DfResult<BooleanArray>>()?))
+}
+
+fn substr(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (subjects, mut patterns) = (args[0].as_string_view(), PatternCache::with_flags(args, 1, 4));
+    each_row(args, |row, texts| {
+        let (from, number) = (start_offset(args, 2, row)?, number_at_least(1, args.get(3), row, "the match number")?);
+        let group = number_at_least(0, args.get(5), row, "the group number")?;
+        let found = patterns.for_row(row)?.numbered(subjects.value(row), from, number).next().transpose()?;
+        texts.builder.append_option(found.and_then(|found| match group {
+            0 => found.text_of(0),
+            _ => groups(&found).nth(group - 1).flatten(),
+        }));
+        Ok(())
+    })
 }
 
 fn substring(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let texts_of = args[0].as_string_view();
     let mut patterns = PatternCache::new(args, 1);
     each_row(args, |row, texts| {
-        let captures = patterns.for_row(row)?.regex.captures(texts_of.value(row));
+        let captures = patterns.for_row(row)?.matches(texts_of.value(row), 0).next().transpose()?;
         texts.builder.append_option(captures.and_then(|captures| groups(&captures).next().flatten()));
         Ok(())
     })
@@ -118,42 +158,47 @@ fn each_number(
         if args.iter().any(|arg| arg.is_null(row)) {
             return Ok(None);
         }
-        let text = texts.value(row);
-        let first = positive(args, 2, row, "the start position")?;
-        let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
-        let pattern = patterns.for_row(row)?;
-        let found = starts.into_iter().nth(first - 1).map_or(Ok(0), |from| of(row, pattern, text, from))?;
-        Ok(Some(found as i64))
+        let from = start_offset(args, 2, row)?;
+        Ok(Some(of(row, patterns.for_row(row)?, texts.value(row), from)? as i64))
     };
     let numbers: Vec<Option<i64>> = (0..texts.len()).map(number).collect::<DfResult<_>>()?;
     Ok(Arc::new(Int64Array::from(numbers)))
 }
 
-/// Reads an argument that counts from 1, and defaults to 1.
+/// Reads an argument whose default is also its minimum.
 ///
 /// Errors: `ValueOutOfRange`.
-fn positive(args: &[ArrayRef], at: usize, row: usize, what: &str) -> DfResult<usize> {
-    let value = args.get(at).map_or(1, |arg| arg.as_primitive::<Int64Type>().value(row));
-    usize::try_from(value).ok().filter(|value| *value > 0).ok_or_else(|| {
-        to_datafusion_error(Error::new(Code::ValueOutOfRange, format!("{what} must be 1 or more, not {value}")))
+pub(super) fn number_at_least(min: usize, arg: Option<&ArrayRef>, row: usize, what: &str) -> DfResult<usize> {
+    let Some(value) = arg.map(|arg| arg.as_primitive::<Int64Type>().value(row)) else { return Ok(min) };
+    usize::try_from(value).ok().filter(|value| *value >= min).ok_or_else(|| {
+        let message = format!("{what} must be {min} or more, not {value}");
+        to_datafusion_error(Error::precise(Code::ValueOutOfRange, sqlstate::INVALID_PARAMETER_VALUE, message))
     })
 }
 
+/// Reads a start position as a byte offset in the first argument, which may be past its end.
+pub(super) fn start_offset(args: &[ArrayRef], at: usize, row: usize) -> DfResult<usize> {
+    let (text, first) =
+        (args[0].as_string_view().value(row), number_at_least(1, args.get(at), row, "the start position")?);
+    Ok(text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(first - 1).unwrap_or(usize::MAX))
+}
+
 fn count(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    each_number(args, 3, |_, pattern, text, from| Ok(pattern.matches(text, from).count()))
+    each_number(args, 3, |_, pattern, text, from| pattern.matches(text, from).map(|found| found.map(|_| 1_usize)).sum())
 }
 
 fn regexp_instr(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let flags_at = if args.get(4).is_some_and(|arg| *arg.data_type() == TEXT) { 4 } else { 5 };
     let number = |at: usize, row: usize| args.get(at).map_or(0, |arg| arg.as_primitive::<Int64Type>().value(row));
     each_number(args, flags_at, |row, pattern, text, from| {
-        let which = positive(args, 3, row, "the match number")?;
+        let which = number_at_least(1, args.get(3), row, "the match number")?;
         let is_end = flags_at == 5 && number(4, row) != 0;
-        let Some(captures) = pattern.matches(text, from).nth(which - 1) else { return Ok(0) };
-        let Some(found) = usize::try_from(number(flags_at + 1, row)).ok().and_then(|group| captures.get(group)) else {
+        let Some(captures) = pattern.numbered(text, from, which).next().transpose()? else { return Ok(0) };
+        let Some(found) = usize::try_from(number(flags_at + 1, row)).ok().and_then(|group| captures.range_of(group))
+        else {
             return Ok(0);
         };
-        Ok(text[..if is_end { found.end() } else { found.start() }].chars().count() + 1)
+        Ok(text[..if is_end { found.end } else { found.start }].chars().count() + 1)
     })
 }
 
@@ -161,9 +206,11 @@ fn first_match(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
     let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
     let mut size = LimitedStringBuilder::new(0);
     Ok(Arc::new(lists(args, |row, parts| {
-        let Some(captures) = patterns.for_row(row)?.regex.captures(texts.value(row)) else { return Ok(false) };
+        let Some(captures) = patterns.for_row(row)?.matches(texts.value(row), 0).next().transpose()? else {
+            return Ok(false);
+        };
         groups(&captures).for_each(|group| parts.append_option(group));
-        size.reserve(captures.get_match().len() * captures.len())?;
+        size.reserve(captures.whole().len() * captures.groups.len())?;
         Ok(true)
     })?))
 }
@@ -175,12 +222,13 @@ fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let text = texts.value(row);
         let (mut begin, mut count) = (0, 0);
         // An empty match at the start, at the end, or directly after another match does not split.
-        for found in patterns.for_row(row)?.regex.find_iter(text) {
-            if found.is_empty() && (found.start() == begin || found.start() == text.len()) {
+        for found in patterns.for_row(row)?.matches(text, 0) {
+            let found = found?.whole();
+            if found.is_empty() && (found.start == begin || found.start == text.len()) {
                 continue;
             }
-            parts.append_value(&text[begin..found.start()]);
-            (begin, count) = (found.end(), count + 1);
+            parts.append_value(&text[begin..found.start]);
+            (begin, count) = (found.end, count + 1);
         }
         parts.append_value(&text[begin..]);
         size.reserve(text.len() + count * size_of::<u128>())?;
@@ -201,7 +249,7 @@ fn all_matches(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
             let pattern = patterns.for_row(row)?;
             let most = if pattern.is_global { usize::MAX } else { 1 };
             for captures in pattern.matches(texts.value(row), 0).take(most) {
-                for group in groups(&captures) {
+                for group in groups(&captures?) {
                     size.reserve(group.map_or(0, str::len) + size_of::<u128>())?;
                     rows.values().values().append_option(group);
                 }

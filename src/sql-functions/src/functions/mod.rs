@@ -7,17 +7,20 @@
 pub mod ages;
 pub mod arithmetic;
 mod array_assignment;
+pub mod array_digest;
 mod array_fill;
 mod array_rows;
 pub mod array_slices;
 pub mod arrays;
 pub mod bits;
+pub mod byte_parts;
 pub mod bytes;
 pub mod casts;
 pub mod catalog;
 pub mod catalog_values;
 pub mod concat;
 pub mod convert;
+pub mod date_input;
 mod date_trunc;
 mod digests;
 pub mod exact_numeric;
@@ -36,21 +39,27 @@ pub mod json_build;
 mod json_rows;
 pub mod jsonb;
 mod jsonpath;
+pub mod like;
 pub mod local_time;
 mod make_date;
 pub mod markers;
 pub mod matches;
 pub mod name_subscripts;
+mod null_counts;
 mod numeric;
 pub mod ordered_set;
+pub mod periods;
+mod posix;
 pub mod quantified;
 mod quoting;
 pub mod ranks;
 pub mod regex;
+pub mod rounded_product;
 mod rows;
 pub mod series;
 pub mod server;
 pub mod session;
+pub mod similar;
 mod sliding;
 pub mod sort_keys;
 pub mod sorted;
@@ -69,7 +78,7 @@ pub mod zones;
 
 use crate::errors::to_datafusion_error;
 use crate::limits::function_memory;
-use crate::limits::value_size::{LimitedStringBuilder, check_function_result as check_bounds};
+use crate::limits::value_size::{LimitedStringBuilder, call_in_parts};
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -145,7 +154,6 @@ impl Function {
         let rows = if is_constant { 1 } else { args.number_rows };
         // A call that was decoded from another instance's plan has not been type-checked.
         self.coerce_types(&args.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
-        check_bounds(self.name, &args)?;
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
         let result = (self.run)(&arrays, &args)?;
         if is_constant {
@@ -204,6 +212,8 @@ impl ScalarUDFImpl for Function {
             name if extension_calls::INTERNAL_FUNCTIONS.contains(&name) => {
                 wrong_types_error(extension_calls::written_name(name))
             }
+            matches::OPERATOR => wrong_types_error("~"),
+            matches::TEST => wrong_types_error("regexp_like"),
             NUMBERED_ROWS => wrong_types_error(set_functions::UNNEST),
             name => wrong_types_error(
                 set_functions::set_function_of_array_function(name)
@@ -225,11 +235,14 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        model::budget::checkpoint();
         (self.returns)(&args).map(|field| Arc::new(field.with_name(self.name)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.call(args))
+        function_memory::call_with_memory_accounting(args, |args| {
+            call_in_parts(self.name, args, &|args| self.call(args))
+        })
     }
 }
 
@@ -237,6 +250,7 @@ impl ScalarUDFImpl for Function {
 pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
     [
         arithmetic::functions(),
+        rounded_product::functions(),
         numeric::functions(),
         convert::functions(),
         exact_numeric::functions(),
@@ -244,10 +258,15 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         concat::functions(),
         growing_strings::functions(),
         regex::functions(),
+        like::functions(),
         bytes::functions(),
+        byte_parts::functions(),
+        null_counts::functions(),
+        periods::functions(),
         digests::functions(),
         arrays::functions(),
         array_assignment::functions(),
+        array_digest::functions(),
         array_fill::functions(),
         width_bucket::functions(),
         array_rows::functions(),
@@ -256,6 +275,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         identifiers::functions(),
         temporal::functions(),
         intervals::functions(),
+        date_input::functions(),
         date_trunc::functions(),
         make_date::functions(),
         time_precision::functions(),
@@ -273,6 +293,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         user_types::functions(),
         ordered_set::functions(),
         matches::functions(),
+        similar::functions(),
         quoting::functions(),
         ages::functions(),
         series::functions(),
@@ -323,6 +344,11 @@ fn out_of_range() -> DataFusionError {
 
 fn wrong_value(message: impl Into<String>) -> DataFusionError {
     to_datafusion_error(Error::new(Code::ValueOutOfRange, message))
+}
+
+/// Like `wrong_value`, with a more precise SQLSTATE.
+fn range_error(sqlstate: &str, message: impl Into<String>) -> DataFusionError {
+    to_datafusion_error(Error::precise(Code::ValueOutOfRange, sqlstate, message))
 }
 
 /// Returns the error for a call with unsupported argument types.

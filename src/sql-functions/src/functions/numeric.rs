@@ -1,7 +1,7 @@
 //! Mathematical functions. They are exact on integers and decimals, and fail where DataFusion's would give NaN or
 //! infinity.
 
-use crate::functions::{Function, nullable, out_of_range, wrong_types_error, wrong_value};
+use crate::functions::{Function, nullable, out_of_range, range_error, wrong_types_error};
 use crate::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array, PrimitiveArray};
 use datafusion::arrow::compute::cast;
@@ -12,6 +12,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
+use model::sqlstate;
 use std::sync::Arc;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -287,7 +288,13 @@ fn check_finite(name: &str, result: f64, args: &[f64]) -> DfResult<f64> {
         return Ok(normalize_zero(result));
     }
     if result.is_nan() || args.contains(&0.0) {
-        return Err(wrong_value(format!("{name} of {} is not defined", args.first().copied().unwrap_or_default())));
+        let state = match name {
+            "sqrt" | "power" => sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+            "ln" | "log" | "log10" => sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM,
+            _ => sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+        };
+        let message = format!("{name} of {} is not defined", args.first().copied().unwrap_or_default());
+        return Err(range_error(state, message));
     }
     Err(out_of_range())
 }

@@ -23,6 +23,9 @@ pub const NAME: &str = "compare_with_elements";
 /// The name in error messages.
 pub const NAME_IN_ERRORS: &str = "ANY or ALL";
 
+/// Above this average length, each array is compared in place, without a copy of the value for each element.
+const LONG_ELEMENTS: usize = 256;
+
 const OPERATORS: [(&str, Operator); 10] = [
     ("=", Operator::Eq),
     ("<>", Operator::NotEq),
@@ -86,6 +89,19 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (Some((operator, is_all)), DataType::List(_)) = (comparison(sign, is_all), args[1].data_type()) else {
         return wrong_types_error(NAME);
     };
+    let decide = |results: &BooleanArray| {
+        let is_decided = if is_all { results.false_count() > 0 } else { results.true_count() > 0 };
+        (is_decided || results.null_count() == 0).then_some(is_decided != is_all)
+    };
+    let lists = args[1].as_list::<i32>();
+    if !lists.value_type().is_nested() && lists.offsets().lengths().sum::<usize>() > LONG_ELEMENTS * lists.len() {
+        let of_row = |(row, elements): (usize, Option<ArrayRef>)| {
+            let Some(elements) = elements else { return Ok(None) };
+            let (value, length) = (ScalarValue::try_from_array(&args[0], row)?, elements.len());
+            Ok(decide(apply_cmp(operator, &value.into(), &elements.into())?.into_array(length)?.as_boolean()))
+        };
+        return Ok(Arc::new(lists.iter().enumerate().map(of_row).collect::<DfResult<BooleanArray>>()?));
+    }
     let (elements, lengths) = elements_of(&args[1], dimensions_and_element_type(args[0].data_type()).0)?;
     let rows: UInt32Array =
         lengths.iter().enumerate().flat_map(|(row, length)| repeat_n(row as u32, *length)).collect();
@@ -95,9 +111,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let results = lengths.iter().enumerate().map(|(row, length)| {
         let results = compared.as_boolean().slice(first, *length);
         first += length;
-        let is_decided = if is_all { results.false_count() > 0 } else { results.true_count() > 0 };
-        let is_known = is_decided || results.null_count() == 0 && args[1].is_valid(row);
-        is_known.then_some(is_decided != is_all)
+        decide(&results).filter(|_| args[1].is_valid(row))
     });
     Ok(Arc::new(results.collect::<BooleanArray>()))
 }

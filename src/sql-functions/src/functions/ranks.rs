@@ -1,5 +1,7 @@
-//! Ranking window functions that return BIGINT. DataFusion's return unsigned integers, whose differences wrap around.
+//! Adapts DataFusion's window functions. Ranks become BIGINT, since differences of unsigned integers wrap around.
+//! IGNORE NULLS checks the budget, since it may search the whole partition for each row.
 
+use crate::limits::check_budget;
 use crate::limits::value_size::to_signed_type;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{SortOptions, cast};
@@ -18,25 +20,21 @@ use std::sync::{Arc, LazyLock};
 
 const RANKING_FUNCTIONS: [&str; 4] = ["row_number", "rank", "dense_rank", "ntile"];
 
-static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| with_signed_result(&row_number_udwf()));
+static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| adapt_window_function(&row_number_udwf()));
 
 /// Builds a call of `row_number`.
 pub fn row_number() -> Expr {
     ROW_NUMBER.call(Vec::new())
 }
 
-/// Wraps a DataFusion window function to return a signed integer, if it is a ranking function.
-pub fn with_signed_result(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
-    match RANKING_FUNCTIONS.contains(&function.name()) {
-        true => Arc::new(SignedRanking(function.clone()).into()),
-        false => function.clone(),
-    }
+pub fn adapt_window_function(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
+    Arc::new(AdaptedFunction(function.clone()).into())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct SignedRanking(Arc<WindowUDF>);
+struct AdaptedFunction(Arc<WindowUDF>);
 
-impl WindowUDFImpl for SignedRanking {
+impl WindowUDFImpl for AdaptedFunction {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -54,11 +52,19 @@ impl WindowUDFImpl for SignedRanking {
     }
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> DfResult<Box<dyn PartitionEvaluator>> {
-        self.0.partition_evaluator_factory(args).map(|evaluator| Box::new(SignedEvaluator(evaluator)) as _)
+        let (is_ranking, ignores_nulls) = (RANKING_FUNCTIONS.contains(&self.name()), args.ignore_nulls());
+        let inner = self.0.partition_evaluator_factory(args)?;
+        if !is_ranking && !ignores_nulls {
+            return Ok(inner);
+        }
+        Ok(Box::new(AdaptedEvaluator { inner, is_ranking, needs_whole_partition: self.name() == "lead" }))
     }
 
     fn field(&self, args: WindowUDFFieldArgs) -> DfResult<FieldRef> {
         let field = self.0.field(args)?;
+        if !RANKING_FUNCTIONS.contains(&self.name()) {
+            return Ok(field);
+        }
         let ty = to_signed_type(field.data_type());
         Ok(Arc::new(field.as_ref().clone().with_data_type(ty)))
     }
@@ -77,47 +83,58 @@ impl WindowUDFImpl for SignedRanking {
 }
 
 #[derive(Debug)]
-struct SignedEvaluator(Box<dyn PartitionEvaluator>);
-
-fn with_sign(counts: &ArrayRef) -> DfResult<ArrayRef> {
-    Ok(cast(counts, &to_signed_type(counts.data_type()))?)
+struct AdaptedEvaluator {
+    inner: Box<dyn PartitionEvaluator>,
+    is_ranking: bool,
+    /// Row by row, `lead` takes quadratic time over a run of NULLs. Over a whole partition it is linear.
+    needs_whole_partition: bool,
 }
 
-impl PartitionEvaluator for SignedEvaluator {
+impl AdaptedEvaluator {
+    fn with_sign(&self, values: ArrayRef) -> DfResult<ArrayRef> {
+        Ok(if self.is_ranking { cast(&values, &to_signed_type(values.data_type()))? } else { values })
+    }
+}
+
+impl PartitionEvaluator for AdaptedEvaluator {
     fn memoize(&mut self, state: &mut WindowAggState) -> DfResult<()> {
-        self.0.memoize(state)
+        self.inner.memoize(state)
     }
 
     fn get_range(&self, at: usize, rows: usize) -> DfResult<Range<usize>> {
-        self.0.get_range(at, rows)
+        self.inner.get_range(at, rows)
     }
 
     fn is_causal(&self) -> bool {
-        self.0.is_causal()
+        self.inner.is_causal()
     }
 
     fn evaluate_all(&mut self, values: &[ArrayRef], rows: usize) -> DfResult<ArrayRef> {
-        with_sign(&self.0.evaluate_all(values, rows)?)
+        self.inner.evaluate_all(values, rows).and_then(|values| self.with_sign(values))
     }
 
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DfResult<ScalarValue> {
-        let count = self.0.evaluate(values, range)?;
+        if !self.is_ranking {
+            check_budget()?;
+            return self.inner.evaluate(values, range);
+        }
+        let count = self.inner.evaluate(values, range)?;
         count.cast_to(&to_signed_type(&count.data_type()))
     }
 
     fn evaluate_all_with_rank(&self, rows: usize, ranks: &[Range<usize>]) -> DfResult<ArrayRef> {
-        with_sign(&self.0.evaluate_all_with_rank(rows, ranks)?)
+        self.with_sign(self.inner.evaluate_all_with_rank(rows, ranks)?)
     }
 
     fn supports_bounded_execution(&self) -> bool {
-        self.0.supports_bounded_execution()
+        !self.needs_whole_partition && self.inner.supports_bounded_execution()
     }
 
     fn uses_window_frame(&self) -> bool {
-        self.0.uses_window_frame()
+        self.inner.uses_window_frame()
     }
 
     fn include_rank(&self) -> bool {
-        self.0.include_rank()
+        self.inner.include_rank()
     }
 }

@@ -1,26 +1,36 @@
-//! `regexp_replace`, with PostgreSQL's replacements: `\1` to `\9` are groups, `\&` is the whole match, `\\` a
-//! backslash.
+//! Compiled regular expressions of both dialects, and `regexp_replace`. In a replacement, `\1` to `\9` are groups, `\&`
+//! is the whole match, and `\\` a backslash.
 
 use crate::errors::to_datafusion_error;
-use crate::functions::{Function, each_row, is_text, text, wrong_types_error};
+use crate::functions::matches::{NUMBER, TEXT, coerce_prefix, number_at_least, start_offset};
+use crate::functions::posix::{self, Groups};
+use crate::functions::{Function, each_row, text, wrong_types_error};
+use crate::limits::check_budget;
 use crate::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
-use model::{Code, Error};
-use regex::{Captures, Regex, RegexBuilder};
+use model::{Code, Error, sqlstate};
+use regex::{Regex, RegexBuilder};
+use sql_syntax::patterns::POSIX_MARK;
+use std::cell::Cell;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![Function::new("regexp_replace", coerce, text, regexp_replace).udf()]
 }
 
+/// After the replacement come the start position, the match number and the flags, each of which may be left out.
 fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {
-    match types.len() {
-        3 | 4 if types.iter().all(is_text) => Ok(vec![DataType::Utf8View; types.len()]),
+    match types {
+        [_, _, _, start, ..] if start.is_integer() || types.len() > 4 => {
+            coerce_prefix(types, &[TEXT, TEXT, TEXT, NUMBER, NUMBER, TEXT], "regexp_replace")
+        }
+        [_, _, _, ..] => coerce_prefix(types, &[TEXT, TEXT, TEXT, TEXT], "regexp_replace"),
         _ => wrong_types_error("regexp_replace"),
     }
 }
@@ -55,13 +65,108 @@ fn parts(replacement: &str) -> impl Iterator<Item = ReplacementPart<'_>> {
 fn part_text<'a>(part: &ReplacementPart<'a>, captures: &Captures<'a>) -> &'a str {
     match part {
         ReplacementPart::Text(text) => text,
-        ReplacementPart::Group(group) => captures.get(*group).map_or("", |found| found.as_str()),
+        ReplacementPart::Group(group) => captures.text_of(*group).unwrap_or_default(),
     }
+}
+
+/// A match. Group 0 is the whole of it.
+pub struct Captures<'t> {
+    text: &'t str,
+    pub groups: Groups,
+}
+
+impl<'t> Captures<'t> {
+    pub fn range_of(&self, group: usize) -> Option<Range<usize>> {
+        self.groups.get(group)?.clone()
+    }
+
+    pub fn text_of(&self, group: usize) -> Option<&'t str> {
+        self.text.get(self.range_of(group)?)
+    }
+
+    pub fn whole(&self) -> Range<usize> {
+        self.range_of(0).unwrap_or_default()
+    }
+}
+
+/// The steps between two checks of the statement's budget.
+const STEPS_PER_CHECK: usize = 1 << 16;
+
+thread_local! {
+    static STEPS_LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+    static UNCHECKED_STEPS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Limits the steps of all searches in PostgreSQL's dialect, for code that runs without a statement's budget.
+pub fn with_step_limit<T>(steps_max: usize, evaluate: impl FnOnce() -> T) -> T {
+    struct Restore(Option<usize>);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            STEPS_LEFT.set(self.0);
+        }
+    }
+    let _restore = Restore(STEPS_LEFT.replace(Some(steps_max)));
+    evaluate()
+}
+
+/// The error of an expression outside a query that would compute for too long.
+pub fn work_limit_error() -> Error {
+    let message = "a string is too long for a function in a table's definition or in a procedure that writes";
+    Error::new(Code::LimitExceeded, message)
+}
+
+fn charge_steps(steps: usize) -> model::Result<()> {
+    if let Some(left) = STEPS_LEFT.get() {
+        STEPS_LEFT.set(Some(left.checked_sub(steps).ok_or_else(work_limit_error)?));
+    }
+    check_budget_after(steps)
+}
+
+fn check_budget_after(steps: usize) -> model::Result<()> {
+    let unchecked = UNCHECKED_STEPS.take() + steps;
+    if unchecked >= STEPS_PER_CHECK {
+        return Ok(model::budget::check()?);
+    }
+    UNCHECKED_STEPS.set(unchecked);
+    Ok(())
+}
+
+enum Engine {
+    Posix(posix::Regex),
+    Rust(Regex),
+}
+
+fn invalid_pattern() -> Error {
+    Error::precise(Code::InvalidStatement, sqlstate::INVALID_REGULAR_EXPRESSION, "invalid regular expression or flags")
+}
+
+fn compile_posix(pattern: &str, flags: &str) -> model::Result<posix::Regex> {
+    let options = posix::Options::from_flags(flags.chars().filter(|flag| *flag != 'g'));
+    posix::Regex::new(
+        pattern,
+        options.ok_or_else(|| invalid_pattern().with_sqlstate(sqlstate::INVALID_PARAMETER_VALUE))?,
+    )
+}
+
+fn compile_rust(pattern: &str, flags: &str) -> Option<Regex> {
+    let mut builder = RegexBuilder::new(pattern);
+    builder.dot_matches_new_line(true);
+    for flag in flags.chars().filter(|flag| *flag != 'g') {
+        match flag {
+            'c' | 'i' => builder.case_insensitive(flag == 'i'),
+            'm' | 'n' | 's' => builder.multi_line(flag != 's').dot_matches_new_line(flag == 's'),
+            'x' => builder.ignore_whitespace(true),
+            'R' => builder.crlf(true),
+            'U' => builder.swap_greed(true),
+            _ => return None,
+        };
+    }
+    builder.build().ok()
 }
 
 /// A regular expression with its flags, and whether all its matches are replaced.
 pub struct Pattern {
-    pub regex: Regex,
+    engine: Engine,
     pub is_global: bool,
 }
 
@@ -92,71 +197,108 @@ impl Pattern {
     ///
     /// Errors: `InvalidStatement` for an invalid pattern or flag.
     fn new(pattern: &str, flags: &str) -> DfResult<Self> {
-        let unreadable = || Error::new(Code::InvalidStatement, "invalid regular expression or flags");
-        let (mut builder, mut is_global) = (RegexBuilder::new(pattern), false);
-        builder.dot_matches_new_line(true);
-        for flag in flags.chars() {
-            match flag {
-                'g' => is_global = true,
-                'c' => drop(builder.case_insensitive(false)),
-                'i' => drop(builder.case_insensitive(true)),
-                'm' | 'n' => drop(builder.multi_line(true).dot_matches_new_line(false)),
-                's' => drop(builder.multi_line(false).dot_matches_new_line(true)),
-                'x' => drop(builder.ignore_whitespace(true)),
-                _ => return Err(to_datafusion_error(unreadable())),
-            }
-        }
-        let regex = builder.build().map_err(|_| to_datafusion_error(unreadable()))?;
-        Ok(Self { regex, is_global })
+        check_budget()?;
+        let engine = match pattern.strip_prefix(POSIX_MARK) {
+            // What only the `regex` crate reads, such as `\p{L}`, has always worked on the PostgreSQL port too.
+            Some(pattern) => compile_posix(pattern, flags)
+                .map(Engine::Posix)
+                .or_else(|error| compile_rust(pattern, flags).map(Engine::Rust).ok_or(error)),
+            // Only `regexp_like` has these flags, and it gets here only with a mark.
+            None if flags.contains(['R', 'U']) => Err(invalid_pattern()),
+            None => compile_rust(pattern, flags).map(Engine::Rust).ok_or_else(invalid_pattern),
+        };
+        Ok(Self { engine: engine.map_err(to_datafusion_error)?, is_global: flags.contains('g') })
     }
 
-    /// Returns all matches from a byte offset on, including an empty match directly after another.
-    pub fn matches<'a>(&self, text: &'a str, from: usize) -> impl Iterator<Item = Captures<'a>> {
-        let mut at = Some(from);
+    /// Errors, also of `matches`: those of the statement's budget; `LimitExceeded` under `with_step_limit`.
+    pub fn is_match(&self, text: &str) -> model::Result<bool> {
+        match &self.engine {
+            Engine::Posix(regex) => regex.search(text, &charge_steps)?.is_match(),
+            Engine::Rust(regex) => check_budget_after(text.len()).map(|()| regex.is_match(text)),
+        }
+    }
+
+    /// Returns all matches from a byte offset on, including an empty match directly after another. An error is the
+    /// last item.
+    pub fn matches<'a>(&'a self, text: &'a str, from: usize) -> impl Iterator<Item = DfResult<Captures<'a>>> {
+        let (mut at, mut search) = (Some(from).filter(|from| *from <= text.len()), None::<posix::Search<'a>>);
+        let mut find = move |from: usize| -> model::Result<Option<Groups>> {
+            match &self.engine {
+                Engine::Posix(regex) => match &mut search {
+                    Some(search) => search.find(from),
+                    None => search.insert(regex.search(text, &charge_steps)?).find(from),
+                },
+                Engine::Rust(regex) => {
+                    check_budget_after(text.len() - from)?;
+                    Ok(regex.captures_at(text, from).map(|all| all.iter().map(|it| Some(it?.range())).collect()))
+                }
+            }
+        };
         std::iter::from_fn(move || {
-            let captures = self.regex.captures_at(text, at?)?;
-            let whole = captures.get_match();
-            at = match text[whole.end()..].chars().next() {
+            let found = find(at.take()?).transpose()?.map(|groups| Captures { text, groups });
+            at = found.as_ref().ok().map(Captures::whole).and_then(|whole| match whole.is_empty() {
                 // After an empty match, the next one begins a character later.
-                Some(next) if whole.is_empty() => Some(whole.end() + next.len_utf8()),
-                None if whole.is_empty() => None,
-                _ => Some(whole.end()),
-            };
-            Some(captures)
+                true => text[whole.end..].chars().next().map(|next| whole.end + next.len_utf8()),
+                false => Some(whole.end),
+            });
+            Some(found.map_err(to_datafusion_error))
         })
     }
 
-    fn replace(&self, text: &str, replacement: &str, texts: &mut LimitedStringBuilder) -> DfResult<()> {
-        let (mut result, mut copied) = (String::new(), 0);
-        texts.reserve(text.len())?;
-        for captures in self.matches(text, 0).take(if self.is_global { usize::MAX } else { 1 }) {
-            let whole = captures.get_match();
-            texts.reserve(parts(replacement).map(|part| part_text(&part, &captures).len()).sum())?;
-            result.push_str(&text[copied..whole.start()]);
-            result.extend(parts(replacement).map(|part| part_text(&part, &captures)));
-            copied = whole.end();
-        }
-        result.push_str(&text[copied..]);
-        texts.builder.append_value(result);
-        Ok(())
+    /// Returns the match with a number, counted from 1; all matches for 0.
+    pub fn numbered<'a>(
+        &'a self,
+        text: &'a str,
+        from: usize,
+        number: usize,
+    ) -> impl Iterator<Item = DfResult<Captures<'a>>> {
+        let matches = self.matches(text, from).take(if number == 0 { usize::MAX } else { number }).enumerate();
+        matches.filter(move |(at, found)| at + 1 >= number || found.is_err()).map(|(_, found)| found)
     }
+}
+
+fn replace<'a>(
+    text: &str,
+    matches: impl Iterator<Item = DfResult<Captures<'a>>>,
+    replacement: &'a str,
+    texts: &mut LimitedStringBuilder,
+) -> DfResult<()> {
+    let (mut result, mut copied) = (String::new(), 0);
+    texts.reserve(text.len())?;
+    for captures in matches {
+        let captures = captures?;
+        check_budget_after(replacement.len()).map_err(to_datafusion_error)?;
+        texts.reserve(parts(replacement).map(|part| part_text(&part, &captures).len()).sum())?;
+        result.push_str(&text[copied..captures.whole().start]);
+        result.extend(parts(replacement).map(|part| part_text(&part, &captures)));
+        copied = captures.whole().end;
+    }
+    result.push_str(&text[copied..]);
+    texts.builder.append_value(result);
+    Ok(())
 }
 
 /// The sizes in bytes by which compiled patterns are classified. The last one is also the maximum in a query.
 const SIZES: [usize; 8] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20, 10 << 20];
 /// The approximate size of one state of a compiled pattern.
 const STATE_BYTES: usize = 16;
+const POSIX_STATE_BYTES: usize = 128;
 
 /// The size of a compiled pattern, as upper estimates.
 pub struct PatternSize {
     pub bytes: usize,
-    /// The number of states that can be active at one position of a string.
+    /// The number of states that can be active at one position of a string; 0 if searches count their own steps.
     pub states: usize,
 }
 
 impl PatternSize {
     /// Errors: `InvalidStatement` for an invalid pattern; `Unsupported` for one that is too large.
-    pub fn of(pattern: &str, ignores_whitespace: bool) -> model::Result<Self> {
+    pub fn of(pattern: &str, flags: &str) -> model::Result<Self> {
+        let marked = pattern.strip_prefix(POSIX_MARK);
+        if let Some(Ok(regex)) = marked.map(|pattern| compile_posix(pattern, flags)) {
+            return Ok(Self { bytes: regex.state_count() * POSIX_STATE_BYTES, states: 0 });
+        }
+        let (pattern, ignores_whitespace) = (marked.unwrap_or(pattern), flags.contains('x'));
         let size_class = |is_unicode: bool| {
             let mut builder = regex::bytes::RegexBuilder::new(pattern);
             // Folding the case of Unicode classes is slow, and hardly changes their size.
@@ -165,7 +307,7 @@ impl PatternSize {
                 match builder.size_limit(bytes).build() {
                     Ok(_) => return Ok(bytes),
                     Err(regex::Error::CompiledTooBig(_)) => {}
-                    Err(_) => return Err(Error::new(Code::InvalidStatement, "invalid regular expression")),
+                    Err(_) => return Err(invalid_pattern()),
                 }
             }
             Err(light::planner::unsupported("its regular expression is too large"))
@@ -214,8 +356,17 @@ impl<'a> PatternCache<'a> {
 
 fn regexp_replace(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let [whole, replacement] = [0, 2].map(|at| args[at].as_string_view());
-    let mut patterns = PatternCache::with_flags(args, 1, 3);
-    each_row(args, |row, texts| patterns.for_row(row)?.replace(whole.value(row), replacement.value(row), texts))
+    let has_start = args.get(3).is_some_and(|arg| *arg.data_type() == NUMBER);
+    let mut patterns = PatternCache::with_flags(args, 1, if has_start { 5 } else { 3 });
+    each_row(args, |row, texts| {
+        let (text, pattern) = (whole.value(row), patterns.for_row(row)?);
+        let from = if has_start { start_offset(args, 3, row)? } else { 0 };
+        let number = match args.len() {
+            5.. => number_at_least(0, args.get(4), row, "the match number")?,
+            _ => usize::from(!pattern.is_global),
+        };
+        replace(text, pattern.numbered(text, from, number), replacement.value(row), texts)
+    })
 }
 
 #[cfg(test)]
@@ -225,7 +376,8 @@ mod tests {
 
     fn replaced(text: &str, pattern: &str, replacement: &str, flags: &str) -> DfResult<String> {
         let mut texts = LimitedStringBuilder::new(1);
-        Pattern::new(pattern, flags)?.replace(text, replacement, &mut texts)?;
+        let pattern = Pattern::new(pattern, flags)?;
+        replace(text, pattern.numbered(text, 0, usize::from(!pattern.is_global)), replacement, &mut texts)?;
         Ok(texts.finish().as_string_view().value(0).to_owned())
     }
 

@@ -41,7 +41,7 @@ fn one_text(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-fn two_texts(types: &[DataType]) -> DfResult<Vec<DataType>> {
+pub(super) fn two_texts(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [left, right] if is_text(left) && is_text(right) => Ok(vec![DataType::Utf8View; 2]),
         _ => wrong_types_error("of two texts"),
@@ -105,7 +105,7 @@ fn like_pattern(pattern: &str, escape: &str) -> DfResult<String> {
     Ok(out)
 }
 
-/// Converts SIMILAR TO patterns to regular expressions.
+/// Converts SIMILAR TO patterns to regular expressions of the `regex` crate.
 fn similar_patterns(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (patterns, escapes) = (args[0].as_string_view(), args[1].as_string_view());
     let rewritten = patterns.iter().zip(escapes).map(|pair| Some(similar_pattern(pair.0?, pair.1?)));

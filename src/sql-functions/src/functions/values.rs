@@ -29,6 +29,13 @@ pub fn value_of(scalar: ScalarValue) -> Option<Value> {
         S::Time64Microsecond(value) => Value::Time(value?),
         S::TimestampMicrosecond(value, None) => Value::Timestamp(value?),
         S::TimestampMicrosecond(value, Some(_)) => Value::TimestampTz(value?),
+        // Some of DataFusion's functions, such as `date_bin`, return other units.
+        S::TimestampNanosecond(value, zone) => value_of(S::TimestampMicrosecond(Some(value?.div_euclid(1_000)), zone))?,
+        S::TimestampMillisecond(value, zone) => {
+            value_of(S::TimestampMicrosecond(Some(value?.checked_mul(1_000)?), zone))?
+        }
+        S::TimestampSecond(value, zone) => value_of(S::TimestampMillisecond(Some(value?.checked_mul(1_000)?), zone))?,
+        S::Time64Nanosecond(value) => Value::Time(value? / 1_000),
         _ => return None,
     })
 }

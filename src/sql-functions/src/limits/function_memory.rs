@@ -26,6 +26,7 @@ use datafusion::scalar::ScalarValue;
 use futures::future::BoxFuture;
 use futures::stream::poll_fn;
 use futures::{FutureExt, StreamExt};
+use model::budget::Budget;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -40,6 +41,8 @@ const SWEEP_BYTES: usize = 16 << 20;
 #[derive(Debug)]
 pub struct FunctionMemory {
     account: Mutex<Account>,
+    /// Is current whenever the account is.
+    budget: Budget,
 }
 
 #[derive(Debug)]
@@ -52,11 +55,11 @@ struct Account {
 }
 
 impl FunctionMemory {
-    /// Creates a memory tracker for one query's function results, limited to `bytes_max` within the instance's pool.
-    pub fn new(instance: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
-        let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, bytes_max));
+    /// Creates a memory tracker for one query's function results, limited by its budget within the instance's pool.
+    pub fn new(instance: Arc<dyn MemoryPool>, budget: Budget) -> Self {
+        let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, budget.memory_bytes_max));
         let counted = MemoryConsumer::new("values of functions").register(&pool);
-        Self { account: Mutex::new(Account { buffers: HashMap::new(), reservation: counted, new_bytes: 0 }) }
+        Self { account: Mutex::new(Account { buffers: HashMap::new(), reservation: counted, new_bytes: 0 }), budget }
     }
 
     fn account(&self) -> MutexGuard<'_, Account> {
@@ -158,7 +161,7 @@ fn with_account<T>(made: &Arc<FunctionMemory>, step: impl FnOnce() -> T) -> T {
         }
     }
     let _outer = Outer(CURRENT_ACCOUNT.replace(Some(made.clone())));
-    step()
+    made.budget.enter(step)
 }
 
 /// Returns the function memory tracker of the query that is running on this thread; None during planning.
@@ -210,10 +213,11 @@ impl JoinSetTracer for AccountPropagator {
 /// Calls a function and tracks its long results. A long value that is the same for all rows becomes a column whose rows
 /// share it, and is counted once. If all arguments are such columns or constants, `call` gets one row, so the size
 /// limit applies to one row.
-pub fn call_tracked(
+pub fn call_with_memory_accounting(
     args: ScalarFunctionArgs,
     call: impl FnOnce(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
 ) -> DfResult<ColumnarValue> {
+    super::check_budget()?;
     let Some(made) = current_function_memory() else { return call(args) };
     let rows = args.number_rows;
     if is_same_for_all(&args) {
@@ -270,7 +274,9 @@ mod tests {
     const LONG: usize = 20 << 20;
 
     fn account() -> Arc<FunctionMemory> {
-        Arc::new(FunctionMemory::new(Arc::new(GreedyMemoryPool::new(usize::MAX)), 8 * LONG))
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(3_600);
+        let budget = Budget { stop: Default::default(), deadline, memory_bytes_max: 8 * LONG };
+        Arc::new(FunctionMemory::new(Arc::new(GreedyMemoryPool::new(usize::MAX)), budget))
     }
 
     fn counted(made: &FunctionMemory) -> usize {
@@ -290,7 +296,7 @@ mod tests {
     }
 
     fn make(bytes: usize, rows: usize) -> DfResult<ColumnarValue> {
-        call_tracked(args(Vec::new(), rows), |_| Ok(text(bytes)))
+        call_with_memory_accounting(args(Vec::new(), rows), |_| Ok(text(bytes)))
     }
 
     #[test]
@@ -323,7 +329,7 @@ mod tests {
             let column = make(LONG, 3).unwrap();
             let (before, short) = (counted(&account), Arc::new(StringViewArray::from(vec!["a", "b", "c"])));
             let columns = vec![column, ColumnarValue::Array(short)];
-            let passed = call_tracked(args(columns, 3), |args| Ok(args.args[0].clone())).unwrap();
+            let passed = call_with_memory_accounting(args(columns, 3), |args| Ok(args.args[0].clone())).unwrap();
             assert_eq!(passed.to_array(3).unwrap().len(), 3);
             assert_eq!(counted(&account), before);
         });
@@ -334,7 +340,7 @@ mod tests {
         with_account(&account(), || {
             let mut lengths = args(vec![make(LONG, 8192).unwrap(), text(1)], 8192);
             lengths.return_field = Arc::new(Field::new("", DataType::Int64, true));
-            let length = call_tracked(lengths, |args| {
+            let length = call_with_memory_accounting(lengths, |args| {
                 assert_eq!(args.number_rows, 1);
                 let length = args.args[0].to_array(1)?.as_string_view().value(0).len();
                 Ok(ColumnarValue::Scalar(ScalarValue::Int64(Some(length as i64))))
@@ -349,14 +355,15 @@ mod tests {
         with_account(&account, || {
             let long = ScalarValue::Utf8View(Some("x".repeat(LONG)));
             let list = ScalarValue::List(ScalarValue::new_list(&[long], &DataType::Utf8View, true));
-            let call = |rows| call_tracked(args(Vec::new(), rows), |_| Ok(ColumnarValue::Scalar(list.clone())));
+            let call =
+                |rows| call_with_memory_accounting(args(Vec::new(), rows), |_| Ok(ColumnarValue::Scalar(list.clone())));
             assert!(call(5).is_ok());
             assert!(call(50).is_err());
             let plain = || Ok(ColumnarValue::Scalar(ScalarValue::Utf8(Some("x".repeat(LONG)))));
-            let texts = call_tracked(args(Vec::new(), 3), |_| plain()).unwrap();
+            let texts = call_with_memory_accounting(args(Vec::new(), 3), |_| plain()).unwrap();
             assert!(counted(&account) >= 3 * LONG);
             assert_eq!(texts.to_array(3).unwrap().as_string::<i32>().value(2).len(), LONG);
-            assert!(call_tracked(args(Vec::new(), 300), |_| plain()).is_err());
+            assert!(call_with_memory_accounting(args(Vec::new(), 300), |_| plain()).is_err());
         });
     }
 }

@@ -5,8 +5,8 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::errors::to_datafusion_error;
-use crate::limits::function_memory;
 use crate::limits::null_arrays::empty_null_arrays;
+use crate::limits::{budget_error, check_budget, function_memory, pairwise};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder, new_empty_array};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 use generics::Plan;
+use model::budget::{self, Meter};
 use model::program::TEXT_BYTES_MAX;
 use model::{Code, Error};
 use std::cell::Cell;
@@ -54,11 +55,12 @@ const ELEMENT_BYTES: usize = 16;
 pub struct LimitedStringBuilder {
     pub builder: StringViewBuilder,
     bytes: usize,
+    meter: Meter,
 }
 
 impl LimitedStringBuilder {
     pub fn new(rows: usize) -> Self {
-        Self { builder: StringViewBuilder::with_capacity(rows), bytes: 0 }
+        Self { builder: StringViewBuilder::with_capacity(rows), bytes: 0, meter: Meter::default() }
     }
 
     /// Accounts for a string of this many bytes, before it is built.
@@ -66,7 +68,9 @@ impl LimitedStringBuilder {
     /// Errors: `LimitExceeded`.
     pub fn reserve(&mut self, bytes: usize) -> DfResult<()> {
         self.bytes = self.bytes.saturating_add(bytes);
-        check_allocation(self.bytes)
+        charge(self.bytes)?;
+        self.meter.add(bytes).map_err(budget_error)?;
+        check_room(bytes)
     }
 
     pub fn finish(mut self) -> ArrayRef {
@@ -125,6 +129,16 @@ pub async fn with_planning_budget<T>(plan: impl Future<Output = T>) -> T {
 ///
 /// Errors: `LimitExceeded`.
 pub fn check_allocation(bytes: usize) -> DfResult<()> {
+    charge(bytes)?;
+    check_room(bytes)
+}
+
+/// Asks the statement's budget before a large allocation. Small ones are noticed afterwards.
+fn check_room(bytes: usize) -> DfResult<()> {
+    if bytes < COPIED_BYTES { Ok(()) } else { budget::check_room(bytes).map_err(budget_error) }
+}
+
+fn charge(bytes: usize) -> DfResult<()> {
     let Budget { each, left } = BUDGET.get();
     if bytes <= each.min(left) {
         BUDGET.set(Budget { each, left: left - bytes });
@@ -155,10 +169,9 @@ enum Growth {
 fn growth_of(function: &str) -> Growth {
     match function {
         "substr" | "left" | "right" | "btrim" | "ltrim" | "rtrim" | "trim_padding" | "md5" | "sha224" | "sha256"
-        | "sha384" | "sha512" | "digest" | "json_part" | "json_part_text" | "json_extract_path" | "array_element"
-        | "convert_to" | "as_written" | "only_row" | "repeat" | "replace" | "lpad" | "rpad" | "regexp_replace" => {
-            Growth::None
-        }
+        | "sha384" | "sha512" | "digest" | "digest_of_array" | "json_part" | "json_part_text" | "json_extract_path"
+        | "array_element" | "convert_to" | "as_written" | "only_row" | "repeat" | "replace" | "lpad" | "rpad"
+        | "regexp_replace" => Growth::None,
         "string_to_array" => Growth::ElementPerCharacter,
         "array_to_string" | "array_replace" | "array_replace_n" | "array_replace_all" => Growth::StringPerElement,
         _ => Growth::SumOfArguments,
@@ -190,17 +203,59 @@ pub fn check_function_result(function: &str, args: &ScalarFunctionArgs) -> DfRes
     })
 }
 
-/// Returns the number of rows to pass to one call. DataFusion copies each constant argument for every row, except
-/// string views.
+/// Returns the number of rows to pass to one call, so that it reads or copies a few megabytes.
 fn rows_per_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
-    let mut copied = 0_usize;
+    let (mut row_bytes, rows) = (0_usize, args.number_rows.max(1));
     for arg in &args.args {
-        match arg {
-            ColumnarValue::Scalar(ScalarValue::Utf8View(_)) | ColumnarValue::Array(_) => {}
-            ColumnarValue::Scalar(value) => copied = copied.saturating_add(size_of_scalar(value)?.total()),
-        }
+        row_bytes = row_bytes.saturating_add(match arg {
+            ColumnarValue::Array(array) => size_of(array).total() / rows,
+            ColumnarValue::Scalar(value) => size_of_scalar(value)?.total(),
+        });
     }
-    Ok((COPIED_BYTES / copied.max(1)).clamp(1, args.number_rows.max(1)))
+    Ok((COPIED_BYTES / row_bytes.max(1)).clamp(1, rows))
+}
+
+/// The functions that limit the results of a whole batch themselves, or return a view of their argument.
+const CALLED_WHOLE: [&str; 11] = [
+    "substr",
+    "left",
+    "right",
+    "as_written",
+    "convert_to",
+    "only_row",
+    "repeat",
+    "replace",
+    "lpad",
+    "rpad",
+    "regexp_replace",
+];
+
+/// Calls a function. If its arguments are long, it gets a few rows at a time, with checks of the budget in between.
+pub fn call_in_parts(
+    function: &str,
+    args: ScalarFunctionArgs,
+    call: &dyn Fn(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
+) -> DfResult<ColumnarValue> {
+    check_function_result(function, &args)?;
+    let rows = args.number_rows;
+    let is_by_row = rows > 1 && args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(_)));
+    let at_once = if is_by_row && !CALLED_WHOLE.contains(&function) { rows_per_call(&args)? } else { rows };
+    if at_once >= rows {
+        return call(args);
+    }
+    let mut parts = Vec::with_capacity(rows.div_ceil(at_once));
+    for first in (0..rows).step_by(at_once) {
+        check_budget()?;
+        let number_rows = at_once.min(rows - first);
+        let part = |arg: &ColumnarValue| match arg {
+            ColumnarValue::Array(array) => ColumnarValue::Array(array.slice(first, number_rows)),
+            scalar => scalar.clone(),
+        };
+        let args = ScalarFunctionArgs { args: args.args.iter().map(part).collect(), number_rows, ..args.clone() };
+        parts.push(call(args)?.into_array(number_rows)?);
+    }
+    let parts: Vec<&dyn Array> = parts.iter().map(|part| &**part).collect();
+    Ok(ColumnarValue::Array(concat(&parts)?))
 }
 
 /// Rejects a query with too many columns.
@@ -215,7 +270,7 @@ pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
 }
 
 /// Errors: `LimitExceeded` for too many columns.
-pub(super) fn check_column_limit(columns: usize) -> model::Result<()> {
+pub fn check_column_limit(columns: usize) -> model::Result<()> {
     if columns <= COLUMNS_MAX {
         return Ok(());
     }
@@ -368,37 +423,24 @@ impl SizeLimitedFunction {
             return Ok(ColumnarValue::Array(new_empty_array(args.return_type())));
         }
         args.args.iter_mut().try_for_each(empty_null_arrays)?;
-        let result = self.0.inner().invoke_with_args(args)?;
+        if let Some(result) = pairwise::call_if_long(self.name(), &args)? {
+            return Ok(result);
+        }
+        let mut result = self.0.inner().invoke_with_args(args)?;
+        if let ("array_element", ColumnarValue::Array(elements)) = (self.name(), &mut result) {
+            // It has reserved room for all elements of the arrays.
+            elements.shrink_to_fit();
+        }
         let (made, shown) = (result.data_type(), to_signed_type(&result.data_type()));
         if made == shown { Ok(result) } else { result.cast_to(&shown, None) }
-    }
-
-    /// Calls the function, on a few rows at a time if constants are copied for each row.
-    fn call_in_parts(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        check_function_result(self.name(), &args)?;
-        let (rows, at_once) = (args.number_rows, rows_per_call(&args)?);
-        let is_by_row = args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(_)));
-        if at_once >= rows || !is_by_row {
-            return self.call(args);
-        }
-        let mut parts = Vec::with_capacity(rows.div_ceil(at_once));
-        for first in (0..rows).step_by(at_once) {
-            let number_rows = at_once.min(rows - first);
-            let part = |arg: &ColumnarValue| match arg {
-                ColumnarValue::Array(array) => ColumnarValue::Array(array.slice(first, number_rows)),
-                scalar => scalar.clone(),
-            };
-            let args = ScalarFunctionArgs { args: args.args.iter().map(part).collect(), number_rows, ..args.clone() };
-            parts.push(self.call(args)?.into_array(number_rows)?);
-        }
-        let parts: Vec<&dyn Array> = parts.iter().map(|part| &**part).collect();
-        Ok(ColumnarValue::Array(concat(&parts)?))
     }
 }
 
 impl ScalarUDFImpl for SizeLimitedFunction {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        function_memory::call_tracked(args, |args| self.call_in_parts(args))
+        function_memory::call_with_memory_accounting(args, |args| {
+            call_in_parts(self.name(), args, &|args| self.call(args))
+        })
     }
 
     fn with_updated_config(&self, config: &ConfigOptions) -> Option<ScalarUDF> {
@@ -406,7 +448,13 @@ impl ScalarUDFImpl for SizeLimitedFunction {
     }
 
     fn name(&self) -> &str {
-        self.0.inner().name()
+        match self.0.inner().name() {
+            // Our own functions have taken these names, and another instance finds a function by its name.
+            "to_char" => "date_format",
+            "date_part" => "datepart",
+            "date_trunc" => "datetrunc",
+            name => name,
+        }
     }
 
     fn aliases(&self) -> &[String] {
@@ -426,6 +474,7 @@ impl ScalarUDFImpl for SizeLimitedFunction {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        budget::checkpoint();
         let field = self.0.inner().return_field_from_args(args)?;
         let ty = to_signed_type(field.data_type());
         Ok(if ty == *field.data_type() { field } else { Arc::new(field.as_ref().clone().with_data_type(ty)) })
@@ -436,6 +485,10 @@ impl ScalarUDFImpl for SizeLimitedFunction {
     }
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
+        // Such a function becomes a CASE, which has all but its last argument twice.
+        if self.short_circuits() {
+            args.iter().rev().skip(1).try_for_each(super::depth::check_repeatable)?;
+        }
         self.0.inner().simplify(args, info)
     }
 

@@ -24,6 +24,7 @@ pg_has_role | [member,] role, privileges | BOOLEAN | whether one role is a membe
 pg_table_is_visible, pg_type_is_visible, pg_function_is_visible, pg_collation_is_visible, pg_opclass_is_visible, pg_opfamily_is_visible | oid | BOOLEAN | whether the object can be named without its schema
 pg_relation_is_publishable | table | BOOLEAN | whether the relation is a user's table
 pg_column_is_updatable | table, number, with triggers | BOOLEAN | whether UPDATE can set the column: true for a user's table, false for a view
+pg_relation_is_updatable | table, with triggers | INTEGER | 28 for a user's table, which takes INSERT, UPDATE and DELETE; otherwise 0
 pg_relation_size, pg_table_size, pg_indexes_size, pg_total_relation_size, pg_database_size | object | BIGINT | the bytes in the whole cluster, estimated from row counts and column types
 pg_size_pretty | bytes | TEXT | a size with its unit
 pg_tablespace_location | tablespace | TEXT | an empty string

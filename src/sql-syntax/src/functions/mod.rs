@@ -68,6 +68,16 @@ pub fn is_reserved(name: &str) -> bool {
     SYNTAX.contains(&name) || reserved::RESERVED_NAMES.split_whitespace().any(|reserved| reserved == name)
 }
 
+/// Whether a function describes the objects of `pg_catalog`.
+pub fn is_catalog_function(name: &str) -> bool {
+    catalog::CATALOG_FUNCTIONS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
+}
+
+/// Whether a built-in function is an aggregate.
+pub fn is_aggregate(name: &str) -> bool {
+    aggregates::AGGREGATES.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
+}
+
 /// Whether a non-aggregate function accepts OVER.
 pub fn is_window_function(name: &str) -> bool {
     aggregates::WINDOW_FUNCTIONS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)

@@ -69,8 +69,9 @@ regexp_instr | text, pattern [, start [, n [, flags [, group]]]] | INTEGER | the
 regexp_like | text, pattern [, flags] | BOOLEAN | whether the regular expression matches
 regexp_match | text, pattern [, flags] | TEXT[] | the groups of the first match, or the whole match if the pattern has no groups
 regexp_matches | text, pattern [, flags] | TEXT[] | like `regexp_match`, for the SELECT list; with flag `g`, one row per match
-regexp_replace | text, pattern, replacement [, flags] | TEXT | replaces the first match, or all matches with flag `g`; `\\1` refers to a group
+regexp_replace | text, pattern, replacement [, start [, n]] [, flags] | TEXT | replaces the first or the nth match, or all matches with flag `g`; `\\1` refers to a group
 regexp_split_to_array | text, pattern [, flags] | TEXT[] | splits the string at the matches
+regexp_substr | text, pattern [, start [, n [, flags [, group]]]] | TEXT | the text of a match; NULL if there is none
 repeat | text, n | TEXT | repeats the string n times
 replace | text, part, replacement | TEXT | replaces every occurrence of the substring
 reverse | text | TEXT | reverses the characters
@@ -97,8 +98,12 @@ digest | value, algorithm | VARBINARY | the hash, computed with 'md5', 'sha224' 
 encode | bytes, format | TEXT | encodes bytes in the format 'hex', 'base64' or 'escape'
 gen_random_uuid, uuid | | UUID | a random (version 4) UUID for each row
 get_bit | bits or bytes, index | INTEGER | one bit, counted from 0: from the left in bits, from the lowest in bytes
+get_byte | bytes, index | INTEGER | one byte, counted from 0; `substring`, `position` and `overlay` take bytes too
+int8send, int4send, int2send | integer | VARBINARY | the integer in 8, 4 or 2 bytes, the highest first
+uuid_send | UUID | VARBINARY | its 16 bytes
 md5 | value | TEXT | the MD5 hash in hexadecimal
 set_bit | bits or bytes, index, bit | same as the argument | sets the bit at this index to 0 or 1
+set_byte | bytes, index, byte | VARBINARY | replaces the byte at this index
 sha224, sha256, sha384, sha512 | value | VARBINARY | the SHA-2 hash
 ";
 
@@ -121,6 +126,8 @@ make_date | year, month, day | DATE | builds a date
 make_interval | years, months, weeks, days, hours, minutes, seconds | INTERVAL | builds an interval; omitted fields are 0
 make_time | hour, minute, second | TIME | builds a time
 make_timestamp | year, month, day, hour, minute, second | TIMESTAMP | builds a timestamp
+make_timestamptz | year, month, day, hour, minute, second [, zone] | TIMESTAMPTZ | builds an instant; the default zone is the session's
+overlaps | start, end, start, end | BOOLEAN | `(start, end) OVERLAPS (start, end)`: whether two periods share a moment; an end is excluded, and may be given as an interval
 timezone | zone, timestamp | TIMESTAMP or TIMESTAMPTZ | the same as `timestamp AT TIME ZONE zone`
 to_char | value, template | TEXT | formats a date, time, interval or number with a [template](#templates)
 to_date | text [, template] | DATE | parses a date
@@ -142,7 +149,7 @@ array_concat, array_cat | array, ... | array | concatenates the arrays
 array_dims | array | BIGINT[] | the length of each dimension
 array_distance | array, array | DOUBLE | the Euclidean distance between two vectors
 array_distinct | array | array | removes duplicate elements
-array_element, array_extract | array, n | element | the n-th element, counted from 1; a negative n counts from the end
+array_element, array_extract | array, n | element | the n-th element, counted from 1, like `array[n]`; NULL if there is none
 array_except | array, array | array | the elements of the first array that are not in the second
 array_fill | element, ARRAY[length] | array | repeats the element; not in constraints, defaults and indexes
 array_has, array_contains | array, element | BOOLEAN | whether the array contains the element
@@ -230,6 +237,7 @@ nextval | sequence | BIGINT | the next value of the [sequence](ddl.md#identity-c
 setval | sequence, value [, is called] | BIGINT | sets the last value of the sequence, or with `false` its next one; returns the value
 currval, lastval | sequence; none | BIGINT | the value that a PostgreSQL session has last taken from the sequence; from any sequence
 nullif | value, other | same as the first argument | NULL if the arguments are equal, otherwise the first
+num_nulls, num_nonnulls | value, ... | INTEGER | the number of arguments that are NULL; that are not NULL
 nvl2 | value, other, third | same as the last two arguments | the second argument, or the third if the first is NULL
 row | value, ... | row | builds a row value for comparisons
 current_schema | | TEXT | the current schema, normally `public`

@@ -70,6 +70,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_14
     }
 
+    fn supports_format_17(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_17
+    }
+
     fn supports_sql_expressions(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_WITH_SQL_EXPRESSIONS
     }

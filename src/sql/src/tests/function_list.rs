@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 /// Internal functions that users cannot call: they take special arguments, or types that no column can have.
 const INTERNAL: &str = "
+checked_like digest_of_array
 assign_array_part round_time bytes_of_seed keyed_digest plain_digest uuid_of_name uuid_of_time
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
@@ -24,6 +25,8 @@ jsonb_element_text jsonb_greatest jsonb_least jsonb_nullif jsonb_scalar_text jso
 jsonb_path_exists_opr jsonb_path_match_opr jsonb_path_text json_field jsonb_assign_part
 array_order cast_to_marked domain_value inet_compare inet_text sort_key with_sort_key without_sort_key
 bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits slice_dimension
+regex_operator regex_test similar_regex to_iso_8601
+decimal_multiply bytes_overlay bytes_position bytes_substring
 ";
 
 /// Every DataFusion function is either listed or in `INTERNAL`, and `INTERNAL` has no other names.

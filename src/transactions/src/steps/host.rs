@@ -110,7 +110,6 @@ pub trait ParticipantHost: Host + 'static {
     fn check_definitions(&self, id: TransactionId) -> Result<()>;
     /// Errors: `Conflict` when one of the tables is getting a unique index.
     fn check_no_new_unique_index(&self, tables: &[Arc<Table>]) -> Result<()>;
-    fn check_rows_fit(&self, added_bytes: usize) -> Result<()>;
     /// Errors: `Conflict` when the transaction's reads would return other rows at this timestamp.
     fn validate_reads(&self, id: TransactionId, at: Timestamp) -> Result<()>;
     /// Does the part of `validate_reads` that may take long.
@@ -118,7 +117,8 @@ pub trait ParticipantHost: Host + 'static {
 
     // The local log. A write is visible at once, and returns when it is on the local disk.
 
-    /// Writes the record of a transaction's locks and intents. An error may leave a part of it.
+    /// Reserves the memory of a transaction's rows until it ends, and writes the record of its locks and intents. An
+    /// error may leave a part of the record.
     async fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()>;
     async fn delete_prepared(&self, id: TransactionId) -> Result<()>;
     fn read_decision(&self, id: TransactionId) -> Result<Option<Decision>>;

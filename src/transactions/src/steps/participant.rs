@@ -65,14 +65,11 @@ async fn in_epoch<T>(host: &impl ParticipantHost, step: impl AsyncFnOnce() -> Re
     if host.epoch() == epoch { Ok(result) } else { Err(lost_error()) }
 }
 
-/// Writes the record, and checks that the rows will fit beside it: applying them must not fail. The rows of a small
-/// transaction need no check, because they fit in the memory reserve.
+/// Writes the record, and reserves memory for the rows: applying them must not fail.
 async fn write_prepared(host: &impl ParticipantHost, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
     // An obsolete record may lock the same rows, and a new master could not restore both.
     recovery::delete_obsolete_records(host).await?;
-    host.write_prepared(id, home, at).await?;
-    let added_bytes = host.participants().borrow_mut().get(id)?.added_bytes;
-    if fits_one_box_transaction(host, &intents_of(host, id)?) { Ok(()) } else { host.check_rows_fit(added_bytes) }
+    host.write_prepared(id, home, at).await
 }
 
 fn set_prepared<H: ParticipantHost>(host: &H, id: TransactionId, home: Home) -> Result<()> {

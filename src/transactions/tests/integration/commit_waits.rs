@@ -1,12 +1,12 @@
 //! Tests which commits a read waits for.
 
-use crate::memory::{ITEMS, Master, id, ordered_key, row};
+use crate::memory::{ITEMS, Master, TRUNCATION, id, ordered_key, row};
 use crate::reference::Action;
 use model::Timestamp;
 use sharding::BucketRange;
 use transactions::Participants;
 use transactions::participant::Horizon::{Latest, Snapshot};
-use transactions::participant::ReadScope;
+use transactions::participant::{ReadScope, StuckCommits};
 
 const PREPARED: Timestamp = Timestamp { index: 5, counter: 3 };
 const EARLIER: Timestamp = Timestamp { index: 5, counter: 2 };
@@ -70,4 +70,16 @@ fn a_transaction_is_awaited_from_its_first_mark_until_it_begins_to_end() {
     assert_eq!(awaited(&participants), Some(id(1)));
     assert!(!participants.end(id(1), 1));
     assert_eq!(awaited(&participants), None);
+}
+
+#[test]
+fn a_stuck_commit_is_read_from_its_intents_from_its_timestamp_on() {
+    let mut participants = prepared();
+    assert_eq!(participants.stuck_rows(ITEMS, TRUNCATION, Latest(LATER)).count(), 0);
+    participants.get(id(1)).unwrap().stuck_at = Some(LATER);
+    let awaited = |stuck| participants.find_awaited_commit(ITEMS, ReadScope::Table, Latest(LATER), stuck);
+    assert_eq!((awaited(StuckCommits::Overlay), awaited(StuckCommits::Await)), (None, Some(id(1))));
+    let count = |truncation, horizon| participants.stuck_rows(ITEMS, truncation, horizon).count();
+    assert_eq!([Latest(EARLIER), Snapshot(LATER), Snapshot(PREPARED)].map(|it| count(TRUNCATION, it)), [1, 1, 0]);
+    assert_eq!(count(TRUNCATION + 1, Latest(LATER)), 0);
 }

@@ -102,6 +102,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         text: "SELECT c0 FROM things".into(),
         uses: vec![things()],
         calls: Vec::new(),
+        rules: None,
         version: 0,
     };
     let index =

@@ -30,7 +30,13 @@ pub fn state_after(sequence: &[Op]) -> State {
 fn users() -> Vec<Op> {
     let (name, on) = (|| "ann".to_owned(), vec![PrivilegeTarget::Table("things".into())]);
     let changes = [
-        AccessChange::CreateRole { name: name(), can_log_in: false, verifier: None, if_not_exists: false },
+        AccessChange::CreateRole {
+            name: name(),
+            can_log_in: false,
+            verifier: None,
+            if_not_exists: false,
+            valid_until_us: None,
+        },
         AccessChange::Grant { rights: Rights::SELECT, on: on.clone(), to: vec![name()], grantable: true },
         AccessChange::Revoke { rights: Rights::SELECT, on, from: vec![name()], option_only: true, cascade: true },
         AccessChange::RenameRole { name: name(), to: "bob".into() },

@@ -5,6 +5,7 @@
 //!    too.
 //! 3. Commit runs the same changes again on the real state, in one log entry.
 
+mod cascade;
 mod interim;
 mod resharding;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use crate::schema::work::PendingTableWork;
 use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::shared::Shared;
 use crate::state::State;
+use model::access::ADMIN;
 use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
@@ -39,6 +41,9 @@ impl State {
     ///
     /// Errors: those of the change.
     pub fn with_change_applied(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
+        if let SchemaChange::Batch { .. } = change {
+            return self.dry_run(by, change, 0, self.version + 1).map(|(after, _)| after);
+        }
         let mut after = self.clone();
         after.prepare_and_commit(by, change, 0, self.version + 1)?;
         Ok(after)
@@ -70,7 +75,9 @@ impl State {
     ) -> Result<(State, Vec<PendingChange>)> {
         let mut after = self.clone();
         let (mut parts, mut columns) = (Vec::new(), 0);
-        for change in batch.parts() {
+        for (at, change) in batch.parts().iter().enumerate() {
+            let by =
+                if by != ADMIN && after.is_dropped_by_cascade(change, &batch.parts()[at + 1..]) { ADMIN } else { by };
             parts.push(after.prepare_and_commit(by, change, id, version)?);
             columns += after.schema.tables.get(change.object_name()).map_or(0, |table| table.columns.len());
             if columns > COLUMNS_MAX {

@@ -38,6 +38,7 @@ fn create_trigger() -> SchemaChange {
         events: vec![TriggerEvent::Insert],
         update_columns: Vec::new(),
         condition: Some("new.note <> ''".into()),
+        rules: None,
         condition_columns: vec!["note".into()],
         condition_functions: Vec::new(),
         function: "f".into(),

@@ -58,3 +58,7 @@ pub const TREE_LAYOUTS: [TreeLayout; 3] = [
 
 /// The offset of the relay pointer in `struct replica`, up to 2.11 and since 3.0.
 pub static RELAY_OFFSETS: [usize; 2] = [0x30, 0x70];
+
+/// The offsets of the definition in `struct space`, and of the replication group in that definition, in 2.6.
+pub const SPACE_DEFINITION_OFFSET: usize = 0xc0;
+pub const SPACE_GROUP_OFFSET: usize = 0x38;

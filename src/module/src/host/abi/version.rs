@@ -19,6 +19,11 @@ pub fn is_index_build_rollback_safe() -> bool {
     running_version().is_some_and(|release| release >= (2, 10))
 }
 
+/// Whether rare size classes of memtx use the slabs of larger ones.
+pub fn groups_size_classes() -> bool {
+    running_version().is_some_and(|release| release >= (2, 10))
+}
+
 /// Whether Tarantool validates the contents of MessagePack extensions.
 pub fn validates_extensions() -> bool {
     running_version().is_some_and(|release| release >= (3, 0))

@@ -1,5 +1,6 @@
 //! Tarantool's database (box): spaces, tuples, transactions, and the progress of replication.
 
+pub mod local_writes;
 pub mod logical_clock;
 pub mod readahead;
 pub mod relays;

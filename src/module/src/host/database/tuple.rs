@@ -37,6 +37,14 @@ impl Tuple {
         unsafe { append_bytes(self.as_ptr(), out) }
     }
 
+    /// Makes the tuple's engine allocate a copy, which Tarantool frees when it next returns a tuple.
+    pub fn allocate_copy(&self) {
+        let bytes = self.to_vec();
+        let range = bytes.as_ptr_range();
+        // SAFETY: the tuple and its format are alive while `self` is, and the range is one MessagePack array.
+        unsafe { ffi::box_tuple_new(ffi::box_tuple_format(self.as_ptr()), range.start.cast(), range.end.cast()) };
+    }
+
     pub fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.copy_to(&mut out);

@@ -22,7 +22,7 @@ const ENDED_BY_YIELD: u32 = 154;
 const NO_TRANSACTION: i64 = -1;
 
 tx_local! {
-    static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
+    static ON_FAILED_COMMIT: Cell<fn(&Error)> = const { Cell::new(|_| ()) };
     /// The id of the last transaction started by `Transaction::begin`.
     static LAST_OWN_ID: Cell<i64> = const { Cell::new(-1) };
     /// Those of its transactions that have not begun to end. There are several while some wait for vinyl.
@@ -35,7 +35,7 @@ fn forget_open(id: i64) -> bool {
 }
 
 /// Sets a callback for failed commits. The transaction's changes are already rolled back when it runs.
-pub fn on_failed_commit(callback: fn()) {
+pub fn on_failed_commit(callback: fn(&Error)) {
     ON_FAILED_COMMIT.set(callback);
 }
 
@@ -114,7 +114,7 @@ impl Transaction {
                 let (error, number) = (error::last(), error::last_number());
                 // The changes of a transaction that was aborted by a yield were never visible.
                 if number != ENDED_BY_YIELD {
-                    ON_FAILED_COMMIT.get()();
+                    ON_FAILED_COMMIT.get()(&error);
                 }
                 Err(error)
             }

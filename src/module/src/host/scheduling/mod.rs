@@ -8,4 +8,5 @@ pub mod event_loop;
 pub mod fiber;
 pub(super) mod fiber_mutex;
 pub mod inbox;
+pub(super) mod time_slice;
 pub(super) mod work_signal;

@@ -4,7 +4,10 @@
 //! crate `consensus`.
 
 use crate::host::{IteratorKind, Space, Transaction};
+use crate::local::format;
 use crate::local::notes::{self, SpaceSpec};
+use boot::memtx::{self, PIECE_BYTES};
+use catalog::op::FORMAT_17;
 use consensus::{LogRow, StateKey, WriteBatch};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, Result};
@@ -14,10 +17,13 @@ pub const LOG_SPACE_ID: u32 = 512;
 pub const STATE_SPACE_ID: u32 = 513;
 pub const CATALOG_SPACE_ID: u32 = 514;
 
-/// A tuple holds at most 1 MiB by Tarantool's default; a chunk stays well below.
+/// The part of a snapshot that one step of a compaction writes, and the number of its pieces.
 const CHUNK_BYTES_MAX: usize = 512 << 10;
+const CHUNK_PIECES: usize = CHUNK_BYTES_MAX / PIECE_BYTES[0];
+/// The keys of the log's space from here on belong to the second and later pieces of entries.
+const PIECE_KEY_FIRST: u64 = 1 << 62;
 
-/// The size limit of a log entry, which is stored as one tuple.
+/// The size limit of a log entry. Before format 17 it is one tuple, which holds at most 1 MiB.
 pub const ENTRY_BYTES_MAX: usize = (1 << 20) - (4 << 10);
 
 /// The definitions of these spaces.
@@ -35,21 +41,47 @@ pub fn write(persist: &WriteBatch) -> Result<()> {
     if let Some(to) = persist.compact_to {
         delete_log(IteratorKind::Le, to)?;
     }
+    persist.entries.iter().try_for_each(write_entry)?;
     let mut row = Vec::new();
-    for entry in &persist.entries {
-        row.clear();
-        write_array_len(&mut row, 3);
-        write_uint(&mut row, entry.index);
-        write_uint(&mut row, entry.term);
-        write_bin(&mut row, &entry.bytes);
-        Space(LOG_SPACE_ID).replace(&row)?;
-    }
     for (key, value) in &persist.state {
         row.clear();
         write_array_len(&mut row, 2);
         write_str(&mut row, key.name());
         write_bin(&mut row, value);
         Space(STATE_SPACE_ID).replace(&row)?;
+    }
+    Ok(())
+}
+
+/// Cuts an entry into the contents of its tuples, of which there is at least one.
+pub fn entry_pieces(bytes: &[u8]) -> Vec<&[u8]> {
+    let is_cut = bytes.len() > PIECE_BYTES[1] && format::is_enabled_on_disk(FORMAT_17);
+    if is_cut { memtx::pieces(bytes).collect() } else { vec![bytes] }
+}
+
+fn piece_key(index: u64, number: u64) -> u64 {
+    if number == 0 { index } else { PIECE_KEY_FIRST + (index << 10) + number }
+}
+
+fn log_key(number: u64) -> Vec<u8> {
+    let mut key = vec![0x91];
+    write_uint(&mut key, number);
+    key
+}
+
+/// The tuples of an entry in several pieces have their count as a fourth field.
+fn write_entry(entry: &LogRow) -> Result<()> {
+    let (pieces, mut row) = (entry_pieces(&entry.bytes), Vec::new());
+    for (number, piece) in (0..).zip(&pieces) {
+        row.clear();
+        write_array_len(&mut row, 3 + usize::from(pieces.len() > 1));
+        write_uint(&mut row, piece_key(entry.index, number));
+        write_uint(&mut row, entry.term);
+        write_bin(&mut row, piece);
+        if pieces.len() > 1 {
+            write_uint(&mut row, pieces.len() as u64);
+        }
+        Space(LOG_SPACE_ID).replace(&row)?;
     }
     Ok(())
 }
@@ -82,41 +114,47 @@ fn clear_spaces(spaces: &[u32]) -> Result<()> {
 
 /// Deletes the log rows on one side of an index, inclusive.
 fn delete_log(side: IteratorKind, index: u64) -> Result<()> {
-    let key = |index: u64| {
-        let mut key = Vec::with_capacity(10);
-        write_array_len(&mut key, 1);
-        write_uint(&mut key, index);
-        key
-    };
     let mut to_delete = Vec::new();
-    let mut tuples = Space(LOG_SPACE_ID).iterate(0, side, &key(index))?;
-    let mut tuple = Vec::new();
-    while tuples.copy_next(&mut tuple)? {
-        to_delete.push(read_log_row(&tuple)?.index);
-        tuple.clear();
-    }
-    for index in to_delete {
-        Space(LOG_SPACE_ID).delete(0, &key(index))?;
-    }
-    Ok(())
+    for_each_entry(side, index, |row, pieces| {
+        to_delete.extend((0..pieces).map(|number| piece_key(row.index, number)));
+        Ok(())
+    })?;
+    to_delete.into_iter().try_for_each(|key| Space(LOG_SPACE_ID).delete(0, &log_key(key)).map(drop))
 }
 
 /// The log's rows in order.
 pub fn read_log() -> Result<Vec<LogRow>> {
     let mut rows = Vec::new();
-    for_each(LOG_SPACE_ID, |tuple| {
-        rows.push(read_log_row(tuple)?);
+    for_each_entry(IteratorKind::Ge, 0, |mut row, pieces| {
+        for number in 1..pieces {
+            let piece = Space(LOG_SPACE_ID).get(0, &log_key(piece_key(row.index, number)))?;
+            let piece = piece.ok_or_else(|| corrupted(Error::internal("a piece of an entry is missing")))?;
+            row.bytes.extend(read_log_row(&piece.to_vec()).map_err(corrupted)?.0.bytes);
+        }
+        rows.push(row);
         Ok(())
     })?;
     Ok(rows)
 }
 
-fn read_log_row(tuple: &[u8]) -> Result<LogRow> {
+/// Calls `visit` with the first piece of each entry on one side of an index, and the number of its pieces.
+fn for_each_entry(side: IteratorKind, index: u64, mut visit: impl FnMut(LogRow, u64) -> Result<()>) -> Result<()> {
+    let (mut tuples, mut tuple) = (Space(LOG_SPACE_ID).iterate(0, side, &log_key(index))?, Vec::new());
+    while tuples.copy_next(&mut tuple)? {
+        let (row, pieces) = read_log_row(&tuple).map_err(corrupted)?;
+        if row.index >= PIECE_KEY_FIRST {
+            break;
+        }
+        visit(row, pieces)?;
+        tuple.clear();
+    }
+    Ok(())
+}
+
+fn read_log_row(tuple: &[u8]) -> Result<(LogRow, u64)> {
     let mut reader = Reader::new(tuple);
-    reader.array_len().map_err(corrupted)?;
-    let index = reader.uint().map_err(corrupted)?;
-    let term = reader.uint().map_err(corrupted)?;
-    Ok(LogRow { index, term, bytes: reader.bin().map_err(corrupted)?.to_vec() })
+    let (fields, index, term) = (reader.array_len()?, reader.uint()?, reader.uint()?);
+    Ok((LogRow { index, term, bytes: reader.bin()?.to_vec() }, if fields > 3 { reader.uint()? } else { 1 }))
 }
 
 /// Reads Raft's persistent state. Empty on an instance that was never a member.
@@ -212,18 +250,19 @@ pub fn chunks(bytes: &[u8]) -> std::slice::Chunks<'_, u8> {
 
 /// Writes the chunk with this number, from 0.
 pub fn write_chunk(side: SnapshotSlot, number: usize, chunk: &[u8]) -> Result<()> {
-    write_catalog_row(side.keys().0 + 1 + number as u64, chunk)
+    let first = side.keys().0 + 1 + (number * CHUNK_PIECES) as u64;
+    (first..).zip(memtx::pieces(chunk)).try_for_each(|(key, piece)| write_catalog_row(key, piece))
 }
 
 /// Deletes a few chunks of a slot, last first, so that the rest never has a gap. Returns whether the slot is empty.
 pub fn delete_last_chunks(side: SnapshotSlot) -> Result<bool> {
-    const CHUNKS: usize = 4;
+    const PIECES: usize = 4 * CHUNK_PIECES;
     let (below, above) = side.keys();
     let mut end = vec![0x91];
     write_uint(&mut end, above);
     let mut tuples = Space(CATALOG_SPACE_ID).iterate(0, IteratorKind::Lt, &end)?;
-    let mut to_delete = Vec::with_capacity(CHUNKS);
-    while to_delete.len() < CHUNKS
+    let mut to_delete = Vec::with_capacity(PIECES);
+    while to_delete.len() < PIECES
         && let Some(tuple) = tuples.next_tuple()?
     {
         let tuple = tuple.to_vec();
@@ -239,7 +278,7 @@ pub fn delete_last_chunks(side: SnapshotSlot) -> Result<bool> {
         write_uint(&mut row, *key);
         Space(CATALOG_SPACE_ID).delete(0, &row)?;
     }
-    Ok(to_delete.len() < CHUNKS)
+    Ok(to_delete.len() < PIECES)
 }
 
 /// Replaces the catalog's snapshot, which is the state as of the log's entry `index`, within the caller's transaction.

@@ -3,6 +3,7 @@
 //! Its inputs are peers' messages and local proposals. Its outputs are the catalog state (`PublishedCatalog`), the rows
 //! of global tables, and messages to peers.
 
+mod admission;
 pub mod applied;
 mod compaction;
 mod deferred;

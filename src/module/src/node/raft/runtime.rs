@@ -10,7 +10,7 @@
 use super::applied::{applied_index, publish_applied};
 use crate::bridge;
 use crate::host::{Deadline, Event, WaitOutcome, clock, failpoint, fiber};
-use crate::local::{format, memory, restart};
+use crate::local::{format, headroom, memory, restart};
 use crate::node;
 use crate::node::raft::compaction::{Compaction, CompactionStep};
 use crate::node::raft::deferred::DeferredWrites;
@@ -49,8 +49,6 @@ const SENDING_LOG_FACTOR: u64 = 8;
 const ELECTION_S_MAX: f64 = 10.0;
 /// The inbox length beyond which peers' messages are dropped; Raft resends them.
 const INBOX_MAX: usize = 10_000;
-/// Entries up to this size are accepted even when memory is short.
-const SMALL_ENTRY_BYTES: usize = 16 << 10;
 /// The first and the longest pause before a failed write is retried. There is no notification of free disk space.
 const STALL_FIRST_S: f64 = 0.05;
 const STALL_MAX_S: f64 = 1.0;
@@ -234,9 +232,7 @@ impl RaftRuntime {
     pub fn propose(&self, entry: Vec<u8>, deadline: Deadline) -> Result<CommittedProposal> {
         self.check_running()?;
         disk::check_size(entry.len())?;
-        if entry.len() > SMALL_ENTRY_BYTES {
-            memory::check_entry_fits(entry.len())?;
-        }
+        super::admission::check_entry_fits(&entry)?;
         let reply = ResultSlot::new()?;
         self.proposing.set(self.proposing.get() + 1);
         self.push(Input::Propose { entry, reply: Rc::clone(&reply) });
@@ -642,6 +638,7 @@ impl Driver {
         let mut pause_s = STALL_FIRST_S;
         loop {
             match self.machine.write(&ready.persist, snapshot.as_ref(), &ready.committed) {
+                Err(error) if memory::is_out_of_memory(&error) && headroom::raise(headroom::STEPS_MAX) => continue,
                 Err(error) if error.code == Code::Storage && !fiber::is_cancelled() => self.stall(&error),
                 result => {
                     if self.runtime.stopped.take().is_some() {
@@ -681,6 +678,7 @@ impl Driver {
                 Ok(Some(written)) => {
                     written.into_iter().for_each(|(index, rows)| self.proposals.on_deferred_written(index, rows))
                 }
+                Err(error) if memory::is_out_of_memory(&error) && headroom::raise(1) => {}
                 // The next iteration of the Raft loop retries the deferred writes.
                 Err(error) if error.code == Code::Storage => {
                     log::warn!("raft: rows of global tables have to wait: {error}");
@@ -750,6 +748,9 @@ impl Driver {
     fn postpone_compaction(&mut self, error: Error) -> Result<()> {
         if error.code != Code::Storage {
             return Err(error);
+        }
+        if memory::is_out_of_memory(&error) {
+            headroom::raise_in_background(headroom::STEPS_MAX);
         }
         log::warn!("raft: the log is not compacted: {error}");
         (self.compaction, self.compacts_at_s) = (None, clock::now_s() + COMPACT_AGAIN_S);

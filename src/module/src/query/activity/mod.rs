@@ -41,6 +41,7 @@ struct Entry {
 }
 
 tx_local! {
+    static LOGINS_VERSION: Cell<u64> = const { Cell::new(0) };
     static SESSIONS: RefCell<HashMap<i32, Rc<Entry>>> = RefCell::default();
     /// The counter from which pids are made. It starts at random, so that a restart does not repeat them at once.
     static LAST_NUMBER: Cell<u64> = Cell::new(random::number().unsigned_abs() % PIDS_PER_INSTANCE);
@@ -109,6 +110,18 @@ fn close(pid: i32) {
         super::temporary::orphans::wake();
     }
     entry.ended.notify_all();
+}
+
+/// Marks the sessions of users who may not log in any more. Their connections serve cursors and notifications without
+/// asking the tx thread.
+pub fn on_catalog_change(state: &catalog::State) {
+    if LOGINS_VERSION.replace(state.access.logins_version) != state.access.logins_version {
+        SESSIONS.with_borrow(|sessions| {
+            for entry in sessions.values() {
+                entry.client.activity.set_locked_out(crate::access::is_locked_out(state, entry.role));
+            }
+        });
+    }
 }
 
 fn find(pid: i32) -> Option<Rc<Entry>> {

@@ -19,6 +19,10 @@ impl Authorizer for ClusterAdapter {
         self.admission.is_admin()
     }
 
+    fn is_monitoring(&self) -> bool {
+        crate::bridge::threads::is_reserved_thread()
+    }
+
     fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         self.admission.authorize(needs)
     }

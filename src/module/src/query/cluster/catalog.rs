@@ -10,7 +10,8 @@ use crate::query::placement;
 use crate::query::temporary;
 use crate::router::sequences;
 use async_trait::async_trait;
-use model::{AccessChange, Result, SchemaChange};
+use model::{AccessChange, Code, Result, SchemaChange, sqlstate};
+use postgres::session::{Notice, Severity};
 use sql::cluster::{CatalogWriter, PlacementStatement};
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -51,8 +52,19 @@ impl CatalogWriter for ClusterAdapter {
 
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
         let by = self.role();
-        let change = move || access::change::propose_and_wait(change, by, Deadline::at(deadline));
-        self.propose(change).await
+        let propose =
+            |change| self.propose(move || access::change::propose_and_wait(change, by, Deadline::at(deadline)));
+        match (propose(change.clone()).await, &self.client_session) {
+            // Tarantool's limit on users does not concern the PostgreSQL port.
+            (Err(error), Some(client)) if error.code == Code::LimitExceeded => {
+                let message = format!("the user can log in only on the PostgreSQL and HTTP ports: {}", error.message);
+                let reduced = self.admission.schema().state.access.without_iproto_login(&change);
+                propose(reduced.ok_or(error)?).await?;
+                client.notify(Notice { severity: Severity::Warning, sqlstate: sqlstate::WARNING, message });
+                Ok(())
+            }
+            (result, _) => result,
+        }
     }
 
     async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>> {

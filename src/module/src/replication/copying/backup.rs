@@ -103,7 +103,8 @@ fn take_snapshot(node: &Node) -> Result<Vec<PathBuf>> {
 
 fn copy_all(mut files: Vec<PathBuf>, target: &Path) -> Result<u64> {
     let (from, to) = (restart::data_folder()?, target.to_owned());
-    files.extend(Some(from.join(crate::local::tls::REQUIRED_FILE)).filter(|file| file.exists()));
+    let optional = [crate::local::tls::REQUIRED_FILE, crate::local::headroom::FILE_NAME];
+    files.extend(optional.iter().map(|name| from.join(name)).filter(|file| file.exists()));
     let identity = Identity { is_backup: true, ..restart::identity()? }.to_bytes()?;
     // Copying may take minutes, so it must not use a thread that queries need.
     let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| io_error("writing", &to, &error));

@@ -258,7 +258,8 @@ fn repair(node: &'static Node) -> Result<()> {
         // error again.
         None => return Ok(()),
     }
-    if !OUT_OF_SPACE.iter().chain(&WRONG_SECRET).any(|words| failure.contains(words)) {
+    // A change of a space fails while this replica builds an index of it, and succeeds afterwards.
+    if !node.schema_work.is_busy() && !OUT_OF_SPACE.iter().chain(&WRONG_SECRET).any(|words| failure.contains(words)) {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {

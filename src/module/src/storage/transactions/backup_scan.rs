@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use tasks::{Task, TaskState};
-use transactions::participant::{Horizon, ReadScope};
+use transactions::participant::{Horizon, ReadScope, StuckCommits};
 use transactions::protocol::SnapshotRef;
 use wire::message::{decode, encode};
 use xxhash_rust::xxh3::xxh3_64;
@@ -172,7 +172,7 @@ impl BackupScan {
                 cursor: BoxCursor::new(id, 0),
                 truncation_count: storage.truncations.truncation_count(id),
             });
-            all.await_commits(id, ReadScope::Table, horizon, deadline)?;
+            all.await_commits(id, ReadScope::Table, horizon, StuckCommits::Await, deadline)?;
             if scans.len() % TABLES_PER_YIELD == 0 {
                 fiber::sleep_zero();
             }

@@ -4,6 +4,7 @@ use super::definitions::last_truncation_of;
 use super::host::FiberHost;
 use super::{ROWS_PER_SLICE, Transactions, records};
 use crate::host::fiber;
+use crate::local::memory;
 use crate::replication::acks;
 use crate::storage::{self, BoxStore, Storage};
 use crud::batch::Store;
@@ -116,9 +117,7 @@ impl Transactions {
             tables.get(table).is_some() && last_truncation_of(table).is_ok_and(|now| now == intents.truncation)
         });
         if fits_one_box_transaction(&FiberHost(self), &intents) {
-            return BoxStore::for_prepared_rows().atomically(|store| {
-                apply_all(store, &intents, written).and_then(|()| records::delete_prepared(store, id))
-            });
+            return records::delete_prepared(id, |store| apply_all(store, &intents, written));
         }
         self.participants.borrow_mut().get(id)?.is_partly_applied = true;
         for (rows, pass) in intents.iter().flat_map(|it| [(&it.rows, Pass::Remove), (&it.rows, Pass::Write)]) {
@@ -131,11 +130,15 @@ impl Transactions {
                 let slice = next_slice(rows.borrow().after(&last));
                 let Some((end, _)) = slice.last() else { break };
                 last = end.clone();
-                BoxStore::for_prepared_rows().atomically(|store| {
+                BoxStore::for_commit().atomically(|store| {
                     slice.iter().try_for_each(|(_, row)| {
                         written.add(&row.tuple).and_then(|()| apply_row(store, &layout, row, pass))
                     })
                 })?;
+                if pass == Pass::Write {
+                    let sizes = slice.iter().filter_map(|(_, version)| Some(version.row()?.len()));
+                    memory::release_part(id, &memory::demand_of(layout.table.id, sizes)?);
+                }
                 // A slice without changes does not yield by itself.
                 fiber::sleep_zero();
                 if self.epoch.get() != epoch {
@@ -143,7 +146,7 @@ impl Transactions {
                 }
             }
         }
-        BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))
+        records::delete_prepared(id, |_| Ok(()))
     }
 }
 
@@ -159,7 +162,7 @@ pub(super) fn apply_all(store: &mut BoxStore, intents: &[TableIntents], written:
     Ok(())
 }
 
-fn next_slice<'r>(rows: impl Iterator<Item = (&'r Key, &'r Version)>) -> Vec<(Key, Version)> {
+pub(super) fn next_slice<'r>(rows: impl Iterator<Item = (&'r Key, &'r Version)>) -> Vec<(Key, Version)> {
     let mut bytes = 0;
     let is_within = |(_, version): &(&Key, &Version)| {
         bytes += version.tuple.len();

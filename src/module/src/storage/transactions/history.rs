@@ -3,6 +3,9 @@
 //! A snapshot is *attached* while a request or a scan reads it, and is then told of each change at once. Otherwise it
 //! only holds a position in the shared `History`, and catches up from there when it is attached again. So an idle
 //! snapshot costs writers nothing beyond the one append that all snapshots share.
+//!
+//! The history has every change, and a view only one version of each row. So an idle snapshot that is far behind
+//! catches up in the background, before the history is full.
 
 use super::ROWS_PER_SLICE;
 use crate::host::fiber;
@@ -13,10 +16,15 @@ use crud::overlay::SharedOverlay;
 use crud::read_view::{Change, ReadView};
 use foldhash::HashMap;
 use model::temporary::is_temporary;
-use model::{Code, Error, Result, TableId};
+use model::{Code, Error, Result, TableId, Timestamp};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// The size of the changes after which an idle snapshot catches up.
+const IDLE_LAG_BYTES_MAX: u64 = BYTES_MAX / 4;
+/// Only this many of the oldest snapshots do, because each view takes memory of its own.
+const IDLE_VIEWS_MAX: usize = 16;
 
 /// The tables of a snapshot.
 pub(super) struct SnapshotCoverage {
@@ -247,8 +255,25 @@ pub fn invalidate(table: Option<TableId>, cause: &Error) {
     });
 }
 
-/// Frees the changes that no snapshot needs any more. Yields between chunks.
+/// The idle snapshots that should catch up. A serializable one holds its changes anyway, for the validation.
+fn lagging_snapshots(registry: &Registry) -> Vec<Rc<SnapshotView>> {
+    if registry.history.bytes_since(0) <= IDLE_LAG_BYTES_MAX {
+        return Vec::new();
+    }
+    let can_catch_up =
+        |it: &&Rc<SnapshotView>| it.unvalidated.get().is_none() && it.view.borrow().timestamp() != Timestamp::default();
+    let mut oldest: Vec<_> = registry.pinned.values().filter(can_catch_up).cloned().collect();
+    oldest.sort_unstable_by_key(|it| it.number);
+    oldest.truncate(IDLE_VIEWS_MAX);
+    oldest.retain(|it| it.position.get().is_some_and(|at| registry.history.bytes_since(at) > IDLE_LAG_BYTES_MAX));
+    oldest
+}
+
+/// Lets idle snapshots catch up, and frees the changes that no snapshot needs any more. Yields between chunks.
 pub(super) fn trim() {
+    for snapshot in REGISTRY.with_borrow(lagging_snapshots) {
+        drop(snapshot.attach());
+    }
     while REGISTRY.with_borrow_mut(|registry| registry.history.trim()) {
         fiber::sleep_zero();
     }

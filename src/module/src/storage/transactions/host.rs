@@ -1,9 +1,9 @@
 //! Runs the steps of `transactions::steps` on fibers, box and the connections to other instances.
 
 use super::commit::{WrittenBuckets, apply_all, on_failed_write};
-use super::{ROWS_PER_SLICE, Transactions, await_applied, messages, records, recovery};
+use super::{ROWS_PER_SLICE, Transactions, await_applied, messages, records, recovery, reservation};
 use crate::host::{Deadline, clock, failpoint, fiber, logical_clock};
-use crate::local::memory;
+use crate::local::{disk_full, headroom, memory};
 use crate::node;
 use crate::replication::acks;
 use crate::storage::{self, BoxStore};
@@ -19,6 +19,7 @@ use transactions::participant::{TableIntents, lost_error};
 use transactions::protocol::{Home, Request, Response};
 use transactions::record::Decision;
 use transactions::steps::delivery::Deliveries;
+use transactions::steps::participant::intents_of;
 use transactions::steps::recovery::{MaintenanceState, ObsoleteRecords};
 use transactions::steps::{Host, ParticipantHost, Timeouts};
 use transactions::{Participants, Phase};
@@ -170,10 +171,6 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
         }
     }
 
-    fn check_rows_fit(&self, added_bytes: usize) -> Result<()> {
-        memory::check_rows_fit(added_bytes)
-    }
-
     fn validate_reads(&self, id: TransactionId, at: Timestamp) -> Result<()> {
         self.0.validate_reads(id, at)
     }
@@ -183,11 +180,16 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
+        let demand = reservation::charge(&intents_of(self, id)?, true)?;
+        // Nothing would release the reservation of a transaction that was forgotten meanwhile.
+        self.0.participants.borrow_mut().get(id)?;
+        memory::reserve(id, demand);
         records::write_prepared(self.0, id, home, at)
     }
 
     async fn delete_prepared(&self, id: TransactionId) -> Result<()> {
-        BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))
+        disk_full::check_not_full()?;
+        records::delete_prepared(id, |_| Ok(()))
     }
 
     fn read_decision(&self, id: TransactionId) -> Result<Option<Decision>> {
@@ -195,10 +197,11 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn write_decision(&self, id: TransactionId, decision: &Decision) -> Result<()> {
-        BoxStore::default().atomically(|store| records::write_decision(store, id, decision))
+        headroom::retry(1, || BoxStore::for_commit().atomically(|store| records::write_decision(store, id, decision)))
     }
 
     async fn delete_decisions(&self, ids: &[TransactionId]) -> Result<()> {
+        disk_full::check_not_full()?;
         records::delete_decisions(ids)
     }
 
@@ -213,8 +216,9 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
         decision: &Decision,
         written: &mut WrittenBuckets,
     ) -> Result<()> {
+        reservation::charge(intents, false)?;
         logical_clock::with_stamp(decision.at, || {
-            BoxStore::default().atomically(|store| {
+            BoxStore::for_commit().atomically(|store| {
                 apply_all(store, intents, written)?;
                 if decision.participants.is_empty() { Ok(()) } else { records::write_decision(store, id, decision) }
             })
@@ -222,7 +226,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn apply_prepared(&self, id: TransactionId, at: Timestamp, written: &mut WrittenBuckets) -> Result<()> {
-        logical_clock::with_stamp(at, || self.0.apply_prepared(id, written))
+        self.0.apply_committed(id, at, written)
     }
 
     fn check_in_sync(&self) -> Result<()> {

@@ -136,7 +136,10 @@ impl Transactions {
     ///
     /// Errors: `Timeout`.
     pub fn await_commit(&self, id: TransactionId, deadline: Deadline) -> Result<()> {
-        let has_ended = || self.participants.borrow().find(id).is_none_or(|it| it.prepared_at.is_none()).then_some(());
+        let state = || self.participants.borrow().find(id).filter(|it| it.prepared_at.is_some()).map(|it| it.stuck_at);
+        // The wait also ends when the commit gets stuck, since most readers can go on then.
+        let before = state();
+        let has_ended = || (before.is_none() || state() != before).then_some(());
         self.changed.wait_until(deadline, &format!("the commit of transaction {id}"), has_ended)
     }
 
@@ -221,7 +224,7 @@ pub fn check_key_unlocked(layout: &Layout, key: &[u8]) -> Result<()> {
 /// Errors: `RowLocked`.
 pub fn check_bucket_committed(layout: &Layout, bucket: BucketId) -> Result<()> {
     let buckets = [BucketRange::new(bucket, bucket)];
-    let checked = super::reads::Visibility::latest().check_commits(layout, ReadScope::Buckets(&buckets));
+    let checked = super::reads::Visibility::stored().check_commits(layout, ReadScope::Buckets(&buckets));
     checked.inspect_err(|_| LAST_BLOCKER.set(any_lock_in(bucket).unwrap_or_default()))
 }
 

@@ -18,18 +18,21 @@ mod probe;
 pub mod reads;
 pub mod records;
 pub mod recovery;
+mod reservation;
 pub mod snapshots;
+pub mod stuck;
 mod validation;
 mod work;
 
 use crate::host::failpoint::BatchSize;
 use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
+use crate::local::{disk_full, memory};
 use crate::node;
 use foldhash::HashMap;
 use host::{FiberHost, TIMEOUTS, run};
 use model::{Code, Error, Result, TransactionId};
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Weak;
 use transactions::commit::Holdings;
 use transactions::protocol::{Context, Request, Response};
@@ -40,6 +43,7 @@ use transactions::{Participant, Participants, Phase};
 
 /// The number of rows or locks that are handled between two yields.
 const ROWS_PER_SLICE: BatchSize = BatchSize(1_024);
+const LOST_TO_DISK_MAX: usize = 1_024;
 
 /// The transactions that this instance takes part in. There is one per process, on the tx thread.
 pub struct Transactions {
@@ -48,6 +52,9 @@ pub struct Transactions {
     tracked: RefCell<HashMap<TransactionId, MaintenanceState<Deadline>>>,
     /// The aborted transactions, which the maintenance fiber must end.
     aborted: RefCell<Vec<TransactionId>>,
+    stuck: RefCell<BTreeMap<TransactionId, stuck::StuckCommit>>,
+    /// The latest writers that were aborted because a write of the WAL failed.
+    lost_to_disk: RefCell<VecDeque<TransactionId>>,
     waits: locks::Waits,
     snapshots: snapshots::Snapshots,
     deliveries: Deliveries,
@@ -76,6 +83,8 @@ pub fn get() -> Result<&'static Transactions> {
         participants: RefCell::default(),
         tracked: RefCell::default(),
         aborted: RefCell::default(),
+        stuck: RefCell::default(),
+        lost_to_disk: RefCell::default(),
         waits: locks::Waits::new()?,
         snapshots: snapshots::Snapshots::new()?,
         deliveries: Deliveries::default(),
@@ -113,6 +122,18 @@ impl Drop for RunningRequest {
 impl Transactions {
     /// Handles a request to a participant.
     pub fn serve(&'static self, request: Request, deadline: Deadline) -> Result<Response> {
+        let writer = match &request {
+            Request::Work { context, .. } | Request::Pin { context, .. } => Some(context.id),
+            Request::Prepare { id, .. } | Request::Decide { id, .. } => Some(*id),
+            _ => None,
+        };
+        self.dispatch(request, deadline).map_err(|error| match writer {
+            Some(id) if error.code == Code::Conflict && self.lost_to_disk.borrow().contains(&id) => disk_full::error(),
+            _ => error,
+        })
+    }
+
+    fn dispatch(&'static self, request: Request, deadline: Deadline) -> Result<Response> {
         let (host, done) = (&FiberHost(self), |()| Response::Done);
         match request {
             Request::Work { context, policy, work, commits } => {
@@ -270,6 +291,8 @@ impl Transactions {
     fn end(&self, id: TransactionId) {
         self.waits.fail(id, None, transactions::participant::lost_error());
         self.snapshots.unpin(id, 0..=u32::MAX);
+        memory::release(id);
+        self.stuck.borrow_mut().remove(&id);
         let epoch = self.epoch.get();
         let was_committing = self.tracked.borrow_mut().remove(&id).is_some_and(|tracked| tracked.in_flight.is_some());
         while self.epoch.get() == epoch && !self.step(|participants| participants.end(id, ROWS_PER_SLICE.get())) {
@@ -310,10 +333,12 @@ impl Transactions {
         self.epoch.update(|epoch| epoch + 1);
         let forgotten = self.participants.take();
         for (id, _) in forgotten.iter() {
+            memory::release(id);
             self.waits.fail(id, None, transactions::participant::lost_error());
             self.snapshots.unpin(id, 0..=u32::MAX);
         }
         self.tracked.take();
+        self.stuck.take();
         self.drain.take();
         self.deliveries.reset(BTreeMap::new());
         self.changed.notify_all();
@@ -321,8 +346,15 @@ impl Transactions {
 }
 
 /// Aborts all unprepared transactions after a failed WAL write: their intents may be computed from rolled-back rows.
-pub fn on_failed_commit() {
-    existing().into_iter().for_each(|all| all.abort_unprepared(all.all_ids()));
+pub fn on_failed_commit(is_disk_error: bool) {
+    let Some(all) = existing() else { return };
+    if is_disk_error {
+        let (participants, mut lost) = (all.participants.borrow(), all.lost_to_disk.borrow_mut());
+        lost.extend(participants.iter().filter(|(_, it)| !it.intents.is_empty()).map(|(id, _)| id));
+        let excess = lost.len().saturating_sub(LOST_TO_DISK_MAX);
+        lost.drain(..excess);
+    }
+    all.abort_unprepared(all.all_ids());
 }
 
 /// Updates the transactions after the storage has applied a catalog change, such as a change of master.

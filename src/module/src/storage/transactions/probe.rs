@@ -51,7 +51,7 @@ pub(super) fn run(attempt: &StorageAttempt<'_>, probe: &Probe) -> Result<Vec<u8>
         super::await_applied(crate::host::logical_clock::now(), rows.deadline)?;
     }
     let all: Vec<BucketRange> = probe.buckets.iter().map(|(first, last)| BucketRange::new(*first, *last)).collect();
-    let (latest, mut answer, mut read) = (Visibility::latest(), Vec::new(), BTreeSet::new());
+    let (latest, mut answer, mut read) = (Visibility::stored(), Vec::new(), BTreeSet::new());
     let (indexed, steps) = (index_columns(layout, probe.index)?, Cell::new(0));
     for (values, bucket) in &probe.searches {
         let one = bucket.map(|bucket| [BucketRange::new(bucket, bucket)]);

@@ -14,7 +14,7 @@ use model::{Code, Engine, Error, Result, TableId, Timestamp, TransactionId, Vali
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use transactions::participant::{Horizon, ReadScope};
+use transactions::participant::{Horizon, ReadScope, StuckCommits};
 use transactions::protocol::Context;
 
 /// The rows that one read sees, and the commits that it must wait for.
@@ -23,6 +23,7 @@ pub struct Visibility {
     /// Whether the read has passed rows of a commit that began after `horizon`. What it returns may then include later
     /// writes without that commit.
     has_passed_commit: Cell<bool>,
+    stuck: StuckCommits,
     transaction: Option<TransactionId>,
     snapshot: Option<Rc<PinnedSnapshot>>,
     attachment: Option<Attachment>,
@@ -40,6 +41,7 @@ impl Visibility {
         let horizon = Horizon::Latest(logical_clock::now());
         Self {
             horizon,
+            stuck: StuckCommits::Overlay,
             transaction: None,
             snapshot: None,
             attachment: None,
@@ -48,6 +50,11 @@ impl Visibility {
             has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         }
+    }
+
+    /// Like `latest`, for a caller that reads box by itself, and so must wait for stuck commits too.
+    pub fn stored() -> Self {
+        Self { stuck: StuckCommits::Await, ..Self::latest() }
     }
 
     /// The rows that a request of a transaction sees. May yield.
@@ -63,6 +70,7 @@ impl Visibility {
         }
         Ok(Self {
             horizon: context.snapshot.map_or(Horizon::Latest(logical_clock::now()), |it| Horizon::Snapshot(it.at)),
+            stuck: StuckCommits::Overlay,
             transaction: Some(context.id),
             snapshot,
             attachment,
@@ -73,7 +81,7 @@ impl Visibility {
         })
     }
 
-    /// Whether it sees exactly what is in box.
+    /// Whether it sees what is in box, apart from `stuck_rows`.
     #[inline]
     pub fn is_latest(&self) -> bool {
         self.transaction.is_none()
@@ -106,7 +114,7 @@ impl Visibility {
     #[inline]
     pub fn check_commits(&self, layout: &Layout, scope: ReadScope<'_>) -> Result<()> {
         let Some(all) = existing() else { return Ok(()) };
-        let find = |horizon| all.participants.borrow().awaited_commit(layout.table.id, scope, horizon);
+        let find = |horizon| all.participants.borrow().find_awaited_commit(layout.table.id, scope, horizon, self.stuck);
         self.awaited.set(find(self.horizon));
         if let (None, Horizon::Latest(_)) = (self.awaited.get(), self.horizon)
             && let Some(later) = find(Horizon::Latest(Timestamp::MAX))
@@ -130,7 +138,7 @@ impl Visibility {
         if layout.table.engine == Engine::Vinyl && self.snapshot.is_some() {
             locks::VinylWrite::await_all(deadline)?;
         }
-        existing().map_or(Ok(()), |all| all.await_commits(layout.table.id, scope, self.horizon, deadline))
+        existing().map_or(Ok(()), |all| all.await_commits(layout.table.id, scope, self.horizon, self.stuck, deadline))
     }
 
     pub fn old_versions(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<Option<SharedOverlay>> {
@@ -143,6 +151,12 @@ impl Visibility {
             Some((all, id)) if all.phase(id).is_some() => all.check_definitions(id, tables),
             _ => Ok(()),
         }
+    }
+
+    /// The committed rows of a table that this read sees, although they could not be written.
+    pub fn stuck_rows(&self, table: TableId) -> Vec<SharedOverlay> {
+        // The read view of a query without a snapshot is newer than all stuck commits: `stuck` ends older ones.
+        super::stuck::rows(table, if self.snapshot.is_some() { self.horizon } else { Horizon::Latest(Timestamp::MAX) })
     }
 
     pub fn own_rows(&self, table: TableId) -> Option<SharedOverlay> {
@@ -161,7 +175,8 @@ impl Visibility {
 
     /// The overlays that apply to box, the lower one first.
     pub fn overlays(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<Vec<SharedOverlay>> {
-        Ok(self.old_versions(layout, buckets)?.into_iter().chain(self.own_rows(layout.table.id)).collect())
+        let (table, old_versions) = (layout.table.id, self.old_versions(layout, buckets)?);
+        Ok(old_versions.into_iter().chain(self.stuck_rows(table)).chain(self.own_rows(table)).collect())
     }
 
     /// Looks up a row by its key in the primary index. Returns the version that this read sees instead of the one in
@@ -208,7 +223,7 @@ impl Visibility {
         if self.snapshot.is_some() {
             return Validity::ALWAYS;
         }
-        if self.has_passed_commit.get() {
+        if self.has_passed_commit.get() || !self.stuck_rows(layout.table.id).is_empty() {
             return Validity::NEVER;
         }
         let (table, applied) = (layout.table.id, crate::node::raft::applied::applied_index());

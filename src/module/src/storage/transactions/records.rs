@@ -5,7 +5,9 @@
 use super::{ROWS_PER_SLICE, Transactions};
 use crate::host::{IteratorKind, Space, fiber};
 use crate::local::notes::{DECISIONS_SPACE, PREPARED_SPACE};
+use crate::local::{headroom, memory};
 use crate::storage::BoxStore;
+use boot::memtx::{self, PIECE_BYTES, Priority};
 use crud::batch::Store;
 use model::msgpack::{Reader, write_array_len, write_bin, write_str};
 use model::{Result, Timestamp, TransactionId};
@@ -14,9 +16,10 @@ use transactions::protocol::Home;
 use transactions::record::{Decision, PreparedHead, write_entry};
 use wire::message::{decode, encode};
 
-const PIECE_BYTES: usize = 256 << 10;
-/// The most pieces of a record that may use the reserve of memory.
-const RESERVED_PIECES: usize = 4;
+/// The size from which the entries of a record are written in a box transaction of their own.
+const BATCH_BYTES: usize = 256 << 10;
+/// The most pieces that one box transaction deletes.
+const DELETED_PIECES_MAX: usize = 2_048;
 
 fn key(name: &str) -> Vec<u8> {
     let mut key = vec![0x91];
@@ -24,12 +27,12 @@ fn key(name: &str) -> Vec<u8> {
     key
 }
 
-fn put(store: &mut BoxStore, space: Space, name: &str, value: &[u8]) -> Result<()> {
+fn tuple_of(name: &str, value: &[u8]) -> Vec<u8> {
     let mut tuple = Vec::with_capacity(name.len() + value.len() + 16);
     write_array_len(&mut tuple, 2);
     write_str(&mut tuple, name);
     write_bin(&mut tuple, value);
-    store.replace(space.0, &tuple)
+    tuple
 }
 
 /// Calls `visit` with the key and the value of each tuple whose key begins with a prefix.
@@ -49,7 +52,7 @@ fn for_each(space: Space, prefix: &str, mut visit: impl FnMut(&str, &[u8]) -> Re
 
 /// Writes a transaction's locks and intents to the local log. A small transaction takes one box transaction.
 pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
-    let (mut stream, mut position, mut pieces) = (Vec::new(), 0, 0);
+    let (mut stream, mut position, mut pieces) = (Vec::new(), 0, 0_usize);
     loop {
         let head = {
             let participants = all.participants.borrow();
@@ -57,7 +60,7 @@ pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home,
             for name in participant.lock_names(position).take(ROWS_PER_SLICE.get()) {
                 name.into_iter().for_each(|name| write_entry(&participants, id, name, &mut stream));
                 position += 1;
-                if stream.len() >= PIECE_BYTES {
+                if stream.len() >= BATCH_BYTES {
                     break;
                 }
             }
@@ -65,35 +68,61 @@ pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home,
             let is_last = position == participant.position().locks;
             is_last.then(|| PreparedHead { home: home.clone(), prepared_at: at, truncations: truncations.collect() })
         };
-        if head.is_none() && stream.len() < PIECE_BYTES {
+        if head.is_none() && stream.len() < BATCH_BYTES {
             fiber::sleep_zero();
             continue;
         }
-        // Deleting rows must work when memory is full.
-        let adds_rows = all.participants.borrow().find(id).is_none_or(|participant| participant.added_bytes > 0);
-        let store =
-            if adds_rows || pieces >= RESERVED_PIECES { BoxStore::default() } else { BoxStore::for_prepared_rows() };
-        store.atomically(|store| {
-            for piece in std::mem::take(&mut stream).chunks(PIECE_BYTES) {
-                put(store, PREPARED_SPACE, &format!("{id}/{pieces:08}"), piece)?;
-                pieces += 1;
-            }
-            head.iter().try_for_each(|head| put(store, PREPARED_SPACE, &id.to_string(), &encode(head)?))
-        })?;
+        let end = if head.is_some() { stream.len() } else { stream.len() / PIECE_BYTES[0] * PIECE_BYTES[0] };
+        let numbered = memtx::pieces(&stream[..end]).zip(pieces..);
+        let mut tuples: Vec<_> =
+            numbered.map(|(piece, number)| tuple_of(&format!("{id}/{number:08}"), piece)).collect();
+        stream.drain(..end);
+        pieces += tuples.len();
+        if let Some(head) = &head {
+            tuples.push(tuple_of(&id.to_string(), &encode(head)?));
+        }
+        memory::charge(&memory::demand_of(PREPARED_SPACE.0, tuples.iter().map(Vec::len))?, Priority::Record)?;
+        let write = |store: &mut BoxStore| tuples.iter().try_for_each(|tuple| store.replace(PREPARED_SPACE.0, tuple));
+        headroom::retry(1, || BoxStore::for_commit().atomically(write))?;
         if head.is_some() {
             return Ok(());
         }
     }
 }
 
-/// Deletes the record of a transaction, or what there is of it.
-pub(super) fn delete_prepared(store: &mut BoxStore, id: TransactionId) -> Result<()> {
-    store.delete(PREPARED_SPACE.0, &key(&id.to_string()), None)?;
-    let mut piece = 0;
-    while store.delete(PREPARED_SPACE.0, &key(&format!("{id}/{piece:08}")), None)? {
-        piece += 1;
+/// Deletes the record of a transaction, or what there is of it. `with_head` writes in the box transaction that deletes
+/// the head, after which the record does not count any more.
+pub(super) fn delete_prepared(id: TransactionId, with_head: impl FnOnce(&mut BoxStore) -> Result<()>) -> Result<()> {
+    let (name, mut has_more) = (id.to_string(), false);
+    let prefix = format!("{name}/");
+    BoxStore::for_commit().atomically(|store| {
+        with_head(store)?;
+        store.delete(PREPARED_SPACE.0, &key(&name), None)?;
+        delete_pieces(store, &prefix).map(|more| has_more = more)
+    })?;
+    while has_more {
+        BoxStore::for_commit().atomically(|store| delete_pieces(store, &prefix).map(|more| has_more = more))?;
     }
     Ok(())
+}
+
+/// Deletes a batch of the pieces whose keys begin with a prefix. Returns whether there may be more.
+fn delete_pieces(store: &mut BoxStore, prefix: &str) -> Result<bool> {
+    // The last go first, because an older build stops at the first piece that is missing.
+    let (mut tuples, mut tuple) =
+        (PREPARED_SPACE.iterate(0, IteratorKind::Lt, &key(&format!("{prefix}~")))?, Vec::new());
+    let mut keys = Vec::new();
+    while keys.len() < DELETED_PIECES_MAX && tuples.copy_next(&mut tuple)? {
+        let mut fields = Reader::new(&tuple);
+        let (_, name) = (fields.array_len()?, fields.str()?);
+        if !name.starts_with(prefix) {
+            break;
+        }
+        keys.push(key(name));
+        tuple.clear();
+    }
+    keys.iter().try_for_each(|key| store.delete(PREPARED_SPACE.0, key, None).map(drop))?;
+    Ok(keys.len() == DELETED_PIECES_MAX)
 }
 
 /// Lists the transactions that have a record. One without a head was interrupted while it was written.
@@ -120,8 +149,7 @@ pub(super) fn read_entries(id: TransactionId) -> Result<Vec<u8>> {
 }
 
 pub(super) fn write_decision(store: &mut BoxStore, id: TransactionId, decision: &Decision) -> Result<()> {
-    store.allow_reserved_memory();
-    put(store, DECISIONS_SPACE, &id.to_string(), &encode(decision)?)
+    store.replace(DECISIONS_SPACE.0, &tuple_of(&id.to_string(), &encode(decision)?))
 }
 
 pub(super) fn read_decision(id: TransactionId) -> Result<Option<Decision>> {
@@ -143,7 +171,7 @@ pub(super) fn list_decisions() -> Result<BTreeMap<TransactionId, Decision>> {
 }
 
 pub(super) fn delete_decisions(ids: &[TransactionId]) -> Result<()> {
-    BoxStore::for_prepared_rows().atomically(|store| {
+    BoxStore::for_commit().atomically(|store| {
         ids.iter().try_for_each(|id| store.delete(DECISIONS_SPACE.0, &key(&id.to_string()), None).map(drop))
     })
 }

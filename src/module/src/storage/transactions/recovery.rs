@@ -95,6 +95,8 @@ impl Transactions {
             // The space may not exist yet, and then nothing can write to it.
             _ = self.snapshots.watch(layout.table.id);
         }
+        let intents: Vec<_> = self.participants.borrow_mut().get(id)?.sharded_intents().cloned().collect();
+        super::reservation::restore(id, &intents)?;
         restore_prepared_state(&mut self.participants.borrow_mut(), id, head)?;
         let in_flight = Some(storage.in_flight.begin_transaction());
         self.track(id, |tracked| (tracked.check_at, tracked.in_flight) = (Deadline::after_ms(0), in_flight));
@@ -102,18 +104,18 @@ impl Transactions {
         Ok(())
     }
 
-    /// Puts the transactions whose home does not answer into the status that this instance reports.
+    /// Puts the transactions that are stuck, or whose home does not answer, into the status that this instance reports.
     fn publish_in_doubt(&self) {
         let describe = |id: TransactionId| {
             let waited_ms = ((clock::now_s() - self.tracked.borrow().get(&id)?.in_doubt_since_s?) * 1e3) as u64;
             let Phase::Prepared { home } = self.phase(id)? else { return None };
-            Some(InDoubt { id: id.to_string(), home: home.to_string(), waited_ms })
+            Some(InDoubt { id: id.to_string(), home: home.to_string(), waited_ms, error: None })
         };
         let in_doubt = self
             .participants
             .borrow()
             .commits()
-            .filter_map(|(id, ..)| describe(id))
+            .filter_map(|(id, ..)| self.describe_stuck(id).or_else(|| describe(id)))
             .take(IN_DOUBT_LISTED_MAX)
             .collect();
         _ = node::get().map(|node| node.status.in_doubt.replace(in_doubt));

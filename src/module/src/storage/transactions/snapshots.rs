@@ -22,7 +22,7 @@ use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
 use transactions::drain::Resource;
 use transactions::intents::serialization_error;
-use transactions::participant::{Horizon, ReadScope, lost_error};
+use transactions::participant::{Horizon, ReadScope, StuckCommits, lost_error};
 use transactions::protocol::{Context, SnapshotRef, TRANSACTION_SNAPSHOT};
 use transactions::snapshot_buckets::SnapshotBuckets;
 
@@ -237,7 +237,7 @@ impl Transactions {
         // snapshot of all tables asks all masters, so it asks that home too, unless it is partial.
         let arrival = Horizon::Latest(logical_clock::now());
         for table in tables.iter().flatten() {
-            self.await_commits(*table, ReadScope::Table, arrival, deadline)?;
+            self.await_commits(*table, ReadScope::Table, arrival, StuckCommits::Overlay, deadline)?;
         }
         let in_doubt = if is_partial { self.tables_in_doubt(arrival, deadline) } else { Vec::new() };
         let is_of_transaction = number == TRANSACTION_SNAPSHOT;
@@ -272,7 +272,9 @@ impl Transactions {
         tables.extend(self.participants.borrow().commits().flat_map(|(.., it)| it.intents.keys()));
         tables
             .into_iter()
-            .filter(|table| self.await_commits(*table, ReadScope::Table, arrival, until).is_err())
+            .filter(|table| {
+                self.await_commits(*table, ReadScope::Table, arrival, StuckCommits::Overlay, until).is_err()
+            })
             .collect()
     }
 
@@ -322,10 +324,18 @@ impl Transactions {
     /// Waits for the commits that a read must see.
     ///
     /// Errors: `Timeout`.
-    pub fn await_commits(&self, table: TableId, scope: ReadScope<'_>, horizon: Horizon, until: Deadline) -> Result<()> {
-        loop {
-            let Some(id) = self.participants.borrow().awaited_commit(table, scope, horizon) else { return Ok(()) };
+    pub fn await_commits(
+        &self,
+        table: TableId,
+        scope: ReadScope<'_>,
+        horizon: Horizon,
+        stuck: StuckCommits,
+        until: Deadline,
+    ) -> Result<()> {
+        let awaited = || self.participants.borrow().find_awaited_commit(table, scope, horizon, stuck);
+        while let Some(id) = awaited() {
             self.await_commit(id, until)?;
         }
+        Ok(())
     }
 }

@@ -5,7 +5,7 @@ use super::host::{FiberHost, run};
 use super::locks::VinylWrite;
 use super::reads::Visibility;
 use super::{Transactions, probe};
-use crate::host::{Deadline, Space, tuple};
+use crate::host::{Deadline, Space, TimeSlice, fiber, tuple};
 use crate::local::box_cfg;
 use crate::replication::acks;
 use crate::storage::{self, Storage, TableSet, select, spaces};
@@ -42,6 +42,11 @@ pub(super) struct CommittedStorageRows<'a> {
     pub deadline: Deadline,
     /// Whether the attempt has needed any lock.
     has_locked: Cell<bool>,
+    slice: RefCell<TimeSlice>,
+    /// False for the light executor, whose changes rely on rows that it has read without locks.
+    may_yield: bool,
+    /// Whether the work has ended because it had to yield, and may not.
+    is_too_long: Cell<bool>,
 }
 
 pub(super) type StorageAttempt<'a> = Attempt<'a, CommittedStorageRows<'a>>;
@@ -71,6 +76,23 @@ impl CommittedRows for CommittedStorageRows<'_> {
             }
         }
         layout.check_format(tuple)
+    }
+
+    fn before_row_checks(&self) -> Result<()> {
+        if !self.slice.borrow_mut().is_over() {
+            return Ok(());
+        }
+        if !self.may_yield {
+            self.is_too_long.set(true);
+            return Err(Error::new(Code::LimitExceeded, "the rows take too long to check"));
+        }
+        fiber::sleep_zero();
+        self.slice.take();
+        self.storage.check_lease();
+        if self.deadline.has_passed() {
+            return Err(Error::new(Code::Timeout, "the statement timed out while its rows were checked"));
+        }
+        self.all.check_current(self.context).map(drop)
     }
 
     fn on_lock(&self, name: &[u8]) -> Result<()> {
@@ -207,6 +229,9 @@ impl Transactions {
                 visibility: &visibility,
                 deadline,
                 has_locked: Cell::new(false),
+                slice: RefCell::default(),
+                may_yield: !matches!(work, Work::Fragment(_)),
+                is_too_long: Cell::new(false),
             };
             // Nothing was read under the locks of an interrupted attempt, and this one takes them again.
             self.participants.borrow_mut().get(id)?.held_tables.truncate(earlier_locks);
@@ -276,7 +301,16 @@ fn execute(attempt: &StorageAttempt<'_>, work: &Work, wait: LockWait) -> Result<
     };
     match work {
         Work::Operation(operation) => Ok(operate(operation)),
-        Work::Fragment(request) => Ok(rows.storage.run_fragment_in_transaction(request, rows.visibility, &operate)),
+        Work::Fragment(request) => {
+            let mut answer = rows.storage.run_fragment_in_transaction(request, rows.visibility, &operate);
+            if rows.is_too_long.get() {
+                // The operation has undone its changes. DataFusion takes the statement over.
+                attempt.interruption.take();
+                answer.clear();
+                rows.storage.write_response(Err(light::Abort::TooLarge), &mut answer);
+            }
+            Ok(answer)
+        }
         Work::Select(args) => select::execute(args, rows.visibility, rows.deadline),
         Work::Lock(locks) => lock_rows(attempt, locks, wait),
         Work::LockValues { table, index, mode, values } => {

@@ -189,10 +189,6 @@ impl ParticipantHost for SimulatedHost<ParticipantRole> {
         Ok(())
     }
 
-    fn check_rows_fit(&self, _: usize) -> Result<()> {
-        self.fiber.fail_one_in(20, Code::Storage)
-    }
-
     fn validate_reads(&self, id: TransactionId, at: Timestamp) -> Result<()> {
         let is_skipped = self.fiber.has_defect(Defect::SkipsValidation);
         if is_skipped { Ok(()) } else { self.fiber.state(|all| all.validate_reads(id, at)) }
@@ -212,7 +208,10 @@ impl ParticipantHost for SimulatedHost<ParticipantRole> {
             names.for_each(|name| write_entry(&participants, id, name, &mut entries));
         }
         let head = PreparedHead { home: home.clone(), prepared_at: at, truncations: Vec::new() };
-        self.fiber.write_records(vec![Change::Prepared(id, Some(Box::new((head, entries))))]).await
+        self.fiber.write_records(vec![Change::Prepared(id, Some(Box::new((head, entries))))]).await?;
+        // A large transaction may run out of memory, and leave its record behind.
+        let is_small = fits_one_box_transaction(self, &intents_of(self, id)?);
+        if is_small { Ok(()) } else { self.fiber.fail_one_in(20, Code::Storage) }
     }
 
     async fn delete_prepared(&self, id: TransactionId) -> Result<()> {

@@ -2,8 +2,8 @@
 //! and `<` and ORDER BY put it last. A search with a NULL array gives NULL, and `array_to_string` prints as a cast
 //! does.
 //!
-//! A stored expression that reads no array column keeps DataFusion's rules, because rows were checked and indexed with
-//! them. Without an array column, `array_to_string` prints in a query as it does in such an expression.
+//! An expression with the old rules that reads no array column keeps DataFusion's results, because rows were checked and
+//! indexed with them. Over IPROTO, `array_to_string` prints in a query without an array column as it does there.
 
 use crate::plan::replace::rewrite_expressions;
 use crate::plan::semantics::array_order::order_null_elements_last;
@@ -38,8 +38,9 @@ pub fn apply_array_rules(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<Log
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
-    let has_all_rules = has_array_column || has_format_11 && !schema.is_for_stored_expression();
-    let rewrite = |expr: &Expr, columns: &DFSchema| rewrite(expr, columns, has_array_column);
+    let has_all_rules = has_array_column || has_format_11 && !schema.has_old_rules();
+    let prints_as_cast = has_array_column || schema.supports_format_17() && schema.has_postgres_types();
+    let rewrite = |expr: &Expr, columns: &DFSchema| rewrite(expr, columns, prints_as_cast);
     let plan = if has_all_rules { order_null_elements_last(rewrite_expressions(plan, &rewrite)?)? } else { plan };
     if has_search && (has_array_column || has_format_11) { rewrite_expressions(plan, &unless_null) } else { Ok(plan) }
 }
@@ -54,7 +55,7 @@ fn has_rows_of_table(node: &LogicalPlan) -> bool {
     }
 }
 
-fn rewrite(expr: &Expr, schema: &DFSchema, has_array_column: bool) -> DfResult<Option<Expr>> {
+fn rewrite(expr: &Expr, schema: &DFSchema, prints_as_cast: bool) -> DfResult<Option<Expr>> {
     let is_array = |value: &Expr| value.get_type(schema).is_ok_and(|ty| dimensions_and_element_type(&ty).0 > 0);
     if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr
         && matches!(op, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
@@ -73,7 +74,7 @@ fn rewrite(expr: &Expr, schema: &DFSchema, has_array_column: bool) -> DfResult<O
         ("array_has_all", [array, sought]) if dimensions_and_element_type(&array.get_type(schema)?).0 == 1 => {
             Some(call.func.call(vec![without_nulls(array.clone()), sought.clone()]))
         }
-        ("array_to_string", [array, rest @ ..]) if has_array_column => {
+        ("array_to_string", [array, rest @ ..]) if prints_as_cast => {
             let ty = array.get_type(schema)?;
             let (depth, element) = dimensions_and_element_type(&ty);
             if depth != 1 || !(element.is_temporal() || element.is_floating() || element.is_binary()) {

@@ -22,6 +22,7 @@ use sql_functions::functions::arithmetic::as_decimal;
 use sql_functions::functions::intervals::parse_interval_expr;
 use sql_functions::functions::markers::padded_parameter;
 use sql_functions::functions::{arrays, convert, floats, interval_length, trim_padding};
+use sql_functions::limits::depth::check_repeatable;
 use sql_functions::types::{column_type_from_metadata, column_type_of, text_parameter_fraction_digits};
 use sql_syntax::parameter::fraction_digits;
 use std::sync::Arc;
@@ -179,11 +180,15 @@ pub fn coerce_literals(values: &mut [Expr], schema: &DFSchema) -> Option<()> {
 }
 
 /// Converts the string literals among the results of a CASE to the type of another result, if that is an array, an
-/// interval or a timestamp. DataFusion converts them to other types itself.
+/// interval or a timestamp. DataFusion converts them to other types itself, but knows few forms of dates and times.
 pub fn coerce_case_literals(case: &mut Case, schema: &DFSchema) {
     let thens = case.when_then_expr.iter_mut().map(|(_, then)| &mut **then);
     let mut results: Vec<&mut Expr> = thens.chain(case.else_expr.as_deref_mut()).collect();
-    let needs_conversion = |ty| matches!(ty, DataType::List(_) | DataType::Interval(_) | DataType::Timestamp(..));
+    let literals = || results.iter().filter_map(|result| result.as_literal());
+    let needs_conversion = |ty: DataType| match ty {
+        DataType::Date32 | DataType::Time64(_) => literals().any(|literal| literal.cast_to(&ty).is_err()),
+        _ => matches!(ty, DataType::List(_) | DataType::Interval(_) | DataType::Timestamp(..)),
+    };
     let has_literal = results.iter().any(|result| literal_fraction_digits(result).is_some());
     if has_literal && results.iter().any(|result| result.get_type(schema).is_ok_and(needs_conversion)) {
         let mut values: Vec<Expr> = results.iter_mut().map(|result| std::mem::take(&mut **result)).collect();
@@ -254,8 +259,10 @@ pub fn coerce_in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &D
         };
         list = constants.into_iter().zip(&types).map(as_common).chain(others).collect();
     }
-    let pairs =
-        list.into_iter().map(|item| coerce_comparison(expr.clone(), item, schema)).collect::<DfResult<Vec<_>>>()?;
+    let pairs = list
+        .into_iter()
+        .map(|item| check_repeatable(&expr).and_then(|()| coerce_comparison(expr.clone(), item, schema)))
+        .collect::<DfResult<Vec<_>>>()?;
     let Some((first, _)) = pairs.first().cloned() else {
         return Ok(Expr::InList(InList::new(Box::new(expr), Vec::new(), negated)));
     };
@@ -371,6 +378,14 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
     if !are_intervals && !are_numbers {
         return Ok(None);
     }
+    // CASE repeats the value, so each level of nested calls would double the plan.
+    if l.is_signed_integer()
+        && r.is_signed_integer()
+        && generics::Tree::exists(value, &mut |it| Ok(matches!(it, Expr::Case(_))))?
+    {
+        let widened = |arg: &Expr| cast(arg.clone(), DataType::Int64);
+        return Ok(Some(cast(nullif(widened(value), widened(other)), l)));
+    }
     if value.is_volatile() || has_subquery(value) {
         // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
         // REAL.
@@ -379,6 +394,7 @@ pub fn rewrite_nullif(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>
         let shown = if l.is_floating() { l.clone() } else { DataType::Float64 };
         return Ok(has_float.then(|| cast(nullif(as_double(value, &l), as_double(other, &r)), shown)));
     }
+    check_repeatable(value)?;
     let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
     let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {
         Some(decimal) => cast(value.clone(), decimal),

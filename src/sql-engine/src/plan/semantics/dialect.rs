@@ -50,10 +50,14 @@ fn with_postgres_type(expr: &Expr, schema: &DFSchema, input: Option<&LogicalPlan
         _ => None,
     };
     match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == "date_trunc" => match &args[..] {
-            [unit, day] if is_date(day, schema) => Some(func.call(vec![unit.clone(), date_as_instant(day, schema)])),
-            _ => None,
-        },
+        Expr::ScalarFunction(ScalarFunction { func, args }) if matches!(func.name(), "date_trunc" | "datetrunc") => {
+            match &args[..] {
+                [unit, day] if is_date(day, schema) => {
+                    Some(func.call(vec![unit.clone(), date_as_instant(day, schema)]))
+                }
+                _ => None,
+            }
+        }
         Expr::ScalarFunction(call) if CHOOSING_FUNCTIONS.contains(&call.name()) || call.name() == "make_array" => {
             mixes_dates_and_instants(call.args.iter(), schema)
                 .then(|| call.func.call(call.args.iter().map(|arg| date_as_instant(arg, schema)).collect()))

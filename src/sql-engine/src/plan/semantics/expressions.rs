@@ -58,8 +58,8 @@ use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::concat::concatenated;
 use sql_functions::functions::interpreted::callee_of;
 use sql_functions::functions::{
-    arithmetic, byte_length, catalog, convert, floats, interval_length, is_own_function, json_build, markers,
-    quantified, wrong_types_error,
+    arithmetic, byte_length, byte_parts, catalog, convert, floats, interval_length, is_own_function, json_build,
+    markers, quantified, rounded_product, wrong_types_error,
 };
 use sql_functions::limits::value_size::with_size_limit;
 use sql_functions::types::column_type_from_metadata;
@@ -70,7 +70,8 @@ use std::sync::Arc;
 const ROUNDS_MAX: usize = 8;
 
 /// Functions whose CHAR(n) arguments keep their padding.
-const KEEP_PADDING: [&str; 5] = ["domain_value", "octet_length", "convert_to", "only_row", "trim_padding"];
+const KEEP_PADDING: [&str; 6] =
+    ["regex_operator", "domain_value", "octet_length", "convert_to", "only_row", "trim_padding"];
 
 /// Functions whose arguments are all of one type.
 const SAME_TYPE_FUNCTIONS: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
@@ -102,8 +103,8 @@ pub fn apply_type_rules_to_constant(expr: Expr) -> DfResult<Expr> {
 /// Applies our type semantics to the expressions of a plan, and of the subqueries in it.
 ///
 /// Errors: `WrongType`.
-pub fn apply_type_rules(plan: LogicalPlan) -> DfResult<LogicalPlan> {
-    let mut plan = apply_once(plan)?;
+pub fn apply_type_rules(plan: LogicalPlan, rounds_products: bool) -> DfResult<LogicalPlan> {
+    let mut plan = apply_once(plan, rounds_products)?;
     // Types that changed may change others, at most through all levels of subqueries.
     for _ in 0..ROUNDS_MAX {
         let refreshed = refresh_outer_types(plan)?;
@@ -111,7 +112,7 @@ pub fn apply_type_rules(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         if !refreshed.transformed {
             break;
         }
-        plan = apply_once(plan)?;
+        plan = apply_once(plan, rounds_products)?;
     }
     Ok(plan)
 }
@@ -124,7 +125,11 @@ fn rounded_count(count: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> 
     Ok(Transformed::yes(rewrite(cast(count, DataType::Int64), schema)?.data))
 }
 
-fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+fn apply_once(plan: LogicalPlan, rounds_products: bool) -> DfResult<LogicalPlan> {
+    let rewrite = |part: Expr, schema: &DFSchema| match rounds_products {
+        true => rewrite(part, schema)?.transform_data(|part| Ok(rounded_product::limit_scale(part, schema))),
+        false => rewrite(part, schema),
+    };
     let applied = plan.transform_up_deep(&mut |node| {
         if let LogicalPlan::Filter(filter) = &node {
             check_boolean(&filter.predicate, filter.input.schema())?;
@@ -337,6 +342,7 @@ fn rewrite_cast(written: Cast, schema: &DFSchema) -> Expr {
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
 fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
+    let func = byte_parts::choose_overload(&func, &args, schema).unwrap_or(func);
     // DataFusion would round a string literal in an array to the scale of the other elements.
     let is_decimal = |arg: &Expr| arg.get_type(schema).is_ok_and(|ty| ty.is_decimal());
     if markers::CHOOSING_FUNCTIONS.contains(&func.name()) || func.name() == "make_array" && args.iter().any(is_decimal)
@@ -375,6 +381,13 @@ fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema
 fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => rewrite_nullif(args, schema),
+        // DataFusion's implicit cast would read the strings by other rules.
+        ("overlaps", args) if args.iter().any(|arg| arg.get_type(schema).is_ok_and(|ty| ty.is_string())) => {
+            let types = args.iter().map(|arg| arg.get_type(schema)).collect::<DfResult<Vec<_>>>()?;
+            let casts =
+                args.iter().zip(func.coerce_types(&types)?).map(|(arg, ty)| Cast::new(Box::new(arg.clone()), ty));
+            Ok(Some(func.call(casts.map(|written| rewrite_cast(written, schema)).collect())))
+        }
         (markers::UNTYPED_FUNCTION, [literal]) => Ok(Some(literal.clone())),
         (name, args) if VECTOR_FUNCTIONS.contains(&name) && args.iter().any(|arg| is_nested_array(arg, schema)) => {
             wrong_types_error(name)

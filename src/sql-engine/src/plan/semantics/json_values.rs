@@ -64,7 +64,7 @@ impl Content {
     }
 }
 
-/// Keeps the results that stored expressions have always had, in which a row becomes a JSON string with its text.
+/// Keeps the results of the old rules of stored expressions, in which a row becomes a JSON string with its text.
 pub fn rows_to_texts(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !builds_json(&plan)? {
         return Ok(plan);

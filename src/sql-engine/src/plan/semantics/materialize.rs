@@ -95,10 +95,14 @@ pub struct MaterializedSubplan {
 }
 
 impl SharedSubplan {
-    pub fn with_rows(self, batches: &[RecordBatch]) -> DfResult<MaterializedSubplan> {
+    pub fn row_schema(&self) -> Arc<Schema> {
         let nullable = |field: &Arc<Field>| Arc::new(field.as_ref().clone().with_nullable(true));
         let fields: Vec<Arc<Field>> = self.plan.schema().fields().iter().map(nullable).collect();
-        let schema = Arc::new(Schema::new(fields));
+        Arc::new(Schema::new(fields))
+    }
+
+    pub fn with_rows(self, batches: &[RecordBatch]) -> DfResult<MaterializedSubplan> {
+        let schema = self.row_schema();
         let batches = batches.iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));
         let table = MemTable::try_new(schema.clone(), vec![batches.collect::<Result<_, _>>()?])?;
         let scan = LogicalPlanBuilder::scan(self.name.clone(), provider_as_source(Arc::new(table)), None)?.build()?;

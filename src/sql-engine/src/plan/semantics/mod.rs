@@ -5,6 +5,7 @@ mod array_order;
 pub mod array_rules;
 pub mod catalog_types;
 pub mod comparisons;
+pub mod date_input;
 mod decimal_values;
 pub mod dialect;
 pub mod evaluation_order;

@@ -36,9 +36,18 @@ use sql_syntax::set_functions::SERIES_ARRAY;
 use sql_syntax::time_zone::CONVERT_IN_ZONE;
 use zones::TimeZone;
 
-/// Functions that return a string or a local time, which does not depend on the zone of their instants.
-const INDEPENDENT_FUNCTIONS: [&str; 6] =
-    [CONVERT_IN_ZONE, UUID_OF_TIME, "timezone", "arrow_typeof", "get_field", "with_metadata"];
+/// Functions whose result does not depend on the zone of their instants.
+const INDEPENDENT_FUNCTIONS: [&str; 9] = [
+    CONVERT_IN_ZONE,
+    UUID_OF_TIME,
+    "timezone",
+    "arrow_typeof",
+    "get_field",
+    "with_metadata",
+    "num_nulls",
+    "num_nonnulls",
+    "overlaps",
+];
 
 /// Applies the zone to a plan that has our type rules. `coerce` adds DataFusion's implicit casts to a plan.
 ///
@@ -214,13 +223,13 @@ impl Rules {
             _ if call.func.aliases().iter().any(|alias| alias == "date_format") => {
                 return Err(self.refusal("date_format of a TIMESTAMPTZ"));
             }
-            ("date_trunc" | "to_char" | templates::TO_TIMESTAMP, [_, _]) => {
+            ("date_trunc" | "datetrunc" | "to_char" | templates::TO_TIMESTAMP, [_, _]) => {
                 args.push(lit(self.zone.to_string()));
                 true
             }
             ("date_trunc", _) => false,
-            ("date_part", [field, _]) if string_literal(field).is_some_and(temporal::is_epoch) => false,
-            ("date_part", [_, value]) => {
+            ("date_part" | "datepart", [field, _]) if string_literal(field).is_some_and(temporal::is_epoch) => false,
+            ("date_part" | "datepart", [_, value]) => {
                 self.convert_all(std::slice::from_mut(value), ColumnType::Timestamp, schema)?
             }
             // The text of an array is split first, and then its elements are read.

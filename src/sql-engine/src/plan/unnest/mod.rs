@@ -17,6 +17,7 @@
 //! | ANY, ALL   | counts, the least and the greatest value             | a CASE with SQL's three-valued result  |
 //! | LATERAL    | the rows                                             |                                        |
 
+mod arrays;
 mod distinct_on;
 mod domains;
 mod groups;
@@ -51,6 +52,7 @@ use short_circuit::InputWithSubqueries;
 pub use short_circuit::ShortCircuit;
 pub use simple::has_subquery;
 use sql_functions::errors::to_datafusion_error;
+use sql_functions::functions::array_digest::digest_of_array;
 use std::sync::Arc;
 
 /// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
@@ -58,12 +60,16 @@ use std::sync::Arc;
 /// to have few rows, so that a subquery of a select list should look their groups up, and not compute all groups.
 ///
 /// Errors: `Unsupported` for the few plan nodes that a subquery cannot be correlated through.
-pub fn unnest(plan: LogicalPlan, has_few_rows: bool) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
+pub fn unnest(
+    plan: LogicalPlan,
+    has_few_rows: bool,
+    supports_format_17: bool,
+) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_subquery_of(join).is_some());
         Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
     })?;
-    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows };
+    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows, supports_format_17 };
     let plan = if has_some { unnester.plan(plan)? } else { plan };
     Ok((plan, unnester.domains))
 }
@@ -74,6 +80,7 @@ struct Unnester {
     /// The subplans of distinct outer values that must be materialized first. The plan has placeholders for them.
     domains: Vec<SharedSubplan>,
     has_few_rows: bool,
+    supports_format_17: bool,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {
@@ -111,7 +118,13 @@ fn same_keys(
     let mut same = Vec::with_capacity(left.len());
     for (left, right) in left.iter().zip(right) {
         let (l, ty, l_nullable) = column_with_type(left, left_schema)?;
-        let (r, _, r_nullable) = column_with_type(right, right_schema)?;
+        let (r, r_type, r_nullable) = column_with_type(right, right_schema)?;
+        // On one side, a digest may have replaced an array: see `arrays`.
+        let (l, r, ty) = match (&ty, &r_type) {
+            (DataType::List(_), DataType::Binary) => (digest_of_array(l), r, r_type),
+            (DataType::Binary, DataType::List(_)) => (l, digest_of_array(r), ty),
+            _ => (l, r, ty),
+        };
         same.extend(null_safe_equalities(l, r, l_nullable || r_nullable, &ty));
     }
     Ok(same)
@@ -295,6 +308,9 @@ impl Unnester {
         if !matches!(join.join_type, JoinType::Inner | JoinType::Left) {
             return Err(unsupported(&whole));
         }
+        if let Some(expanded) = self.expand_left_rows(join, &subquery.subquery)? {
+            return Ok(expanded);
+        }
         let left = join.left.as_ref().clone();
         let (inner, mut keys, outer) = self.dependent_join(&left, &subquery.subquery)?;
         let mut right = inner;
@@ -336,7 +352,8 @@ impl Unnester {
         }
         let source = short_circuit::smallest_subplan_for_columns(input, &columns);
         let values = self.distinct_values(source, column_exprs(&columns))?;
-        let domain = DistinctOuterValues { outer, plan: values, work_tables: Vec::new() };
+        let array_uses = if self.supports_format_17 { arrays::array_uses(plan, &outer)? } else { Vec::new() };
+        let domain = DistinctOuterValues { array_uses, ..DistinctOuterValues::new(outer, values) };
         let (pushed, keys): DecorrelatedPlan = self.push_dependent_join(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }

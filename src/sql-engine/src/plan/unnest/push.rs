@@ -15,12 +15,11 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::coalesce;
-use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Distinct, Expr, ExprFunctionExt, Join, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr, SubqueryAlias, Union,
-    Values, cast, lit,
+    Values, WindowFrame, WindowFrameBound, WindowFrameUnits, cast, lit,
 };
 use generics::{Plan, Tree};
 use sql_functions::functions::ranks::row_number;
@@ -34,12 +33,20 @@ pub struct DistinctOuterValues {
     pub plan: LogicalPlan,
     /// The work tables of the enclosing recursive queries. Their rows depend on the outer values too.
     pub work_tables: Vec<KeyedWorkTable>,
+    /// The positions in `outer` of the arrays that a digest may replace, each with the number of its uses.
+    pub array_uses: Vec<(usize, usize)>,
+    /// Whether an empty array expands to one NULL.
+    pub keeps_empty: bool,
 }
 
 /// An uncorrelated plan, and its columns that hold the outer values.
 pub type DecorrelatedPlan = (LogicalPlan, Vec<Column>);
 
 impl DistinctOuterValues {
+    pub fn new(outer: Vec<OuterColumn>, plan: LogicalPlan) -> Self {
+        Self { outer, plan, work_tables: Vec::new(), array_uses: Vec::new(), keeps_empty: false }
+    }
+
     fn position(&self, column: &Column) -> Option<usize> {
         self.outer.iter().position(|(_, known)| known == column)
     }
@@ -163,10 +170,7 @@ impl Unnester {
             LogicalPlan::Values(values) => self.push_values(values, domain),
             // This node wraps an UNNEST that is the first table of a FROM. Decorrelate the plan inside it.
             LogicalPlan::Subquery(lateral) => self.push_dependent_join(&lateral.subquery, domain),
-            LogicalPlan::Unnest(unnest) => {
-                let (input, keys) = self.push_dependent_join(&unnest.input, domain)?;
-                Ok((unnest_with_options(input, unnest.exec_columns.clone(), unnest.options.clone())?, keys))
-            }
+            LogicalPlan::Unnest(unnest) => self.push_unnest(unnest, domain),
             LogicalPlan::RecursiveQuery(query) => self.push_recursive(query, domain),
             LogicalPlan::TableScan(scan) => {
                 let keyed = domain.work_tables.iter().find(|table| table.replaces(scan));
@@ -208,7 +212,11 @@ impl Unnester {
             .into_iter()
             .map(|key| Ok(SortExpr { expr: inside(key.expr)?, ..key }))
             .collect::<DfResult<Vec<_>>>()?;
-        let mut number = row_number().partition_by(column_exprs(&keys));
+        // DataFusion takes equal functions of adjacent windows for a common subexpression, which breaks the plan. A frame
+        // does not affect `row_number`, and this one makes it differ from the query's own.
+        let start = WindowFrameBound::Preceding(u64::from(u32::MAX - 1).into());
+        let frame = WindowFrame::new_bounds(WindowFrameUnits::Rows, start, WindowFrameBound::CurrentRow);
+        let mut number = row_number().partition_by(column_exprs(&keys)).window_frame(frame);
         if !order.is_empty() {
             number = number.order_by(order);
         }

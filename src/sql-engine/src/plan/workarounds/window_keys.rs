@@ -27,6 +27,7 @@ fn with_key_columns(mut window: Window, name_count: &mut usize) -> DfResult<Tran
     for function in window.window_expr.iter_mut().filter_map(function_of) {
         let sort_keys = function.params.order_by.iter_mut().map(|key| &mut key.expr);
         for key in function.params.partition_by.iter_mut().chain(sort_keys).filter(|key| !is_simple(key)) {
+            model::budget::checkpoint();
             let at = computed.iter().position(|(known, _)| known == key).unwrap_or_else(|| {
                 *name_count += 1;
                 computed.push((key.clone(), format!("__window_key_{name_count}")));

@@ -4,7 +4,6 @@
 //! true, or it returns each row at most once (a semi join), that poll can take unbounded time and block the thread. So
 //! the join condition is wrapped in a check for cancellation and timeout. A join without a condition gets TRUE.
 
-use crate::run::cancellation::Cancellation;
 use crate::run::gather::transform_local_nodes;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
@@ -17,15 +16,13 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
+use sql_functions::limits::check_budget;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Adds cancellation checks to the joins that run in this process. Skips the fragments below gather nodes.
-pub fn make_joins_cancellable(
-    plan: Arc<dyn ExecutionPlan>,
-    cancellation: &Cancellation,
-) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn make_joins_cancellable(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             // Such a join returns every matching pair, so it soon fills a batch.
@@ -34,14 +31,14 @@ pub fn make_joins_cancellable(
             }
             let anything = || JoinFilter::new(lit(true), Vec::new(), Arc::new(Schema::empty()));
             let filter = join.filter().cloned().unwrap_or_else(anything);
-            return join.builder().with_filter(Some(cancellable_filter(&filter, cancellation))).build_exec();
+            return join.builder().with_filter(Some(cancellable_filter(&filter))).build_exec();
         }
         if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>()
             && let Some(filter) = join.filter()
         {
             let builder = NestedLoopJoinExecBuilder::new(join.left().clone(), join.right().clone(), *join.join_type());
             let builder = builder.with_projection_ref(join.projection().clone());
-            return Ok(Arc::new(builder.with_filter(Some(cancellable_filter(filter, cancellation))).build()?));
+            return Ok(Arc::new(builder.with_filter(Some(cancellable_filter(filter))).build()?));
         }
         Ok(node)
     })
@@ -51,9 +48,9 @@ fn returns_pairs(kind: JoinType) -> bool {
     matches!(kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full)
 }
 
-fn cancellable_filter(filter: &JoinFilter, cancellation: &Cancellation) -> JoinFilter {
+fn cancellable_filter(filter: &JoinFilter) -> JoinFilter {
     let condition = filter.expression().clone();
-    let watched = CancellableCondition { condition, cancellation: cancellation.clone() };
+    let watched = CancellableCondition { condition };
     JoinFilter::new(Arc::new(watched), filter.column_indices().to_vec(), filter.schema().clone())
 }
 
@@ -61,7 +58,6 @@ fn cancellable_filter(filter: &JoinFilter, cancellation: &Cancellation) -> JoinF
 #[derive(Debug)]
 struct CancellableCondition {
     condition: Arc<dyn PhysicalExpr>,
-    cancellation: Cancellation,
 }
 
 impl fmt::Display for CancellableCondition {
@@ -90,12 +86,12 @@ impl PhysicalExpr for CancellableCondition {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
-        self.cancellation.check()?;
+        check_budget()?;
         self.condition.evaluate(batch)
     }
 
     fn evaluate_selection(&self, batch: &RecordBatch, selection: &BooleanArray) -> DfResult<ColumnarValue> {
-        self.cancellation.check()?;
+        check_budget()?;
         self.condition.evaluate_selection(batch, selection)
     }
 
@@ -105,7 +101,7 @@ impl PhysicalExpr for CancellableCondition {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> DfResult<Arc<dyn PhysicalExpr>> {
         let condition = children.pop().unwrap_or_else(|| self.condition.clone());
-        Ok(Arc::new(Self { condition, cancellation: self.cancellation.clone() }))
+        Ok(Arc::new(Self { condition }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,7 +6,6 @@
 //! A physical window does not expose its FILTER, so it cannot be rebuilt with another aggregate in general. The router
 //! replaces the aggregates in the logical plan. A fragment has no FILTER, and its aggregates are replaced after decoding.
 
-use crate::run::cancellation::Cancellation;
 use crate::run::gather::transform_local_nodes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, FieldRef, SchemaRef};
@@ -23,11 +22,12 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::scalar::ScalarValue;
 use generics::Tree;
+use sql_functions::limits::check_budget;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Adds cancellation checks to the windows of an optimised plan.
-pub fn make_windows_cancellable(plan: LogicalPlan, cancellation: &Cancellation) -> DfResult<LogicalPlan> {
+pub fn make_windows_cancellable(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
         let LogicalPlan::Window(mut window) = node else { return Ok(Transformed::no(node)) };
         for mut expr in &mut window.window_expr {
@@ -37,7 +37,7 @@ pub fn make_windows_cancellable(plan: LogicalPlan, cancellation: &Cancellation) 
             if let Expr::WindowFunction(call) = expr
                 && let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun
             {
-                *function = cancellable_aggregate(function, cancellation);
+                *function = cancellable_aggregate(function);
             }
         }
         Ok(Transformed::yes(LogicalPlan::Window(window)))
@@ -46,13 +46,10 @@ pub fn make_windows_cancellable(plan: LogicalPlan, cancellation: &Cancellation) 
 }
 
 /// Adds cancellation checks to the windows of a fragment.
-pub fn make_decoded_windows_cancellable(
-    plan: Arc<dyn ExecutionPlan>,
-    cancellation: &Cancellation,
-) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn make_decoded_windows_cancellable(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         let rebuild = |calls: &[Arc<dyn WindowExpr>]| -> DfResult<Vec<_>> {
-            calls.iter().map(|call| cancellable_call(call, node.children()[0].schema(), cancellation)).collect()
+            calls.iter().map(|call| cancellable_call(call, node.children()[0].schema())).collect()
         };
         if let Some(window) = node.downcast_ref::<BoundedWindowAggExec>() {
             let (calls, input) = (rebuild(window.window_expr())?, window.input().clone());
@@ -67,13 +64,9 @@ pub fn make_decoded_windows_cancellable(
     })
 }
 
-fn cancellable_call(
-    call: &Arc<dyn WindowExpr>,
-    input: SchemaRef,
-    cancellation: &Cancellation,
-) -> DfResult<Arc<dyn WindowExpr>> {
+fn cancellable_call(call: &Arc<dyn WindowExpr>, input: SchemaRef) -> DfResult<Arc<dyn WindowExpr>> {
     let rebuild = |aggregate: &AggregateFunctionExpr| {
-        let function = cancellable_aggregate(aggregate.fun(), cancellation);
+        let function = cancellable_aggregate(aggregate.fun());
         let builder = AggregateExprBuilder::new(function, aggregate.expressions()).schema(input);
         builder.alias(aggregate.name()).with_distinct(aggregate.is_distinct()).build().map(Arc::new)
     };
@@ -89,23 +82,19 @@ fn cancellable_call(
     Ok(call.clone())
 }
 
-fn cancellable_aggregate(function: &AggregateUDF, cancellation: &Cancellation) -> Arc<AggregateUDF> {
-    Arc::new(AggregateUDF::from(CancellableAggregate {
-        function: function.clone(),
-        cancellation: cancellation.clone(),
-    }))
+fn cancellable_aggregate(function: &AggregateUDF) -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(CancellableAggregate { function: function.clone() }))
 }
 
 /// An aggregate for use with OVER. It has the name of the original, and so is encoded as the original.
 #[derive(Debug)]
 struct CancellableAggregate {
     function: AggregateUDF,
-    cancellation: Cancellation,
 }
 
 impl CancellableAggregate {
     fn wrap(&self, inner: Box<dyn Accumulator>) -> Box<dyn Accumulator> {
-        Box::new(CancellableAccumulator { inner, cancellation: self.cancellation.clone() })
+        Box::new(CancellableAccumulator { inner })
     }
 }
 
@@ -158,7 +147,7 @@ impl AggregateUDFImpl for CancellableAggregate {
 
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
-            ReversedUDAF::Reversed(other) => ReversedUDAF::Reversed(cancellable_aggregate(&other, &self.cancellation)),
+            ReversedUDAF::Reversed(other) => ReversedUDAF::Reversed(cancellable_aggregate(&other)),
             same_or_none => same_or_none,
         }
     }
@@ -175,7 +164,6 @@ impl AggregateUDFImpl for CancellableAggregate {
 #[derive(Debug)]
 struct CancellableAccumulator {
     inner: Box<dyn Accumulator>,
-    cancellation: Cancellation,
 }
 
 impl Accumulator for CancellableAccumulator {
@@ -192,7 +180,7 @@ impl Accumulator for CancellableAccumulator {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        self.cancellation.check()?;
+        check_budget()?;
         self.inner.evaluate()
     }
 

@@ -5,6 +5,7 @@
 use super::join_node::JoinNode;
 use super::join_parts::JoinParts;
 use super::{Batches, SpillFolder, StartedInputs};
+use crate::run::long_arrays::{copies_max, has_arrays};
 use crate::run::site::{context_without_functions, query_pool};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
@@ -16,6 +17,7 @@ use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, stream};
+use sql_functions::limits::check_budget;
 use sql_functions::limits::memory::QueryPool;
 use std::sync::Arc;
 
@@ -50,8 +52,27 @@ impl SpillingJoin {
                 return self.spill([release_in_turn(batches, memory).chain(left).boxed(), right], pool).await;
             }
         }
+        if rows > 0 && [0, 1].iter().any(|side| has_arrays(&self.node.input_schema(*side), &[])) {
+            return self.start_with_arrays(batches, right).await;
+        }
         // The join reserves the memory again, in the same poll.
         execute(&self.plan, [stream::iter(batches).map(Ok).boxed(), right], &self.context)
+    }
+
+    /// Starts the join with batches that are small enough for the arrays of the left rows and of the first right ones.
+    async fn start_with_arrays(self, left: Vec<RecordBatch>, right: Batches) -> DfResult<Batches> {
+        let mut right = right.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse();
+        let (first, config) = (right.try_next().await?, self.context.session_config().clone());
+        let rows_max = left.iter().chain(&first).map(copies_max).fold(config.batch_size(), usize::min);
+        let split = move |batch: RecordBatch| {
+            let rows = batch.num_rows();
+            let part = move |at: usize| check_budget().map(|()| batch.slice(at, rows_max.min(rows - at)));
+            stream::iter((0..rows).step_by(rows_max).map(part))
+        };
+        let right = stream::iter(first.map(Ok)).chain(right).map_ok(split).try_flatten().boxed();
+        let context = context_without_functions(config.with_batch_size(rows_max), self.context.runtime_env());
+        let joined = execute(&self.plan, [stream::iter(left).map(Ok).boxed(), right], &context)?;
+        Ok(joined.map(|batch| check_budget().and(batch)).boxed())
     }
 
     fn share(&self, free_bytes: usize, percent: usize) -> usize {

@@ -5,7 +5,6 @@
 //! sort's input are copied into small buffers. The exception is a column whose rows share their strings: it is cheaper
 //! to keep its buffers than to copy a string for each row.
 
-use crate::run::cancellation::Cancellation;
 use crate::run::spill::batches::{copy_into_small_buffers, string_view_bytes};
 use crate::run::spill::{BATCHES_IN_MEMORY, Batches};
 use datafusion::arrow::array::{ArrayData, ArrayRef};
@@ -15,6 +14,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::utils::memory::get_record_batch_memory_size;
 use futures::StreamExt;
 use futures::stream::iter;
+use sql_functions::limits::check_budget;
 use sql_functions::limits::memory::QueryPool;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -30,13 +30,12 @@ const BUFFER_BYTES_MAX: usize = 32 << 10;
 pub struct LimitedSortInput {
     limit: usize,
     pool: Arc<QueryPool>,
-    cancellation: Cancellation,
     columns: Vec<StringSource>,
 }
 
 impl LimitedSortInput {
-    pub fn new(limit: usize, pool: Arc<QueryPool>, cancellation: Cancellation) -> Self {
-        Self { limit: limit.max(1), pool, cancellation, columns: Vec::new() }
+    pub fn new(limit: usize, pool: Arc<QueryPool>) -> Self {
+        Self { limit: limit.max(1), pool, columns: Vec::new() }
     }
 
     /// Returns the batch, or its copy in several parts.
@@ -57,10 +56,10 @@ impl LimitedSortInput {
         }
         let buffer_bytes = one_percent * BUFFERS_PERCENT / self.limit / copied.len();
         let buffer_bytes = buffer_bytes.clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX) as u32;
-        let (rows, cancellation) = (batch.num_rows(), self.cancellation.clone());
+        let rows = batch.num_rows();
         let part_rows = (self.pool.bytes_max() / BATCHES_IN_MEMORY / bytes.div_ceil(rows)).max(1);
         let copy_part = move |first: usize| {
-            cancellation.check()?;
+            check_budget()?;
             copy_into_small_buffers(&batch.slice(first, part_rows.min(rows - first)), &copied, buffer_bytes)
         };
         iter((0..rows).step_by(part_rows)).map(copy_part).boxed()

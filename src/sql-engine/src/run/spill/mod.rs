@@ -33,7 +33,6 @@ mod memory;
 mod stored_rows;
 
 use crate::plan::physical::inputs::with_children;
-use crate::run::cancellation::Cancellation;
 use crate::run::gather::transform_local_nodes;
 use crate::run::site::{ExecutionSite, query_pool};
 use datafusion::arrow::datatypes::DataType;
@@ -81,7 +80,7 @@ pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> Df
             return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
         }
         if let Some(limit) = node.fetch().filter(|_| node.is::<SortExec>()) {
-            let position = Position::BelowLimitedSort(limit, Cancellation::of(site));
+            let position = Position::BelowLimitedSort(limit);
             let input = SpillExec { child: node.children()[0].clone(), position };
             return with_children(&node, vec![Arc::new(input)]);
         }
@@ -148,7 +147,7 @@ enum Position {
     /// Returns this one of the inputs that the node above has started.
     Below(usize),
     /// Prepares the input of a sort that keeps this many rows.
-    BelowLimitedSort(usize, Cancellation),
+    BelowLimitedSort(usize),
     /// Reads the partitions in turn, instead of the node below, which would read them at once.
     AboveUnion,
 }
@@ -229,8 +228,8 @@ impl ExecutionPlan for SpillExec {
                 stream::once(SpillingJoin { plan, node, folder, context, metrics }.start(inputs)).try_flatten().boxed()
             }
             Position::Below(at) => StartedInputs::take(&context, *at)?,
-            Position::BelowLimitedSort(limit, cancellation) => {
-                let mut input = LimitedSortInput::new(*limit, query_pool(&context)?, cancellation.clone());
+            Position::BelowLimitedSort(limit) => {
+                let mut input = LimitedSortInput::new(*limit, query_pool(&context)?);
                 self.child.execute(partition, context)?.map_ok(move |batch| input.prepare(batch)).try_flatten().boxed()
             }
             Position::AboveUnion => {

@@ -22,6 +22,8 @@ pub struct CallState {
     pub(super) subtransactions: AtomicUsize,
     /// The number of running statements that a commit would split.
     pub(super) indivisible_statements: AtomicUsize,
+    /// Whether a routine has begun a statement that may write, whatever its outcome.
+    pub(super) has_tried_write: AtomicBool,
     session_user: OnceLock<String>,
 }
 
@@ -45,6 +47,10 @@ impl Drop for Counted {
 }
 
 impl CallState {
+    pub fn has_tried_write(&self) -> bool {
+        self.has_tried_write.load(Relaxed)
+    }
+
     /// Whether a transaction has ended within the call, so that it cannot be restarted.
     pub(crate) fn has_ended_transaction(&self) -> bool {
         self.transactions_ended.load(Relaxed) > 0

@@ -12,6 +12,7 @@ use crate::statement::Statement;
 use crate::submission::as_task_insert;
 use model::routine::{Routine, RoutineKind};
 use model::{Code, ColumnType, Decimal, Error, Result, Value, sqlstate};
+use sql_cluster::rules::Rules;
 use sql_syntax::server_functions::is_unexplainable;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
@@ -68,7 +69,8 @@ impl Execution<'_> {
                 }
             }
         }
-        for expr in exprs.into_iter().filter(|expr| compile_over_variables(expr, &types, AllowedSteps::Sql).is_none()) {
+        let form = AllowedSteps::Sql(Rules::new(routine.rules));
+        for expr in exprs.into_iter().filter(|expr| compile_over_variables(expr, &types, form).is_none()) {
             statements.push(Statement::Query(select_expression(expr.clone())?));
         }
         for statement in &statements {

@@ -65,7 +65,8 @@ impl Execution<'_> {
             let schema = self.cluster.schema();
             let key = format!("{}\0when\0{}", call.table.name, call.trigger.name);
             let condition = self.compiled_for_table(&key, call.table, &|known| known.body == *text, &|| {
-                let routine = Arc::new(anonymous_routine(text, Language::Plpgsql));
+                let routine =
+                    Arc::new(Routine { rules: call.trigger.rules, ..anonymous_routine(text, Language::Plpgsql) });
                 let body = stored_condition(&routine, call.trigger, &*schema)?;
                 let compiled = CompiledBody::for_table(body, call.table, &*schema)?;
                 Ok(Procedure::interpreted(routine, compiled))

@@ -49,6 +49,7 @@ impl Execution<'_> {
             Statement::Query(_) | Statement::Explain { .. } => return self.run_nested(statement, check).await,
             other => self.check_volatile(other.kind())?,
         }
+        self.context.call.has_tried_write.fetch_or(!matches!(statement, Statement::Query(_)), Relaxed);
         match statement {
             Statement::Schema(_) | Statement::Access(_) | Statement::Placement(_) => {
                 Box::pin(self.change_catalog_in_routine(statement)).await

@@ -16,6 +16,7 @@ use model::{Code, ColumnType, Error, Result, Value};
 use postgres::local_time::convert_for_assignment;
 use sql_cluster::ScriptInput;
 use sql_cluster::result::{ResultType, RowSet, StatementResult};
+use sql_cluster::rules::Rules;
 use sql_syntax::literal;
 use sql_syntax::time_zone::defer_instant_literal;
 use sqlparser::ast::Expr;
@@ -47,7 +48,8 @@ impl Execution<'_> {
     /// Runs the anonymous procedure of a `DO` statement.
     pub(crate) async fn run_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
-        let procedure = Procedure::compile(Arc::clone(block), &*schema)?;
+        let block = Routine { rules: Rules::of_definition(&*schema).recorded, ..Routine::clone(block) };
+        let procedure = Procedure::compile(Arc::new(block), &*schema)?;
         self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
     }
 
@@ -58,7 +60,7 @@ impl Execution<'_> {
         definitions: u64,
     ) -> Result<StatementResult> {
         let routine = &procedure.routine;
-        let Some(script) = procedure.script_for(self.time_zone()) else {
+        let Some(script) = procedure.script_for(&*self.cluster.schema()) else {
             return self.interpret(procedure, arguments).await;
         };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
@@ -105,7 +107,7 @@ impl Execution<'_> {
     ) -> BoxFuture<'s, Result<StatementResult>> {
         Box::pin(async move {
             let scope = self.enter_routine(&procedure.routine, RoutineEntry::Procedure).await?;
-            if procedure.needs_transaction(self.time_zone()) {
+            if procedure.needs_transaction(&*self.cluster.schema()) {
                 scope.execution("", &[]).require_transaction().await?;
             }
             let mut interpreter = Interpreter::new(self, &scope, procedure);
@@ -144,7 +146,9 @@ impl Execution<'_> {
 
     /// Does the part of an assignment to the type `ty` that depends on the session's time zone.
     pub(in crate::exec) fn in_zone(&self, value: Value, ty: ColumnType) -> Result<Value> {
-        convert_for_assignment(value, ty, self.time_zone())
+        let (schema, mut value) = (self.cluster.schema(), value);
+        schema.prepare_assignment(&mut value, ty)?;
+        convert_for_assignment(value, ty, schema.time_zone())
     }
 
     /// `targets` are the types that the values are assigned to.

@@ -386,6 +386,7 @@ fn the_total_size_of_expanded_views_is_limited() {
         text,
         uses: vec![],
         calls: vec![],
+        rules: None,
         version: 0,
     };
     let change = SchemaChange::CreateView { view, replace: false };

@@ -12,6 +12,7 @@
 //! | `search_path` | parses an expression or a statement again, in the search path with which it runs |
 //! | `sql` | expressions, SQL statements, INTO and EXECUTE |
 
+pub(crate) mod bound_names;
 mod control;
 mod cursors;
 mod declarations;
@@ -26,6 +27,7 @@ use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
 use crate::body::{
     Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
 };
+use crate::parse::old_rules::rules_of_body;
 use crate::parse::scan::{TextLimits, scan};
 use crate::parse::shadowing;
 use crate::parse::tokens::current_user::CURRENT_USER;
@@ -75,6 +77,13 @@ fn parse_routine(
         }
         Language::Lua => return Err(Error::internal("a Lua body was passed to the SQL parser")),
     };
+    if routine.rules.is_some_and(|rules| !rules.has_jsonb()) {
+        for variable in &mut parser.variables {
+            if let VariableType::Scalar(declared) = &mut variable.ty {
+                declared.ty = declared.ty.with_jsonb_as_json();
+            }
+        }
+    }
     Ok(parser.finish(block))
 }
 
@@ -137,6 +146,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         body: text.to_owned(),
         place: None,
         named_in_format: None,
+        rules: None,
         aggregate: None,
         depends_on: Vec::new(),
         as_owner: false,
@@ -248,6 +258,7 @@ impl<'a> BodyParser<'a> {
         let written = Some(WrittenBody {
             text,
             shadowed,
+            rules: rules_of_body(self.routine),
             has_used_path: self.types.is_some(),
             creates_temporary: self.creates_temporary,
         });

@@ -6,12 +6,14 @@
 use super::reader::name_of;
 use super::sql::selected_expression;
 use crate::body::{Body, Expression, Fragment};
+use crate::parse::old_rules::keep_meaning;
 use crate::parse::type_scope::TypeScope;
 use crate::parse::{TextKind, parse_tokens};
 use crate::statement::Statement;
 use model::namespace::SearchPath;
 use model::{Error, Result};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sqlparser::ast::Expr;
 use sqlparser::tokenizer::TokenWithSpan;
 use std::borrow::Cow;
@@ -58,6 +60,8 @@ impl CurrentNames<'_> {
             words.retain(|word| (self.is_transition_table)(word));
             types.names.transition_tables = words;
         }
-        parse_tokens(&written.text, tokens.to_vec(), TextKind::General, &written.shadowed, Some(&types)).map(Some)
+        let (tokens, rules) = (tokens.to_vec(), Rules::of_definition(self.schema));
+        let parsed = parse_tokens(&written.text, tokens, TextKind::General, &written.shadowed, Some(&types), rules)?;
+        keep_meaning(parsed, written.rules).map(Some)
     }
 }

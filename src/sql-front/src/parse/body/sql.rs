@@ -4,11 +4,13 @@ use super::reader::{is_any_word, name_of};
 use super::{BodyParser, scalar_variable};
 use crate::body::{Action, Destination, Expression, Fragment, Source, has_returning};
 use crate::parse::name_scope::creates_temporary_object;
+use crate::parse::old_rules::{keep_meaning, rules_of_body};
 use crate::parse::tokens::current_user;
 use crate::parse::{TextKind, parse_tokens, word_is};
 use crate::statement::{SchemaAction, Statement};
 use model::routine::{Language, RoutineKind};
 use model::{Code, ColumnType, Result};
+use sql_cluster::rules::Rules;
 use sql_syntax::call::expression_of;
 use sql_syntax::position::{Position, error_at, syntax_error};
 use sqlparser::ast::{Expr, SetExpr};
@@ -114,7 +116,9 @@ impl BodyParser<'_> {
     }
 
     fn parsed(&self, tokens: &[TokenWithSpan]) -> Result<Statement> {
-        parse_tokens(self.text, tokens.to_vec(), TextKind::General, self.shadowed, self.types)
+        let parsed =
+            parse_tokens(self.text, tokens.to_vec(), TextKind::General, self.shadowed, self.types, Rules::newest())?;
+        keep_meaning(parsed, rules_of_body(self.routine))
     }
 
     /// Rewrites the tokens of a statement for the SQL parser, which knows neither records nor the users' names.

@@ -11,6 +11,7 @@ use crate::parse::name_scope::NameKind;
 use crate::statement::{LOGGED, NOT_VALID, SchemaAction, SchemaStatement, TableAlterationDraft, UNLOGGED};
 
 use model::Result;
+use sql_syntax::collation::check_collation;
 use sql_syntax::{Name, fold_case};
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ColumnDef, DropBehavior, ObjectName, RenameTableNameKind,
@@ -82,7 +83,7 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
     if let Some(name) = super::tuning::parse_tuning_action(source)? {
         return Ok(vec![TableAlterationDraft::SetStorageParameters { names: vec![name.to_owned()] }]);
     }
-    match source.parse_with(Parser::parse_alter_table_operation)? {
+    match parse_operation(source)? {
         AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
             add_column(source, &column_def, if_not_exists)
         }
@@ -101,6 +102,20 @@ fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Ve
         }
         operation => Ok(vec![draft(source, operation, actions_before)?]),
     }
+}
+
+/// The parser stops at a COLLATE after the new type of a column.
+fn parse_operation(source: &mut StatementParser) -> Result<AlterTableOperation> {
+    let mut operation = source.parse_with(Parser::parse_alter_table_operation)?;
+    if let AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetDataType { using, .. }, .. } = &mut operation
+        && source.take_word("COLLATE")
+    {
+        check_collation(&source.parse_with(|parser| parser.parse_object_name(false))?)?;
+        if source.take_word("USING") {
+            *using = Some(source.parse_with(Parser::parse_expr)?);
+        }
+    }
+    Ok(operation)
 }
 
 /// Parses what follows `ALTER INDEX`.
@@ -168,7 +183,8 @@ fn add_column(
     let key = key.map(|name| TableAlterationDraft::AddPrimaryKey { name, columns: vec![draft.name.clone()] });
     let checks = draft.checks.drain(..).map(|(name, condition)| TableAlterationDraft::AddCheck { name, condition });
     let foreign = draft.foreign_keys.drain(..).map(|key| TableAlterationDraft::AddForeignKey { key, not_valid: false });
-    let constraints: Vec<TableAlterationDraft> = checks.chain(key).chain(unique).chain(foreign).collect();
+    let naming = super::sequence::sequence_naming(source, definition)?;
+    let constraints: Vec<TableAlterationDraft> = checks.chain(key).chain(unique).chain(foreign).chain(naming).collect();
     let added = TableAlterationDraft::AddColumn {
         column: draft.finish(false),
         if_not_exists,

@@ -6,6 +6,7 @@
 use crate::program::user_calls::{postponed, written_form};
 use crate::program::{self, AllowedSteps, ExprContext, Scope, compile_condition};
 use model::{Check, ColumnType, CompiledExpression, Error, Result, Table};
+use sql_cluster::rules::Rules;
 use sql_syntax::fold_case;
 use sql_syntax::parts::quoted;
 use sql_syntax::printing;
@@ -32,8 +33,9 @@ pub(super) fn compile_or_postpone(
     expr: &Expr,
     table: &str,
     columns: &[(String, usize, ColumnType)],
+    rules: Rules,
 ) -> Result<CompiledExpression> {
-    let form = AllowedSteps::Sql;
+    let form = AllowedSteps::Sql(rules);
     let scope = Scope { table, columns, variables: &[], context: ExprContext::Condition, form };
     postponed(expr, scope)?.map_or_else(|| compile(expr, table, columns, form), Ok)
 }

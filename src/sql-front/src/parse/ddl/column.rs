@@ -4,22 +4,25 @@ use crate::parse::StatementParser;
 use crate::parse::ddl::calls::resolve_calls;
 use crate::parse::ddl::constraint;
 use crate::parse::ddl::sequence::identity_sequence;
+use crate::parse::tokens::identity_options::moved_sequence_name;
 use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
 use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
 use crate::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
+use postgres::local_time::convert_for_assignment;
 use sql_syntax::collation::check_collation;
 use sql_syntax::literal::{constant_value, default_value};
 use sql_syntax::nextval::nextval_of;
 use sql_syntax::position::error_at;
 use sql_syntax::printing::to_sql;
+use sql_syntax::time_zone::defer_instant_literal;
 
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
-use postgres::local_time::read_instant;
+use postgres::datetime::{DateContext, is_date_or_time};
 use sql_syntax::{Name, fold_case};
 use sqlparser::ast::{CastKind, ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 
@@ -86,8 +89,8 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
                 let expr = resolve_calls(source, expr)?;
-                let default =
-                    compile_or_postpone_default(&expr, ty).and_then(|default| default.rounded(draft.spelling));
+                let default = compile_or_postpone_default(&expr, ty, AllowedSteps::Sql(source.rules))
+                    .and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
                 draft.default_text = text_of_computation(&expr)?;
             }
@@ -96,6 +99,7 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
                 draft.default = Some(identity(ty, *generated_as, sequence_options.as_deref())?);
                 draft.nullable = Some(false);
             }
+            named if moved_sequence_name(named).is_some() => {}
             ColumnOption::Collation(collation) => check_collation(collation).map_err(in_column)?,
             ColumnOption::Generated { generated_as: GeneratedAs::ExpStored, generation_expr: Some(expr), .. } => {
                 check_no_default(source, &draft)?;
@@ -167,21 +171,26 @@ fn default_scope(form: AllowedSteps) -> Scope<'static> {
 }
 
 /// Like `compile_default`, for the parser, which must postpone a default that calls users' functions.
-fn compile_or_postpone_default(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
+fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
     if nextval_of(expr).is_none()
-        && let Some(program) = postponed(expr, default_scope(AllowedSteps::Sql))?
+        && let Some(program) = postponed(expr, default_scope(form))?
     {
         return Ok(DefaultDraft::Generated(Generated::Computed(program)));
     }
-    compile_default(expr, ty, AllowedSteps::Sql)
+    compile_default(expr, ty, form)
 }
 
 /// Compiles the DEFAULT expression of a column of this type.
 ///
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
 pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
+    let mut expr = expr.clone();
+    if ty != ColumnType::TimestampTz && matches!(constant_value(&expr), Some(Ok(Value::TimestampTz(_)))) {
+        defer_instant_literal(&mut expr, form.rules().dialect.time_zone);
+    }
+    let expr = &expr;
     if let Some(value) = default_value(expr, ty) {
-        return value.or_else(|error| time_with_zone_name(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
+        return value.or_else(|error| time_in_other_form(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
     }
     if let Some(name) = nextval_of(expr) {
         if !ty.is_integer() {
@@ -195,7 +204,8 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
     let (mut program, mut class) = compile_for_column(computed, Some(ty), default_scope(form))?;
     // A call of a user's function keeps its text, which records the dependency.
     if program.is_constant() && inlined_form(expr).is_none() {
-        return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
+        let value = convert_for_assignment(program.evaluate(&NoRow)?, ty, form.rules().dialect.time_zone)?;
+        return text::assignment_cast(value, ty).map(DefaultDraft::Constant);
     }
     // A string column takes any value as its text, such as that of `gen_random_uuid()`.
     if text::is_text(ty) && !matches!(class, TypeClass::Null | TypeClass::Text) && inlined_form(expr).is_none() {
@@ -210,15 +220,18 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
 }
 
-/// Reads a literal such as `'2024-01-01 00:00 UTC'`, which only the port's reader of values knows, as a TIMESTAMPTZ.
-fn time_with_zone_name(literal: &Expr, ty: ColumnType) -> Option<Value> {
-    let Some(Ok(Value::Text(written))) = constant_value(literal).filter(|_| ty == ColumnType::TimestampTz) else {
-        return None;
-    };
-    // A word alone, such as `now`, is not a constant.
-    let is_dated = written.starts_with(|first: char| first.is_ascii_digit());
-    let instant = read_instant(&written, zones::TimeZone::UTC).ok().filter(|_| is_dated)?;
-    Value::TimestampTz(instant).coerce(ty).ok()
+/// Reads a literal such as `'2024-01-01 00:00 UTC'` or `'epoch'::date`, which is not in ISO 8601.
+fn time_in_other_form(literal: &Expr, ty: ColumnType) -> Option<Value> {
+    let is_own = |data_type: &DataType| sql_syntax::types::column_type(data_type).is_ok_and(|own| own == ty);
+    let mut value = match literal {
+        Expr::Cast { expr, data_type, .. } if is_own(data_type) => constant_value(expr),
+        Expr::TypedString(typed) if is_own(&typed.data_type) => constant_value(&Expr::Value(typed.value.clone())),
+        _ => constant_value(literal),
+    }?
+    .ok()
+    .filter(|value| is_date_or_time(ty) && matches!(value, Value::Text(_)))?;
+    DateContext::default().prepare_assignment(&mut value, ty).ok()?;
+    value.coerce(ty).ok()
 }
 
 /// The SQL text of a default that is more than a constant with casts, which the catalog shows in place of its value.

@@ -1,5 +1,6 @@
-//! Validates the optional clauses of constraints. Constraints are always enforced and treat NULLs as distinct, and
-//! only foreign keys can be deferred; a clause that requests anything else is rejected.
+//! Validates the optional clauses of constraints. Constraints are always enforced and treat NULLs as distinct; a
+//! clause that requests anything else is rejected. Only foreign keys can be deferred: DEFERRABLE on another key is
+//! recorded, and its execution warns or fails.
 //!
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
@@ -162,8 +163,7 @@ fn key(
     }
     let Some(ConstraintCharacteristics { deferrable, initially, enforced }) = characteristics else { return Ok(()) };
     if *deferrable == Some(true) || *initially == Some(DeferrableInitial::Deferred) {
-        let error = source.unsupported("a DEFERRABLE primary key or UNIQUE constraint", None);
-        return Err(error.with_hint("keys are checked as each row is written: leave the clause out"));
+        source.has_deferrable_key.set(true);
     }
     source.reject_if(*enforced == Some(false), "NOT ENFORCED")
 }

@@ -42,7 +42,7 @@ pub(super) fn create_index(source: &mut StatementParser, unique: bool) -> Result
     }
     let options::TableOptions { durability, storage_parameters } = options::parse_with_options(source)?;
     source.reject_if(durability.is_some(), "the durability of an index")?;
-    source.reject_if(source.is_word("TABLESPACE"), "TABLESPACE")?;
+    options::take_tablespace(source)?;
     let mut index = Box::new(IndexDraft { method, keys, included, predicate: predicate(source)? });
     let name =
         name.unwrap_or_else(|| Name { text: default_name(source.split_name(&table.text).1, &index), at: table.at });

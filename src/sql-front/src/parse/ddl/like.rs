@@ -30,6 +30,8 @@ const PROPERTIES: [&str; 9] =
 pub(super) struct TableElements {
     pub columns: Vec<ColumnDraft>,
     pub constraints: Vec<TableConstraint>,
+    /// The actions for SEQUENCE NAME.
+    pub sequence_names: Vec<SchemaAction>,
     /// The actions that create the copied indexes, other than those of constraints.
     pub indexes: Vec<SchemaAction>,
     /// The stored names of the tables after LIKE.
@@ -75,6 +77,10 @@ pub(super) fn parse_elements(source: &mut StatementParser, table: &Name) -> Resu
         names.record_name(NameKind::Relation, &table.text);
     }
     elements.columns = definitions.iter().map(|it| column_draft(source, it)).collect::<Result<_>>()?;
+    for definition in &definitions {
+        let action = |it| SchemaAction::AlterTable { table: table.clone(), if_exists: false, alteration: Box::new(it) };
+        elements.sequence_names.extend(super::sequence::sequence_naming(source, definition)?.map(action));
+    }
     for (earlier, (at, column)) in copies.into_iter().enumerate() {
         elements.columns.insert(at + earlier, column);
     }

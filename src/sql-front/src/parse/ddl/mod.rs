@@ -16,7 +16,7 @@ mod extension;
 pub(crate) mod index;
 mod like;
 pub(crate) mod namespace;
-mod options;
+pub(super) mod options;
 pub(crate) mod placement;
 pub(crate) mod routine;
 pub(crate) mod routine_attributes;
@@ -209,13 +209,10 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
     if !cascade {
         source.take_word("RESTRICT");
     }
-    if cascade && kind == "SEQUENCE" {
-        return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
-    }
     let action = |name| match kind {
         "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists, cascade },
         "VIEW" => SchemaAction::DropView { name, if_exists, cascade },
-        "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
+        "SEQUENCE" => SchemaAction::DropSequence { name, if_exists, cascade },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
     let routines = routines.into_iter().map(|name| SchemaAction::DropRoutine { name, if_exists, cascade });
@@ -287,7 +284,8 @@ fn create_table(source: &mut StatementParser, is_temporary: bool) -> Result<Sche
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
     }
-    let TableElements { mut columns, constraints, indexes, copied_tables, notices } = parse_elements(source, &name)?;
+    let TableElements { mut columns, constraints, sequence_names, indexes, copied_tables, notices } =
+        parse_elements(source, &name)?;
     let mut foreign_keys: Vec<_> = columns.iter_mut().flat_map(|column| column.foreign_keys.drain(..)).collect();
     for constraint in &constraints {
         if let TableConstraint::ForeignKey(key) = constraint {
@@ -300,7 +298,7 @@ fn create_table(source: &mut StatementParser, is_temporary: bool) -> Result<Sche
     let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
     let created = SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists };
     Ok(SchemaStatement {
-        actions: std::iter::once(created).chain(indexes).collect(),
+        actions: std::iter::once(created).chain(sequence_names).chain(indexes).collect(),
         copied_tables,
         notices,
         timeout_ms,
@@ -333,7 +331,7 @@ fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
         } else if source.is_word("ON") {
             let action = temporary::parse_on_commit(source)?;
             set_once(source, &mut clauses.on_commit, action, "ON COMMIT")?;
-        } else if !take_wait_or_timeout_clause(source, &mut clauses)? {
+        } else if !options::take_tablespace(source)? && !take_wait_or_timeout_clause(source, &mut clauses)? {
             return Ok(clauses);
         }
     }
@@ -444,8 +442,12 @@ impl CreateTableBuilder<'_, '_> {
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
-            let program =
-                check_text::compile_or_postpone(&calls::resolve_calls(self.source, expr)?, &self.name.text, &columns)?;
+            let program = check_text::compile_or_postpone(
+                &calls::resolve_calls(self.source, expr)?,
+                &self.name.text,
+                &columns,
+                self.source.rules,
+            )?;
             let name = match name {
                 Some(name) => name.text,
                 None => {

@@ -4,9 +4,10 @@ use crate::parse::StatementParser;
 use model::{Code, Durability, Error, Result};
 use sqlparser::ast::{Expr, SqlOption};
 use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The storage parameters that tune PostgreSQL's pages and its vacuum. None of them can change a result.
-const STORAGE_PARAMETERS: &[&str] = &[
+pub(crate) const STORAGE_PARAMETERS: &[&str] = &[
     "autosummarize",
     "autovacuum_analyze_scale_factor",
     "autovacuum_analyze_threshold",
@@ -50,6 +51,21 @@ pub(super) fn parse_with_options(source: &mut StatementParser) -> Result<TableOp
     }
     let options = source.parse_with(|parser| parser.parse_options(Keyword::WITH))?;
     table_options(source, &options)
+}
+
+pub(crate) fn is_default_tablespace(name: &TokenWithSpan) -> bool {
+    matches!(&name.token, Token::Word(word) if word.value.eq_ignore_ascii_case("pg_default"))
+}
+
+/// Parses `TABLESPACE pg_default`, which is where all tables and indexes are. Returns whether it came next.
+///
+/// Errors: `Unsupported` for another tablespace.
+pub(super) fn take_tablespace(source: &mut StatementParser) -> Result<bool> {
+    if !source.take_word("TABLESPACE") {
+        return Ok(false);
+    }
+    let name = source.parser.next_token();
+    source.reject_if(!is_default_tablespace(&name), "a TABLESPACE other than pg_default").map(|()| true)
 }
 
 pub(super) fn table_options(source: &StatementParser, options: &[SqlOption]) -> Result<TableOptions> {

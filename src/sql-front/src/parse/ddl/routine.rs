@@ -43,7 +43,8 @@ pub(crate) fn create_routine(
     in_parentheses(source, |source| signature.parse_parameter(source))?;
     let returns = signature.parse_result(source, kind)?;
     let RoutineClauses { mut language, mut body, place, attributes } = parse_clauses(source)?;
-    if body.is_none() && language.is_none_or(|language| language == Language::Sql) {
+    let binds_names = body.is_none() && language.is_none_or(|language| language == Language::Sql);
+    if binds_names {
         (body, language) = (parse_standard_body(source)?, Some(Language::Sql));
     }
     let is_strict = attributes.is_strict == Some(true);
@@ -70,6 +71,7 @@ pub(crate) fn create_routine(
         body,
         place,
         named_in_format: None,
+        rules: None,
         aggregate: None,
         depends_on: Vec::new(),
         as_owner: attributes.as_owner == Some(true),
@@ -89,7 +91,8 @@ pub(crate) fn create_routine(
     if signature.column_types.is_empty() {
         routine.validate()?;
     }
-    let deferred = DeferredDefinition { column_types: signature.column_types, settings: attributes.settings };
+    let deferred =
+        DeferredDefinition { column_types: signature.column_types, settings: attributes.settings, binds_names };
     finish_statement(source, SchemaAction::CreateRoutine { routine, replace, deferred })
 }
 
@@ -176,7 +179,7 @@ impl Signature {
             parameter.default = Some(model::Value::Null);
         } else if let Some(mut default) = default {
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
-            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql)) {
+            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
                 Some(Err(error)) if is_invalid_value(&error) => return Err(error),
                 // The default of a column cannot call all functions, but that of a parameter can.

@@ -3,6 +3,7 @@
 use crate::parse::StatementParser;
 use crate::parse::ddl::{finish_multi_action_statement, finish_statement};
 use crate::parse::name_scope::NameKind;
+use crate::parse::tokens::identity_options::moved_sequence_name;
 use crate::statement::{SchemaAction, SchemaStatement, TableAlterationDraft};
 use model::sequence_change::{IdentityChange, OptionValue, SequenceChange, SequenceOptions};
 use model::{Code, ColumnType, Error, Result, Sequence, Value};
@@ -17,7 +18,7 @@ const SET_WORDS: [&str; 8] = ["GENERATED", "INCREMENT", "MINVALUE", "MAXVALUE", 
 
 /// The sequence of an identity column in a column's definition, from the parser's options.
 pub(crate) fn identity_sequence(ty: ColumnType, written: &[ast::SequenceOptions]) -> Result<Sequence> {
-    let mut options = SequenceOptions { ty: Some(ty), ..SequenceOptions::default() };
+    let mut options = SequenceOptions { ty: Some(ty), ..SequenceOptions::ordered() };
     let limit = |value: &Option<Expr>| value.as_ref().map(|value| integer(value).map(OptionValue::Given)).transpose();
     for option in written {
         match option {
@@ -33,12 +34,22 @@ pub(crate) fn identity_sequence(ty: ColumnType, written: &[ast::SequenceOptions]
     Ok(Sequence { ty: None, ..options.create()? })
 }
 
+/// Returns the alteration for SEQUENCE NAME, if a column's definition has that.
+pub(super) fn sequence_naming(
+    source: &StatementParser,
+    column: &ast::ColumnDef,
+) -> Result<Option<TableAlterationDraft>> {
+    let Some(written) = column.options.iter().find_map(|it| moved_sequence_name(&it.option)) else { return Ok(None) };
+    let (schema, name) = source.schema_and_name(&written)?;
+    Ok(Some(TableAlterationDraft::NameSequence { column: fold_case(&column.name), schema, name }))
+}
+
 /// Parses what follows `CREATE SEQUENCE`: options in any order.
 pub(crate) fn create_sequence(source: &mut StatementParser, is_temporary: bool) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let written = source.parse_with(|parser| parser.parse_object_name(false))?;
     let name = source.new_relation_name(&written, is_temporary)?;
-    let (mut options, mut owned_by) = (SequenceOptions::default(), None);
+    let (mut options, mut owned_by) = (SequenceOptions::ordered(), None);
     loop {
         if source.take_word("OWNED") {
             owned_by = owning_column(source)?;
@@ -110,7 +121,7 @@ fn add_identity(source: &mut StatementParser) -> Result<IdentityChange> {
     let always = is_generated_always(source)?;
     source.expect_word("AS")?;
     source.expect_word("IDENTITY")?;
-    let (mut name, mut options) = (None, SequenceOptions::default());
+    let (mut name, mut options) = (None, SequenceOptions::ordered());
     if source.parser.consume_token(&Token::LParen) {
         while !source.parser.consume_token(&Token::RParen) {
             if source.take_word("SEQUENCE") {

@@ -1,6 +1,6 @@
 //! Parses the two forms of a routine's body in standard SQL: `RETURN expression` and `BEGIN ATOMIC ...; END`.
 //!
-//! Either is stored as the text of its statements, like a body in quotes.
+//! Either is stored as the text of its statements, like a body in quotes, once `bound_names` has qualified its names.
 
 use crate::parse::StatementParser;
 use crate::statement::{SchemaAction, Statement};

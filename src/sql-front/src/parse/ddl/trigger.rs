@@ -97,6 +97,7 @@ fn unspecified(name: String) -> Trigger {
         events: Vec::new(),
         update_columns: Vec::new(),
         condition: None,
+        rules: None,
         condition_columns: Vec::new(),
         condition_functions: Vec::new(),
         function: String::new(),

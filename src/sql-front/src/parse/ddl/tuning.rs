@@ -35,6 +35,9 @@ pub(super) fn parse_tuning_action(source: &mut StatementParser) -> Result<Option
     if take_words(source, &["SET", "WITHOUT", "OIDS"]) {
         return Ok(Some("oids"));
     }
+    if source.is_word_at(1, "TABLESPACE") && source.take_word("SET") {
+        return super::options::take_tablespace(source).map(|_| Some("tablespace"));
+    }
     take_column_options(source)
 }
 

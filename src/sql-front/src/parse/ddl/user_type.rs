@@ -171,7 +171,7 @@ fn ends_in_bare_not_null(source: &StatementParser) -> bool {
 
 fn set_default(source: &StatementParser, domain: &mut Domain, value: &Expr) -> Result<()> {
     (domain.default, domain.generated) =
-        match compile_default(value, domain.ty, AllowedSteps::Sql)?.rounded(domain.spelling)? {
+        match compile_default(value, domain.ty, AllowedSteps::Sql(source.rules))?.rounded(domain.spelling)? {
             DefaultDraft::Constant(value) => (Some(value).filter(|value| !value.is_null()), None),
             DefaultDraft::Generated(computed @ Generated::Computed(_)) => (None, Some(computed)),
             DefaultDraft::Generated(_) => return Err(source.unsupported("nextval as the default of a domain", None)),
@@ -186,8 +186,12 @@ fn add_check(source: &StatementParser, domain: &mut Domain, name: Option<String>
     super::constraint::check_constraint_name(source, check)?;
     source
         .reject_if(domain.checks.len() >= CHECKS_MAX, &format!("a domain with more than {CHECKS_MAX} constraints"))?;
-    let program =
-        check_text::compile(&check.expr, &domain.name, &[(VALUE_NAME.to_owned(), 0, domain.ty)], AllowedSteps::Sql)?;
+    let program = check_text::compile(
+        &check.expr,
+        &domain.name,
+        &[(VALUE_NAME.to_owned(), 0, domain.ty)],
+        AllowedSteps::Sql(source.rules),
+    )?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = name.unwrap_or_else(|| default_check_constraint_name(source.split_name(&domain.name).1, &[], is_taken));
     domain.checks.push(Check { name, program });

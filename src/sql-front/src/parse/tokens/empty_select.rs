@@ -11,6 +11,7 @@ pub(crate) fn add_column(tokens: &mut Vec<TokenWithSpan>) {
     };
     let mut checked = 0;
     while let Some(found) = tokens[checked..].windows(4).position(is_empty_test) {
+        model::budget::checkpoint();
         checked += found + 3;
         tokens.insert(checked, TokenWithSpan::new(Token::make_keyword("NULL"), tokens[checked].span));
     }

@@ -33,7 +33,7 @@ pub(crate) fn resolve_types_and_sequences(tokens: &mut [TokenWithSpan], scope: &
             casts.push(word_is(before, "cast") || word_is(before, "try_cast"));
             let is_sequence_call = word(before).is_some_and(|it| matches!(effect_of(&it), Some(Effect::Sequence(_))));
             if is_sequence_call && let Some(offset) = constant_argument(&tokens[at..]) {
-                names.resolve_sequence(&mut tokens[at + offset].token);
+                names.resolve_sequence(&mut tokens[at + offset]);
             }
         } else if tokens[at].token == Token::RParen {
             casts.pop();
@@ -42,9 +42,12 @@ pub(crate) fn resolve_types_and_sequences(tokens: &mut [TokenWithSpan], scope: &
         } else if (is(before, &Token::DoubleColon) || word_is(before, "as") && casts.last() == Some(&true))
             && !is(tokens.get(at + 1), &Token::Period)
             && let Some(name) = word(tokens.get(at)).filter(|name| !is_built_in(name))
-            && let Some(stored) = names.find(kind_of_cast_target(&tokens[..at]), &name).filter(|stored| *stored != name)
         {
-            tokens[at].token = Token::make_word(&stored, Some('"'));
+            let kind = kind_of_cast_target(&tokens[..at]);
+            scope.note_lookup(kind, &name, tokens[at].span.start);
+            if let Some(stored) = names.find(kind, &name).filter(|stored| *stored != name) {
+                tokens[at].token = Token::make_word(&stored, Some('"'));
+            }
         }
     }
 }
@@ -87,8 +90,8 @@ impl Names<'_> {
         self.path.find(name, exists).or_else(|| self.scope.find(kind, name))
     }
 
-    fn resolve_sequence(&self, token: &mut Token) {
-        let Token::SingleQuotedString(written) = token else { return };
+    fn resolve_sequence(&self, token: &mut TokenWithSpan) {
+        let Token::SingleQuotedString(written) = &mut token.token else { return };
         let parts = parse_qualified(written).unwrap_or_default();
         let name = match &parts[..] {
             [name] => name,
@@ -97,6 +100,7 @@ impl Names<'_> {
             }
             _ => return,
         };
+        self.scope.note_lookup(NameKind::Relation, name, token.span.start);
         let stored = self.find(NameKind::Relation, name).unwrap_or_else(|| self.path.name_of_missing(name));
         if stored != *name {
             *written = quoted_text(&stored);

@@ -35,7 +35,7 @@ impl Pattern {
             let message = "the regular expression of like_regex is invalid or too large";
             Error::precise(Code::InvalidStatement, sqlstate::INVALID_REGULAR_EXPRESSION, message)
         })?;
-        Ok(Self { size: PatternSize::of(&translated, false)?, text, flags, regex })
+        Ok(Self { size: PatternSize::of(&translated, "")?, text, flags, regex })
     }
 }
 

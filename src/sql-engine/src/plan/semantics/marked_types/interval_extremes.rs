@@ -10,10 +10,10 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use generics::{Plan, Tree};
 use sql_cluster::Schema;
 
-/// Stored expressions keep DataFusion's order, because rows were checked and indexed with it. So do clusters before
+/// The old rules keep DataFusion's order, because rows were checked and indexed with it. So do clusters before
 /// format 11, whose instances may lack the functions for sort keys.
 pub(super) fn compare_by_length(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
-    if schema.is_for_stored_expression() || !schema.supports_jsonb() {
+    if schema.has_old_rules() || !schema.supports_jsonb() {
         return Ok(plan);
     }
     let mut has_call = false;

@@ -5,14 +5,14 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, sqlstate};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::arrays;
 use sql_functions::functions::convert::{convert_to, unwrap_as_written};
 use sql_functions::functions::jsonb::{Operation, is_jsonb};
-use sql_functions::types::{column_type_from_metadata, column_type_of};
+use sql_functions::types::{column_type_from_metadata, column_type_of, is_plain_operand};
 use sql_syntax::array_assignment::ASSIGN_FUNCTION;
 
 pub(super) fn no_such_operator(message: String) -> DataFusionError {
@@ -34,6 +34,12 @@ pub(super) fn are_jsonb(left: &Expr, right: &Expr, schema: &DFSchema) -> bool {
         })
     };
     is_jsonb(left, schema) && may_be_jsonb(right) || is_jsonb(right, schema) && may_be_jsonb(left)
+}
+
+/// Whether an expression is `||` of `jsonb` and a string that is not JSON, such as `'order: ' || d`.
+pub(super) fn is_concatenation_with_plain_text(expr: &Expr, schema: &DFSchema) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) = expr else { return false };
+    is_plain_operand(left) && is_jsonb(right, schema) || is_plain_operand(right) && is_jsonb(left, schema)
 }
 
 pub(super) fn cast_from_jsonb(cast: &Cast) -> DfResult<Expr> {

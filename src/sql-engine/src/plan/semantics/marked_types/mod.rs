@@ -31,7 +31,11 @@ use std::sync::Arc;
 ///
 /// Errors: `WrongType` for an operator or a cast that does not apply.
 pub fn rewrite_marked_types(plan: LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
-    if is_needed(&plan)? { Rewriter::default().plan(plan) } else { interval_extremes::compare_by_length(plan, schema) }
+    if !is_needed(&plan)? {
+        return interval_extremes::compare_by_length(plan, schema);
+    }
+    let concatenates_plain_text = !schema.has_postgres_types() && !schema.has_old_rules();
+    Rewriter { concatenates_plain_text, ..Rewriter::default() }.plan(plan)
 }
 
 fn is_needed(plan: &LogicalPlan) -> DfResult<bool> {
@@ -87,6 +91,8 @@ fn marks(schema: &DFSchema) -> Vec<Option<ColumnType>> {
 
 #[derive(Default)]
 struct Rewriter {
+    /// Whether `||` of `jsonb` and a string that is not JSON gives text. In PostgreSQL it is an error.
+    concatenates_plain_text: bool,
     /// The columns that outer references can read, the innermost last.
     outer: Vec<DFSchemaRef>,
     /// The recursive queries around the current node, with the columns of their first terms.
@@ -108,8 +114,12 @@ impl Rewriter {
         let plan = plan.data.map_inner(&mut |subquery| self.plan(subquery).map(Transformed::yes))?.data;
         self.outer.truncate(depth);
         let schema = merge_schema(&plan.inputs());
-        let mut rewrite =
-            |part: Expr| expressions::rewrite(self.with_current_mark(part), &schema).map(Transformed::yes);
+        let mut rewrite = |part: Expr| {
+            if self.concatenates_plain_text && jsonb::is_concatenation_with_plain_text(&part, &schema) {
+                return Ok(Transformed::yes(part));
+            }
+            expressions::rewrite(self.with_current_mark(part), &schema).map(Transformed::yes)
+        };
         let plan = map_keeping_names(plan, &mut |expr| Ok(expr.transform_up(&mut rewrite)?.data))?;
         if let LogicalPlan::TableScan(scan) = &plan
             && scan.table_name.schema().is_none()

@@ -70,7 +70,12 @@ impl Interpreter<'_> {
 
     /// Converts a value that is assigned, and looks up the session's time zone only if that may matter.
     pub(super) fn assigned_value(&self, source: Scalar, to: &DeclaredType) -> Result<Value> {
-        if needs_no_conversion(&source, to) { Ok(source.value) } else { convert(source, to, self.zone()) }
+        if needs_no_conversion(&source, to) {
+            return Ok(source.value);
+        }
+        let (schema, mut source) = (self.execution().cluster.schema(), source);
+        schema.prepare_assignment(&mut source.value, to.ty)?;
+        convert(source, to, schema.time_zone())
     }
 
     fn change(&self, target: &Target, datum: Datum) -> Result<Change> {

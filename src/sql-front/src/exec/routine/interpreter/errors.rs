@@ -10,6 +10,7 @@ use crate::routine::values::output_text;
 use light::value::heap_bytes;
 use model::{Code, ColumnType, Error, ErrorDetails, Result, Value, sqlstate};
 use postgres::local_time::convert_for_assignment;
+use postgres::wording::in_postgres_wording;
 
 /// The text of a NULL argument of RAISE.
 const NULL_TEXT: &str = "<NULL>";
@@ -34,11 +35,19 @@ impl Interpreter<'_> {
         self.changed = changed;
         self.close_cursors_from(first_cursor);
         self.store(handlers.sqlstate, Datum::Scalar(Scalar::text(error.sqlstate())))?;
-        self.store(handlers.sqlstate + 1, Datum::Scalar(Scalar::text(error.message.as_str())))?;
+        self.store(handlers.sqlstate + 1, Datum::Scalar(Scalar::text(self.message_of(&error))))?;
         self.handled.push(error);
         let flow = self.steps(handler).await;
         self.handled.pop();
         flow
+    }
+
+    /// The message of an error as the caller would get it.
+    fn message_of(&self, error: &Error) -> String {
+        match self.execution().cluster.client_session() {
+            Some(_) => in_postgres_wording(error, &error.message).into_owned(),
+            None => error.message.clone(),
+        }
     }
 
     /// The error whose handler is running. `statement` names what needs it.
@@ -123,7 +132,7 @@ impl Interpreter<'_> {
             Diagnostic::RowCount => return Ok(Scalar::new(Value::Integer(self.row_count as i64), ColumnType::BigInt)),
             Diagnostic::Context => Some(self.context()),
             Diagnostic::Sqlstate => Some(error()?.sqlstate().to_owned()),
-            Diagnostic::Message => Some(error()?.message.clone()),
+            Diagnostic::Message => Some(self.message_of(error()?)),
             Diagnostic::Detail => details()?.detail,
             // RAISE repeats its detail as the hint, for the protocols that have no field for a detail.
             Diagnostic::Hint => {

@@ -133,7 +133,8 @@ impl Interpreter<'_> {
     }
 
     pub(super) fn compute_locally(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Option<Result<Scalar>> {
-        let (program, execution) = (formula.program(&inputs.types, zone, self.compiled.kind), self.execution());
+        let (program, execution) =
+            (formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind), self.execution());
         // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
         let steps =
             program.steps.as_ref().filter(|it| !it.uses_jsonb() || execution.cluster.schema().supports_jsonb())?;

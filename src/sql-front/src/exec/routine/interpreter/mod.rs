@@ -46,6 +46,7 @@ use memory::Memory;
 use model::routine::{Language, Routine};
 use model::{Error, Result, Value};
 use results::ResultRows;
+use sql_cluster::rules::Rules;
 use zones::TimeZone;
 
 /// The way in which a step or a list of steps has ended, other than by an error.
@@ -76,12 +77,14 @@ pub(super) struct Interpreter<'a> {
     /// The line of the running step.
     line: u64,
     now_us: i64,
+    /// The rules of its expressions, apart from the time zone.
+    rules: Rules,
 }
 
 impl<'a> Interpreter<'a> {
     /// Prepares a call in which all parameters are NULL. `caller` is the statement that makes it.
     pub fn new(caller: &Execution<'_>, scope: &'a RoutineScope<'a>, procedure: &'a Procedure) -> Self {
-        let compiled = &procedure.compiled;
+        let (compiled, schema) = (&procedure.compiled, caller.cluster.schema());
         let mut variables: Vec<Datum> = compiled.types.iter().map(StoredType::null).collect();
         set_implicit_variables(&compiled.body, &mut variables, &scope.execution("", &[]));
         Self {
@@ -98,7 +101,8 @@ impl<'a> Interpreter<'a> {
             row_count: 0,
             changed: 0,
             line: 1,
-            now_us: caller.cluster.schema().now_us(),
+            now_us: schema.now_us(),
+            rules: procedure.rules_for(&*schema),
         }
     }
 

@@ -149,8 +149,13 @@ impl Interpreter<'_> {
 
     fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
         self.check_width(row.len())?;
-        let (zone, typed) = (self.zone(), row.into_iter().zip(&self.result.types));
-        typed.map(|(scalar, ty)| as_column(convert(scalar, &plain_type(*ty), zone)?, *ty)).collect()
+        let schema = self.execution().cluster.schema();
+        let (zone, typed) = (schema.time_zone(), row.into_iter().zip(&self.result.types));
+        let converted = |(mut scalar, ty): (Scalar, &ColumnType)| {
+            schema.prepare_assignment(&mut scalar.value, *ty)?;
+            as_column(convert(scalar, &plain_type(*ty), zone)?, *ty)
+        };
+        typed.map(converted).collect()
     }
 
     fn add_row(&mut self, row: Vec<Scalar>) -> Result<()> {

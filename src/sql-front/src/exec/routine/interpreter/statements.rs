@@ -134,7 +134,7 @@ impl Interpreter<'_> {
         let schema = execution.cluster.schema();
         let callee = schema.routine(&call.name.text).filter(|routine| routine.language != Language::Lua);
         let compiled = callee.and_then(|routine| execution.executor.procedure(&routine, &*schema).ok());
-        self.is_basic() && compiled.is_none_or(|procedure| procedure.script_for(schema.time_zone()).is_none())
+        self.is_basic() && compiled.is_none_or(|procedure| procedure.script_for(&*schema).is_none())
     }
 
     fn changes_into(&self, targets: &[Target], set: &RowSet) -> Result<Vec<Change>> {

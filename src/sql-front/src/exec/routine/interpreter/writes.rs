@@ -47,7 +47,7 @@ impl Interpreter<'_> {
             if variable_of_placeholder(cell).is_some() || literal::constant_value(cell).is_some() || !formula.is(cell) {
                 continue;
             }
-            let program = formula.program(&inputs.types, zone, self.compiled.kind);
+            let program = formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind);
             let is_random =
                 program.steps.iter().flat_map(|it| &it.steps).any(|it| matches!(it, Step::Random | Step::NewUuid));
             if (is_once_each || !is_random)

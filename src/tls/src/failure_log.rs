@@ -9,7 +9,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 const LINES_MAX: usize = 100;
 
 #[derive(Default)]
-pub(crate) struct FailureLog(Mutex<State>);
+pub struct FailureLog(Mutex<State>);
 
 #[derive(Default)]
 struct State {

@@ -1,7 +1,7 @@
 //! A cancellation flag for work whose result is no longer needed.
 //!
-//! A future can be cancelled only between polls, so long computations within one poll check this flag
-//! (`sql_engine::run::cancellation`).
+//! A future can be cancelled only between polls, so long computations within one poll check this flag through
+//! their `Budget`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

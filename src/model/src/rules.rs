@@ -1,0 +1,73 @@
+//! The rules under which stored SQL was written.
+//!
+//! Definitions are stored as text, and each release plans that text again. Its meaning depends on the cluster's format
+//! and on the protocol: `extract(month FROM d) / 3` divides integers over IPROTO, and numerics on the PostgreSQL port.
+//! So a definition records both, since format 17. One without a record has the *old rules*, which never change.
+
+use crate::format::Format;
+use crate::program::{CompiledExpression, Step};
+use crate::schema::{Alteration, SchemaChange};
+use crate::table::Generated;
+use crate::trigger::TriggerChange;
+use crate::user_type::{TypeAlteration, TypeChange, UserType};
+use serde::{Deserialize, Serialize};
+
+/// Identifies the queries whose results a definition has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SqlRules {
+    /// The format that introduced the rules.
+    pub format: Format,
+    /// Whether they are those of the PostgreSQL port.
+    pub is_postgres: bool,
+}
+
+impl SqlRules {
+    /// JSONB is another name of JSON.
+    pub const FORMAT_10: Self = Self { format: Format(10), is_postgres: false };
+    pub const FORMAT_11: Self = Self { format: Format(11), is_postgres: false };
+    pub const FORMAT_17: Self = Self { format: Format(17), is_postgres: false };
+
+    pub fn has_jsonb(self) -> bool {
+        self.format >= Self::FORMAT_11.format
+    }
+
+    pub fn has_format_17(self) -> bool {
+        self.format >= Self::FORMAT_17.format
+    }
+}
+
+impl CompiledExpression {
+    fn records_rules(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Sql(sql) => sql.rules().is_some(),
+            Step::Seeded(seeded) => seeded.program.records_rules(),
+            _ => false,
+        })
+    }
+}
+
+impl SchemaChange {
+    /// Whether a definition in this change has `SqlRules`, which builds before format 17 would ignore.
+    pub fn records_rules(&self) -> bool {
+        let records = CompiledExpression::records_rules;
+        self.parts().iter().any(|part| match part {
+            _ if part.has_expression(records) => true,
+            Self::CreateTable { table } => table.row_expressions().any(records),
+            Self::CreateIndex { index, .. } => index.expressions().any(records),
+            Self::CreateView { view, .. } => view.rules.is_some(),
+            Self::CreateRoutine { routine, .. } => routine.rules.is_some(),
+            Self::AlterTable { alteration: Alteration::AddFilledColumn { values, .. }, .. } => records(values),
+            Self::AlterTable { alteration: Alteration::Trigger(TriggerChange::Create { trigger, .. }), .. } => {
+                trigger.rules.is_some()
+            }
+            Self::Type(
+                TypeChange::Create(UserType::Domain(domain))
+                | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
+            ) => {
+                domain.checks.iter().any(|check| records(&check.program))
+                    || matches!(&domain.generated, Some(Generated::Computed(default)) if records(default))
+            }
+            _ => false,
+        })
+    }
+}

@@ -1,0 +1,38 @@
+//! Tells a loop on the tx thread when it has computed long enough, and must let other fibers run.
+
+use super::clock::precise_ns;
+
+/// Reading the thread's CPU time is a system call, so it is done only this often.
+const READING_INTERVAL_NS: u64 = 2_000_000;
+const SLICE_NS: u64 = 40_000_000;
+
+/// Measures CPU time, so that a busy machine does not shorten the slice.
+#[derive(Default)]
+pub struct TimeSlice {
+    next_reading_ns: Option<u64>,
+    began_cpu_ns: Option<u64>,
+}
+
+impl TimeSlice {
+    /// Whether the slice is used up. It begins with the first call.
+    pub fn is_over(&mut self) -> bool {
+        let now_ns = precise_ns();
+        let next_reading_ns = self.next_reading_ns.get_or_insert(now_ns + READING_INTERVAL_NS);
+        if now_ns < *next_reading_ns {
+            return false;
+        }
+        let cpu_ns = thread_cpu_ns();
+        let is_over = cpu_ns - *self.began_cpu_ns.get_or_insert(cpu_ns) >= SLICE_NS;
+        if !is_over {
+            *next_reading_ns = now_ns + READING_INTERVAL_NS;
+        }
+        is_over
+    }
+}
+
+fn thread_cpu_ns() -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: writes only to `time`.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}

@@ -1,0 +1,71 @@
+//! All that the meaning of a scalar expression depends on, apart from its text and the types of its inputs.
+
+use crate::Schema;
+use model::expression::SqlExpression;
+use model::rules::SqlRules;
+use model::{Code, Error, Result};
+use postgres::dialect::Dialect;
+use zones::TimeZone;
+
+/// The rules by which an expression is planned outside a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// None for the old rules: see `model::rules`.
+    pub recorded: Option<SqlRules>,
+    pub dialect: Dialect,
+}
+
+impl Rules {
+    /// The rules of a session that has set nothing.
+    pub fn new(recorded: Option<SqlRules>) -> Self {
+        Self { recorded, dialect: Dialect::default() }
+    }
+
+    pub fn old() -> Self {
+        Self::new(None)
+    }
+
+    /// The newest rules of the PostgreSQL port. With their `fallbacks`, they accept what any caller may write.
+    pub fn newest() -> Self {
+        Self::new(Some(SqlRules { is_postgres: true, ..SqlRules::FORMAT_17 }))
+    }
+
+    /// The rules of the caller's queries.
+    pub fn of_query(schema: &dyn Schema) -> Self {
+        let rules = match (schema.supports_format_17(), schema.supports_jsonb()) {
+            (true, _) => SqlRules::FORMAT_17,
+            (false, true) => SqlRules::FORMAT_11,
+            (false, false) => SqlRules::FORMAT_10,
+        };
+        // The text formats of results change no value in SQL.
+        let session = schema.dialect().unwrap_or_default();
+        let dialect = Dialect { rounds_floats: false, escapes_bytes: false, has_iso_intervals: false, ..session };
+        Self { recorded: Some(SqlRules { is_postgres: schema.has_postgres_types(), ..rules }), dialect }
+    }
+
+    /// The rules of the caller's new definitions: the old ones, until all instances know others.
+    pub fn of_definition(schema: &dyn Schema) -> Self {
+        if schema.supports_format_17() { Self::of_query(schema) } else { Self::old() }
+    }
+
+    /// Errors: `InvalidStatement` if this instance does not know the expression's time zone.
+    pub fn of_expression(expression: &SqlExpression) -> Result<Self> {
+        let rules = Self::new(expression.rules());
+        let Some(name) = expression.time_zone() else { return Ok(rules) };
+        TimeZone::parse(name).map(|zone| rules.in_zone(zone)).ok_or_else(|| {
+            Error::new(Code::InvalidStatement, format!("time zone \"{name}\" of a table's definition is unknown"))
+                .with_hint("install the same tzdata on all instances")
+        })
+    }
+
+    pub fn in_zone(self, time_zone: TimeZone) -> Self {
+        Self { dialect: Dialect { time_zone, ..self.dialect }, ..self }
+    }
+
+    /// The rules for a definition that these reject, in the order of preference. The dumps of earlier releases and the
+    /// definitions of other protocols must load through the PostgreSQL port.
+    pub fn fallbacks(self) -> impl Iterator<Item = Self> {
+        let native = self.recorded.filter(|rules| rules.is_postgres).map(|it| SqlRules { is_postgres: false, ..it });
+        native.map(|rules| Self::new(Some(rules))).into_iter().chain(self.recorded.map(|_| Self::old()))
+    }
+}

@@ -1,0 +1,136 @@
+"""A statement stays within its time and memory, whatever its input, and keeps no other session from working.
+
+Work is measured in CPU time, which a busy machine does not stretch.
+"""
+
+import concurrent.futures
+import contextlib
+import itertools
+import pathlib
+import re
+
+import psycopg
+import pytest
+
+from harness import pg
+from harness.soak import short_and_long
+from pg import huge_inputs
+from pg.waits import Background, value
+
+TIMEOUT_S, GRACE_S, MEMORY_MIB = 0.15, 0.5, 256
+ENDLESS = "SELECT levenshtein(repeat('a', 3000000), repeat('b', 3000000))"
+
+
+@pytest.fixture(scope="module")
+def instance(shared_factory):
+    """An instance with one worker thread and one query slot."""
+    cluster = shared_factory.cluster(1, sql_threads=1)
+    instance = pg.start(cluster)[0]
+    instance.call("set_setting", "sql_memory_max_mb", MEMORY_MIB)
+    instance.call("set_setting", "sql_concurrent_max", 1)
+    with pg.connect(instance) as connection:
+        connection.execute(huge_inputs.TABLES)
+        connection.execute("CREATE TABLE series (id INT PRIMARY KEY, points BIGINT[])")
+        connection.execute("INSERT INTO series SELECT 1, array_agg(g) FROM generate_series(1, 10000) g")
+    return instance
+
+
+@pytest.fixture
+def db(instance):
+    with pg.connect(instance, prepare_threshold=None) as connection:
+        yield connection
+
+
+@contextlib.contextmanager
+def bounded_memory(instance, what):
+    process = pathlib.Path(f"/proc/{instance.process.pid}")
+    (process / "clear_refs").write_text("5")
+    before = instance.resident_bytes()
+    yield
+    peak = int(re.search(r"VmHWM:\s*(\d+)", (process / "status").read_text())[1]) << 10
+    assert (peak - before) >> 20 <= 1.5 * MEMORY_MIB, what
+
+
+def check_budget(instance, db, statements):
+    for name, text in statements:
+        began_s = instance.cpu_s()
+        with bounded_memory(instance, name):
+            db.execute(f"SET statement_timeout = {int(TIMEOUT_S * 1000)}")
+            try:
+                db.execute(text)
+            except psycopg.Error as error:
+                assert error.sqlstate not in (None, "XX000"), f"{name}: {error}"
+            db.execute("RESET statement_timeout")
+            # It waits for the only worker.
+            assert value(db, "SELECT count(*) FROM generate_series(1, 3)") == 3
+        assert instance.cpu_s() - began_s <= TIMEOUT_S + GRACE_S, name
+
+
+@short_and_long("sizes", ([1500], [35]), ([25, 300, 1500, 8000, 30000], [14, 20, 35, 100]))
+def test_each_repeatable_construct_obeys_the_budget(instance, db, sizes):
+    check_budget(instance, db, huge_inputs.constructs(*sizes))
+
+
+@short_and_long("sizes", (6, [2]), (1, [2, 100, 8000]))
+def test_each_function_obeys_the_budget(instance, db, sizes):
+    (step, rows), calls = sizes, list(huge_inputs.function_calls())
+    assert len(calls) > 400
+    check_budget(instance, db, huge_inputs.over_rows(huge_inputs.OPERATORS + calls[::step], rows))
+
+
+def test_planning_stops_at_the_memory_limit(instance, db):
+    with bounded_memory(instance, "planning"), pytest.raises(psycopg.errors.ProgramLimitExceeded, match="memory"):
+        db.execute(huge_inputs.repeated(huge_inputs.LISTS["WITH RECURSIVE"], 30))
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT sum(x) FROM series, unnest(points) x",
+        "SELECT sum(n) FROM series LEFT JOIN unnest(points) WITH ORDINALITY u (x, n) ON true",
+        "SELECT sum(x) FROM series LEFT JOIN unnest(points) x ON x >= id",
+        "SELECT (SELECT sum(x) FROM unnest(points) x) FROM series",
+        "SELECT sum(points[i]) FROM series, generate_subscripts(points, 1) i",
+        "SELECT sum(g) FROM series, generate_series(1, 10000) g WHERE g = ANY (points)",
+        "SELECT sum(points[g]) FROM series JOIN generate_series(1, 10000) g ON id = sign(g)",
+    ],
+)
+def test_a_long_array_beside_many_rows_takes_little_memory(instance, db, query):
+    with bounded_memory(instance, query):
+        assert value(db, query) == sum(range(10001))
+
+
+def test_lead_skips_a_long_run_of_nulls(db):
+    rows = "SELECT lead(CASE WHEN g = 2 THEN g END) IGNORE NULLS OVER (ORDER BY g) x FROM generate_series(1, 900000) g"
+    assert value(db, f"SELECT sum(x) FROM ({rows}) r") == 2
+
+
+@pytest.mark.parametrize(("construct", "count"), [("AND", 9000), ("UNION", 500)])
+def test_the_deepest_plans_fit_the_stack(db, construct, count):
+    assert (1,) in db.execute(huge_inputs.repeated(huge_inputs.LISTS[construct], count)).fetchall()
+
+
+def test_a_case_may_have_thousands_of_branches(db):
+    assert value(db, huge_inputs.repeated(huge_inputs.LISTS["branches"], 3000)) == 0
+
+
+def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slot(instance, db):
+    with pg.connect(instance) as busy:
+        running = Background(busy, ENDLESS, db)
+        assert value(db, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query = %s", ENDLESS)
+        assert running.sqlstate() == "57014"
+    assert value(db, "SELECT count(*) FROM generate_series(1, 3)") == 3
+
+
+def test_costly_checks_let_other_requests_run(instance, db):
+    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 1000000)) <> ''))")
+    writes = ["INSERT INTO costly SELECT g, 'abcde' FROM generate_series(1, 80) g", "UPDATE costly SET s = s || 'f'"]
+    with pg.connect(instance) as writer, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for write in writes:
+            written, moments_s = pool.submit(writer.execute, write), [instance.tx_cpu_s()]
+            while not written.done():
+                assert value(db, "SELECT s FROM t WHERE a = 1") == "a"
+                moments_s.append(instance.tx_cpu_s())
+            assert written.result().rowcount == 80
+            assert max(b - a for a, b in itertools.pairwise(moments_s)) < (moments_s[-1] - moments_s[0]) / 2
+    assert value(db, "SELECT count(*) FROM costly WHERE s = 'abcdef'") == 80

@@ -68,6 +68,24 @@ def test_the_order_outlasts_changes_and_holds_up_to_the_limit(sessions):
             session.execute(INSERT)
 
 
+def test_callers_share_the_raft_entries_of_cache_1_and_leave_no_gap(pg_cluster, sessions):
+    sessions[0].execute("CREATE SEQUENCE numbers CACHE 1")
+    take = """local fiber, values, entries = require('fiber'), {}, 0
+        local done, count = fiber.channel(100), box.space._pico_raft_log:on_replace(function(_, new)
+            entries = entries + (new and 1 or 0)
+        end)
+        for _ = 1, 100 do
+            fiber.create(function() done:put(require('picodata').sql("SELECT nextval('numbers')").rows[1][1]) end)
+        end
+        for at = 1, 100 do values[at] = done:get(100) end
+        box.space._pico_raft_log:on_replace(nil, count)
+        return values, entries"""
+    for at, instance in enumerate(pg_cluster):
+        values, entries = instance.eval(take)
+        assert sorted(values) == list(range(100 * at + 1, 100 * at + 101)) and entries < 100
+        assert value(sessions[0], "SELECT last_value FROM numbers") == max(values)
+
+
 @short_and_long("rounds", 2, 30)
 def test_no_value_comes_twice_or_late_while_leaders_are_killed_and_paused(factory, rounds):
     cluster = pg.start(factory.cluster(3, replication_factor=3), tls=False)

@@ -3,6 +3,8 @@
 //! The leader serves them from a leased range. Another instance has one request for a sequence in flight, and callers
 //! that arrive meanwhile share the next one. It keeps no values, because those would be older than a later caller.
 //!
+//! With CACHE 1 it leases only the values of a request, and so its own callers share requests too.
+//!
 //! A deposed leader must not use its range once its successor uses a later one. So a leader serves only for
 //! `CONFIRMED_NS` after it asked a majority to confirm it, and a new leader waits that long. As with the leases of
 //! masters, some voter confirmed the old leader before it voted for the new one.
@@ -50,7 +52,9 @@ pub(super) fn next_values(sequence: &Sequence, count: usize, deadline: Deadline)
     let (node, mut leader_by) = (node::get()?, None);
     loop {
         let taken = match node.raft.leader() {
-            Some(leader) if leader == node.me.raft_id => take_here(node, sequence.id, count, deadline),
+            Some(leader) if leader == node.me.raft_id && sequence.is_ordered => {
+                take_here(node, sequence.id, count, deadline)
+            }
             Some(leader) => take_from(node, (sequence.id, leader), count, deadline),
             None => Err(no_leader_error()),
         };
@@ -146,6 +150,9 @@ fn send_batches(node: &Node, source: Source) {
 }
 
 fn request(node: &Node, id: SequenceId, leader: RaftId, count: usize) -> Result<Vec<i64>> {
+    if leader == node.me.raft_id {
+        return take_here(node, id, count, Deadline::after(TIMEOUT_DEFAULT));
+    }
     let name = node.state().topology.instance_by_raft_id(leader).ok_or_else(no_leader_error)?.name.clone();
     decode(&node.request(&name, SEQUENCE_VALUES_RPC, &encode(&(id, count))?, Deadline::after(TIMEOUT_DEFAULT))?)
 }

@@ -7,13 +7,14 @@
 //! changes of privileges do (`access::latest`): they return when all that trust their own catalog have applied them,
 //! and any other instance catches up before it uses a lease.
 //!
-//! Only the Raft leader leases the values of an ordered sequence: see `ordered_sequences`.
+//! Only the Raft leader leases the values of an ordered sequence, or of one with CACHE 1: see `ordered_sequences`.
 
 use super::ordered_sequences;
 use crate::access::latest;
 use crate::host::{Deadline, Event};
 use crate::node::schema_change::{self, ClusterWait};
 use crate::node::{self, Node};
+use catalog::op::FORMAT_17;
 use catalog::{Op, SequencePosition};
 use model::{Code, Error, Result, RoleId, Sequence, SequenceId};
 use postgres::session::ClientSession;
@@ -73,7 +74,8 @@ pub fn next_values(
         let message = format!("a statement takes at most {NUMBERS_MAX} numbers of a sequence");
         return Err(Error::new(Code::LimitExceeded, message));
     }
-    if sequence.is_ordered && count > 0 {
+    let is_uncached = sequence.cache == 1 && node::get()?.state().format >= FORMAT_17;
+    if (sequence.is_ordered || is_uncached) && count > 0 {
         let numbers = ordered_sequences::next_values(sequence, count, deadline)?;
         if let Some((client, last)) = client.zip(numbers.last()) {
             client.sequence_values.record_taken(sequence.id, *last);

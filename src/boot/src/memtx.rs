@@ -21,6 +21,8 @@ const CLASS_BYTES_MAX: i64 = (1 << 20) - 8;
 pub const INDEX_ENTRY_BYTES: i64 = 22;
 /// The sizes of the pieces of a record. Only the last piece may have another size, below these.
 pub const PIECE_BYTES: [usize; 2] = [4096, 512];
+/// The steps of headroom for the record of a DELETE, which can be as large as its rows.
+pub const DELETION_STEPS: i64 = 3;
 
 /// Cuts a record into pieces of few size classes, all of which have small slabs.
 pub fn pieces(record: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -91,7 +93,7 @@ pub struct MemtxStats {
     pub quota: i64,
     /// The slabs of tuples, with their free slots.
     slabs: i64,
-    indexes: i64,
+    pub indexes: i64,
     /// Tuples and indexes, without any free space.
     pub used: i64,
     /// The records of prepared transactions.
@@ -165,6 +167,8 @@ pub enum Priority {
     Replacement,
     /// Records that are deleted again soon.
     Record,
+    /// Records of transactions that free memory.
+    Deletion,
 }
 
 /// The state of the allocator as it will be after the writes that have been charged to it.
@@ -199,6 +203,7 @@ impl Forecast {
             Priority::Growth => (limit - reserved).min(limit / BLOCK_BYTES * BLOCK_BYTES - reserved / 2) + records,
             Priority::Replacement => limit + headroom / 4 + records / 2,
             Priority::Record => limit + headroom * 3 / 4,
+            Priority::Deletion => limit + headroom * DELETION_STEPS - headroom / 4,
         };
         ceiling - self.stats.taken()
     }
@@ -258,7 +263,7 @@ impl Forecast {
 #[cfg(test)]
 mod tests {
     use super::Allocator::{Grouped, Separate};
-    use super::Priority::{Growth, Record, Replacement};
+    use super::Priority::{Deletion, Growth, Record, Replacement};
     use super::*;
 
     const MIB: i64 = 1 << 20;
@@ -295,6 +300,7 @@ mod tests {
         assert!(fits(1024, 500, Growth) && !fits(1024, 501, Growth) && !fits(976, 1, Growth));
         assert!(fits(1024, 20_000, Replacement) && !fits(1024, 50_000, Replacement));
         assert!(fits(1024, 50_000, Record) && !fits(1024, 100_000, Record));
+        assert!(fits(1024, 250_000, Deletion) && !fits(1024, 300_000, Deletion));
     }
 
     #[test]

@@ -157,6 +157,8 @@ def test_rows_are_deleted_and_tables_dropped_with_full_memory(factory):
         db.execute(f"INSERT INTO {table} SELECT n || repeat('k', 2000) FROM generate_series(1, {rows}) n")
     rows = fill(db, 4000, (2000, 100, 1))
     assert not is_applied(db, "CREATE INDEX ON t (upper(body))")
+    assert not is_applied(db, "ALTER TABLE t DROP CONSTRAINT t_pkey")
+    db.execute("UPDATE t SET body = body || 'x' WHERE id < 300")
     db.execute("CREATE TRIGGER noted AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION note()")
     db.execute("DELETE FROM t WHERE id < 10")
     db.execute("DELETE FROM g")
@@ -204,3 +206,42 @@ def test_a_decided_commit_that_needs_headroom_is_applied_after_a_crash(factory, 
     db = pg.connect(cluster.start()[0])
     assert not is_applied(db, INSERT.format(4000, 10_000, 14_000))
     assert count(db) == 9000
+
+
+def test_a_member_joins_a_master_that_uses_its_headroom(factory):
+    cluster = pg.start(factory.cluster(1, replication_factor=2, memtx_memory=64 * MIB), tls=False)
+    db = pg.connect(cluster[0])
+    db.execute(TABLE)
+    db.execute(INSERT.format(4000, 1, 9000))
+    cluster[0].eval("box.atomic(function() for id = 1, 6000 do box.space.t:insert{1, -id, ('x'):rep(4000)} end end)")
+    replica = cluster.add().start()
+    cluster.wait_ready().wait_in_sync()
+    assert replica.eval("return box.space.t:len()") == [15_000]
+
+
+@pytest.mark.soak
+def test_a_decided_commit_that_needs_headroom_is_applied_after_a_failover(factory, tmp_path):
+    failpoints = tmp_path / "failpoints"
+    cluster, _ = start(factory, 64, members=3, env={"PICODATA_FAILPOINTS": str(failpoints)})
+    master = cluster.master_of("default_1")
+    other = next(instance for instance in cluster if instance is not master)
+    failpoints.write_text("home.decided exit")
+    with pytest.raises(psycopg.OperationalError):
+        pg.connect(master).execute(INSERT.format(4000, 1, 9000))
+    assert master.exit_code() == 137
+    master.kill()
+    other.wait_for_failover("default_1", master)
+    assert count(pg.connect(other)) == 9000
+    master.start()
+    wait_until(lambda: all(it.eval("return box.space.t:len()") == [9000] for it in cluster), "all rows on all members")
+
+
+@pytest.mark.soak
+def test_one_delete_empties_a_memory_that_is_full_of_keys(factory):
+    cluster, db = start(factory, 128, members=2)
+    db.execute("CREATE TABLE wide (key text PRIMARY KEY)")
+    insert, rows = "INSERT INTO wide SELECT n || repeat('k', 2000) FROM generate_series({0}, {0} + 1999) n", 0
+    while is_applied(db, insert.format(rows)):
+        rows += 2000
+    assert db.execute("DELETE FROM wide").rowcount == rows > 45_000
+    wait_until(lambda: all(it.eval("return box.space.wide:len()") == [0] for it in cluster), "all members to be empty")

@@ -79,7 +79,7 @@ pub fn open(config: &Config, folder: &Path, instance_uuid: &str, replicaset_uuid
     options.text("instance_uuid", instance_uuid);
     options.text("replicaset_uuid", replicaset_uuid);
     options.text("wal_mode", if config.wal_mode == WalMode::Fsync { "fsync" } else { "write" });
-    options.uint("memtx_memory", super::headroom::restore(Path::new(folder), config.memtx_memory_bytes));
+    options.uint("memtx_memory", super::headroom::restore(Path::new(folder), config));
     options.uint("readahead", READAHEAD_BYTES);
     options.uint("net_msg_max", NET_MSG_MAX);
     options.uint("log_level", config.log_level.into());

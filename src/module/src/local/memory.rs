@@ -32,6 +32,8 @@ tx_local! {
     /// The spaces that were written during the forecast; None for those that are not on memtx.
     static SPACES: RefCell<HashMap<TableId, Option<SpaceStats>>> = RefCell::default();
     static RESERVATIONS: RefCell<HashMap<TransactionId, Demand>> = RefCell::default();
+    /// The size that all indexes will have after the running build; 0 without one.
+    static INDEX_BYTES_PLANNED: Cell<i64> = const { Cell::new(0) };
     /// The last refused write, and the time of the refusal.
     static REFUSED: RefCell<Option<(Demand, f64)>> = const { RefCell::new(None) };
 }
@@ -89,7 +91,8 @@ pub fn refresh() {
 }
 
 fn new_forecast() -> Result<Forecast> {
-    let (stats, classes) = (stats()?, fetch::<Vec<ClassStats>>("classes", &[0x90])?);
+    let (mut stats, classes) = (stats()?, fetch::<Vec<ClassStats>>("classes", &[0x90])?);
+    stats.indexes = stats.indexes.max(INDEX_BYTES_PLANNED.get());
     let mut forecast = Forecast::new(ALLOCATOR.get(), stats.quota - headroom::added_bytes(), stats, &classes);
     RESERVATIONS.with_borrow(|all| all.values().for_each(|demand| _ = forecast.charge_all(demand, Priority::Growth)));
     Ok(forecast)
@@ -125,7 +128,9 @@ pub fn charge(demand: &Demand, priority: Priority) -> Result<()> {
     REFUSED.set(Some((demand.clone(), clock::now_s())));
     let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log");
     Err(error.with_sqlstate(sqlstate::OUT_OF_MEMORY).with_hint(match priority {
-        Priority::Record => "change fewer rows in one transaction, or start this instance with more memtx_memory",
+        Priority::Record | Priority::Deletion => {
+            "change fewer rows in one transaction, or start this instance with more memtx_memory"
+        }
         _ => "delete rows, add instances, or start this instance with more memtx_memory",
     }))
 }
@@ -167,6 +172,24 @@ pub fn release_part(id: TransactionId, written: &Demand) {
 
 pub fn release(id: TransactionId) {
     RESERVATIONS.with_borrow_mut(|all| all.remove(&id));
+}
+
+/// Keeps other writes from taking the memory of indexes that are being built, until dropped. There is one at a time.
+pub struct IndexReservation(());
+
+impl IndexReservation {
+    /// Errors: `Storage` when the indexes do not fit.
+    pub fn new(index_bytes: i64) -> Result<Self> {
+        charge(&Demand { index_bytes, ..Demand::default() }, Priority::Growth)?;
+        INDEX_BYTES_PLANNED.set(stats()?.indexes + index_bytes);
+        Ok(Self(()))
+    }
+}
+
+impl Drop for IndexReservation {
+    fn drop(&mut self) {
+        INDEX_BYTES_PLANNED.set(0);
+    }
 }
 
 /// Whether a few large slabs would fill the memory.

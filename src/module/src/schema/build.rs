@@ -3,11 +3,11 @@
 
 use super::{provisional_indexes, reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
-use crate::local::memory;
+use crate::local::memory::{self, IndexReservation};
 use crate::node::Node;
 use crate::replication::acks;
 use crate::storage::{self, spaces, watching};
-use boot::memtx::{Demand, INDEX_ENTRY_BYTES, Priority};
+use boot::memtx::INDEX_ENTRY_BYTES;
 use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, Table, TableState, sqlstate};
 
@@ -60,7 +60,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
         return Err(storage::lost_table_error(&table.name));
     }
-    check_new_indexes_fit(table)?;
+    let _reserved = reserve_new_indexes(table)?;
     rows::validate_and_backfill(node, pending.id, work)?;
     if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
@@ -73,16 +73,15 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
 }
 
 /// Tarantool alone would let an index take the memory that is reserved for commits and for the Raft log.
-fn check_new_indexes_fit(table: &Table) -> Result<()> {
+fn reserve_new_indexes(table: &Table) -> Result<IndexReservation> {
     memory::refresh();
-    let Some(space) = memory::space_stats(table.id)? else { return Ok(()) };
+    let rows = memory::space_stats(table.id)?.map_or(0, |space| space.rows);
     let count = table.built_indexes().filter(|index| !spaces::has_index(table.id, index.id).unwrap_or(false)).count();
-    let index_bytes = count as i64 * space.rows * INDEX_ENTRY_BYTES;
-    memory::charge(&Demand { index_bytes, ..Demand::default() }, Priority::Growth)
+    IndexReservation::new(count as i64 * rows * INDEX_ENTRY_BYTES)
 }
 
 /// A change that fails with `Storage` is repeated until its timeout, which frees no memory.
-fn final_if_out_of_memory(error: Error) -> Error {
+pub(super) fn final_if_out_of_memory(error: Error) -> Error {
     match memory::is_out_of_memory(&error) {
         true => Error { code: Code::LimitExceeded, ..error }.with_sqlstate(sqlstate::OUT_OF_MEMORY),
         false => error,

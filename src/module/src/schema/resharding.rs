@@ -119,7 +119,9 @@ fn send(node: &Node, to: &ReplicasetName, request: &ReshardRequest<'_>) -> Resul
             .and_then(|master| node.request_discarding_result(&master, RESHARD_RPC, &args, deadline));
         match sent {
             // Make a storage error final, or the leader would retry until the schema change times out.
-            Err(error) if error.code == Code::Storage => return Err(Error { code: Code::LimitExceeded, ..error }),
+            Err(error) if error.code == Code::Storage => {
+                return Err(Error { code: Code::LimitExceeded, ..super::build::final_if_out_of_memory(error) });
+            }
             Err(error) if (error.code.is_retryable() || error.code == Code::Unknown) && !fiber::is_cancelled() => {
                 node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
             }

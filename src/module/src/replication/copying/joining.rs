@@ -4,6 +4,7 @@
 use super::{COPY_BEGIN_RPC, READ_FILE_PART_RPC};
 use crate::host::{Deadline, clock, failpoint};
 use crate::local::folder::DataFolder;
+use crate::local::headroom;
 use crate::net::{CallError, InstancePeer, Pool, Priority};
 use crate::node::identity;
 use boot::storage_files::{check_name, names_instance_in_header, replace_uuid};
@@ -24,7 +25,7 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
     let member =
         placed.member().ok_or_else(|| Error::internal("an instance that has not joined tried to copy data"))?;
     let pool = identity::new_connection_pool(config, member)?;
-    let fetched = fetch(&pool, folder, &placed.instance_uuid, donor);
+    let fetched = fetch(config, &pool, folder, &placed.instance_uuid, donor);
     pool.close();
     let size = fetched?;
     log::info!("copying: {size} bytes came from {donor} in {:.3} s", clock::now_s() - began_s);
@@ -33,13 +34,13 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
 }
 
 /// Fetches the files, and returns the number of bytes.
-fn fetch(pool: &Pool, folder: &DataFolder, uuid: &str, donor: &Address) -> Result<u64> {
+fn fetch(config: &Config, pool: &Pool, folder: &DataFolder, uuid: &str, donor: &Address) -> Result<u64> {
     // All parts have to come from one instance, even if the connection is made again.
     let peer = pool.peer(&donor.to_string())?;
     let source = peer.instance_uuid(Deadline::after(CALL_TIMEOUT)).map_err(CallError::into_read_error)?;
     let peer = &peer.with_expected_uuid(&source.unwrap_or_default());
     let mut size = 0;
-    for file in begin(peer, uuid, donor)? {
+    for file in begin(config, peer, folder, uuid, donor)? {
         fetch_file(peer, folder, uuid, donor, &file)?;
         size += file.size;
     }
@@ -52,14 +53,22 @@ struct RemoteFile {
     size: u64,
 }
 
-fn begin(peer: &InstancePeer, uuid: &str, donor: &Address) -> Result<Vec<RemoteFile>> {
+/// Returns the files to fetch, and gives the folder the headroom that they may need.
+fn begin(
+    config: &Config,
+    peer: &InstancePeer,
+    folder: &DataFolder,
+    uuid: &str,
+    donor: &Address,
+) -> Result<Vec<RemoteFile>> {
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
     write_str(&mut args, uuid);
     write_bool(&mut args, true);
     let answer = call_master(peer, COPY_BEGIN_RPC, &args)?;
     let mut reader = Reader::new(&answer);
-    let has_list = reader.array_len()? > 2;
+    let fields = reader.array_len()?;
+    let has_list = fields > 2;
     let snapshot = RemoteFile { name: reader.str()?.to_owned(), size: reader.uint()? };
     let count = if has_list { reader.array_len()? } else { 0 };
     if !has_list {
@@ -74,6 +83,9 @@ fn begin(peer: &InstancePeer, uuid: &str, donor: &Address) -> Result<Vec<RemoteF
         files.push(RemoteFile { name: reader.str()?.to_owned(), size: reader.uint()? });
     }
     files.iter().try_for_each(|file| check_name(&file.name))?;
+    if fields > 4 {
+        headroom::inherit(folder.path(), config.memtx_memory_bytes, reader.uint()?, reader.uint()?)?;
+    }
     Ok(files)
 }
 

@@ -13,7 +13,8 @@ pub use source::{serve_begin_snapshot_copy, serve_read_file_part};
 
 /// `picodata.peer.copy_begin(uuid, takes_vinyl)`: creates a copy in which the member `uuid` is registered, or reuses
 /// the last one. Returns the name and size of its snapshot, and a list of the names and sizes of all other files. An
-/// older master returns no list, and an older joining instance omits `takes_vinyl`.
+/// older master returns no list, and an older joining instance omits `takes_vinyl`. Since release 0.6,
+/// the master's `memtx_memory` and headroom follow.
 pub const COPY_BEGIN_RPC: &str = "picodata.peer.copy_begin";
 /// `picodata.peer.copy_read(name, offset)`: returns a part of a file. All parts but the last have `PART_BYTES`.
 pub const READ_FILE_PART_RPC: &str = "picodata.peer.copy_read";

@@ -5,7 +5,7 @@ use super::{COPY_BEGIN_RPC, PART_BYTES};
 use crate::bridge;
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
-use crate::local::restart;
+use crate::local::{headroom, restart};
 use crate::node::{self, Node};
 use crate::replication::history::{CLUSTER_SPACE, replica_ids};
 use boot::storage_files::check_name;
@@ -153,13 +153,15 @@ pub fn serve_begin_snapshot_copy(call: &mut Call<'_>) -> Result<()> {
         write_str(reply, &file.name);
         write_uint(reply, file.size);
     };
-    write_array_len(&mut reply, 3);
+    write_array_len(&mut reply, 5);
     write(&mut reply, snapshot);
     write_array_len(&mut reply, others.len());
     for file in others {
         write_array_len(&mut reply, 2);
         write(&mut reply, file);
     }
+    write_uint(&mut reply, node.config.memtx_memory_bytes);
+    write_uint(&mut reply, headroom::added_bytes() as u64);
     call.reply(&reply)
 }
 

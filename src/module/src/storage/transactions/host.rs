@@ -197,7 +197,9 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn write_decision(&self, id: TransactionId, decision: &Decision) -> Result<()> {
-        headroom::retry(1, || BoxStore::for_commit().atomically(|store| records::write_decision(store, id, decision)))
+        headroom::retry(headroom::STEPS_MAX, || {
+            BoxStore::for_commit().atomically(|store| records::write_decision(store, id, decision))
+        })
     }
 
     async fn delete_decisions(&self, ids: &[TransactionId]) -> Result<()> {

@@ -2,18 +2,20 @@
 //!
 //! In `_pico_prepared` the head of a transaction has its id as key, and each piece has the id, a slash and a number.
 
-use super::{ROWS_PER_SLICE, Transactions};
+use super::host::FiberHost;
+use super::{ROWS_PER_SLICE, Transactions, reservation};
 use crate::host::{IteratorKind, Space, fiber};
 use crate::local::notes::{DECISIONS_SPACE, PREPARED_SPACE};
 use crate::local::{headroom, memory};
 use crate::storage::BoxStore;
-use boot::memtx::{self, PIECE_BYTES, Priority};
+use boot::memtx::{self, DELETION_STEPS, PIECE_BYTES, Priority};
 use crud::batch::Store;
 use model::msgpack::{Reader, write_array_len, write_bin, write_str};
 use model::{Result, Timestamp, TransactionId};
 use std::collections::BTreeMap;
 use transactions::protocol::Home;
 use transactions::record::{Decision, PreparedHead, write_entry};
+use transactions::steps::participant::intents_of;
 use wire::message::{decode, encode};
 
 /// The size from which the entries of a record are written in a box transaction of their own.
@@ -51,8 +53,9 @@ fn for_each(space: Space, prefix: &str, mut visit: impl FnMut(&str, &[u8]) -> Re
 }
 
 /// Writes a transaction's locks and intents to the local log. A small transaction takes one box transaction.
-pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
+pub(super) fn write_prepared(all: &'static Transactions, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
     let (mut stream, mut position, mut pieces) = (Vec::new(), 0, 0_usize);
+    let mut priority = Priority::Record;
     loop {
         let head = {
             let participants = all.participants.borrow();
@@ -81,9 +84,17 @@ pub(super) fn write_prepared(all: &Transactions, id: TransactionId, home: &Home,
         if let Some(head) = &head {
             tuples.push(tuple_of(&id.to_string(), &encode(head)?));
         }
-        memory::charge(&memory::demand_of(PREPARED_SPACE.0, tuples.iter().map(Vec::len))?, Priority::Record)?;
+        let demand = memory::demand_of(PREPARED_SPACE.0, tuples.iter().map(Vec::len))?;
+        if !memory::try_charge(&demand, priority)? {
+            if priority == Priority::Record && reservation::frees_memory(&intents_of(&FiberHost(all), id)?)? {
+                priority = Priority::Deletion;
+            }
+            // The transaction may have been forgotten while its rows were read.
+            all.participants.borrow_mut().get(id)?;
+            memory::charge(&demand, priority)?;
+        }
         let write = |store: &mut BoxStore| tuples.iter().try_for_each(|tuple| store.replace(PREPARED_SPACE.0, tuple));
-        headroom::retry(1, || BoxStore::for_commit().atomically(write))?;
+        headroom::retry(DELETION_STEPS, || BoxStore::for_commit().atomically(write))?;
         if head.is_some() {
             return Ok(());
         }

@@ -18,7 +18,7 @@ use transactions::steps::participant::SLICE_BYTES;
 struct Estimate {
     reads_old_rows: bool,
     demand: Demand,
-    /// The size of the new rows minus that of the old ones.
+    /// The size of the slots of the new rows minus that of the old ones.
     added_bytes: i64,
     /// The number of rows of each size class that replace a row of the same class.
     replaced: BTreeMap<i64, usize>,
@@ -46,10 +46,10 @@ impl Estimate {
 
     fn add(&mut self, layout: &Layout, space: &mut SpaceStats, version: &Version) -> Result<()> {
         let old_bytes = if self.reads_old_rows { stored_bytes(layout, &version.tuple)? } else { None };
-        self.added_bytes -= old_bytes.unwrap_or(0) as i64;
+        self.added_bytes -= old_bytes.map_or(0, |bytes| memory::class_of(space, bytes));
         let Some(tuple) = version.row() else { return Ok(()) };
-        self.added_bytes += tuple.len() as i64;
         let class = memory::class_of(space, tuple.len());
+        self.added_bytes += class;
         if old_bytes.is_some_and(|bytes| memory::class_of(space, bytes) == class) {
             // The slots of old rows are free after each slice, so only one slice needs slots of its own.
             let count = self.replaced.entry(class).or_default();
@@ -84,6 +84,11 @@ pub(super) fn charge(intents: &[TableIntents], may_yield: bool) -> Result<Demand
     let Estimate { demand, added_bytes, .. } = Estimate::of(intents, true)?;
     memory::charge(&demand, if added_bytes > 0 { Priority::Growth } else { Priority::Replacement })?;
     Ok(demand)
+}
+
+/// Whether a commit deletes more bytes of memtx than it writes. May yield.
+pub(super) fn frees_memory(intents: &[TableIntents]) -> Result<bool> {
+    Ok(Estimate::of(intents, true)?.added_bytes < 0)
 }
 
 /// Reserves the memory of a transaction that an earlier master has prepared, whether it fits or not.

@@ -20,6 +20,9 @@ pub trait PlannedExpression: Evaluator {
     fn reads_time(&self) -> bool;
 
     fn lowered(&self) -> &Expr;
+
+    /// Whether a product gets another scale than in `lowered` if its value needs that.
+    fn has_fallbacks(&self) -> bool;
 }
 
 /// Plans the texts of `SqlExpression`s. May be called on a fiber.
@@ -64,6 +67,16 @@ pub fn computes_same(stored: &SqlExpression, rules: Rules) -> bool {
                 (Ok(own), Ok(other)) if without_widening(own.lowered()) == without_widening(other.lowered()))
     };
     has_same_plan(rules) || has_same_plan(rules.in_zone(TimeZone::UTC)) && !reads_time_zone(text, inputs, rules)
+}
+
+/// Whether a value may have more digits after the point than the expression's type, so that an index would round it.
+pub fn may_exceed_scale(stored: &SqlExpression) -> bool {
+    let is_inexact = |plan: Arc<dyn PlannedExpression>| {
+        plan.has_fallbacks() && matches!(plan.result_type(), Some(ColumnType::Decimal { .. }))
+    };
+    stored.rules().is_some_and(|rules| rules.is_postgres)
+        && stored.text().contains('*')
+        && plan_stored(stored).is_ok_and(is_inexact)
 }
 
 /// Removes the last conversion of a number to a wider type, such as that of EXTRACT on the PostgreSQL port.

@@ -1,7 +1,7 @@
 //! Plans a scalar expression outside any query, as `SELECT expression FROM input` over a table of its inputs.
 
 use crate::lowering::standalone;
-use crate::session::Session;
+use crate::session::{Purpose, Session};
 use light::planner::unsupported;
 use model::expression::SqlExpression;
 use model::rules::SqlRules;
@@ -13,6 +13,7 @@ use model::{
 use postgres::dialect::Dialect;
 use sql_cluster::rules::Rules;
 use sql_cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
+use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::limits::depth;
 use sql_functions::types::stored_type;
 use sql_syntax::balance::balance;
@@ -27,6 +28,8 @@ const TABLE_NAME: &str = "input";
 
 pub struct LoweredExpression {
     pub expr: light::Expr,
+    /// The same with the other scales of its products, for values that are out of range.
+    pub fallbacks: Vec<light::Expr>,
     /// The type of the result; None for an untyped NULL.
     pub ty: Option<ColumnType>,
     /// An estimate of its memory.
@@ -45,11 +48,21 @@ pub fn plan_expression(text: &str, inputs: &[ColumnType], rules: Rules) -> Resul
     let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs, rules));
     let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
     depth::check_depth(&*query)?;
-    let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
-    let (expr, bytes) = standalone::lower_expression(&plan, &parameters)?;
-    let field = plan.schema().field(0);
-    let ty = stored_type(field);
-    Ok(LoweredExpression { expr, ty, bytes })
+    let lower = |products: &ProductScale| -> Result<LoweredExpression> {
+        let plan =
+            SESSION.coerce_types(SESSION.logical_plan(&schema, &query, Purpose::Cache(&parameters), products)?.0)?;
+        let (expr, bytes) = standalone::lower_expression(&plan, &parameters)?;
+        Ok(LoweredExpression { expr, fallbacks: Vec::new(), ty: stored_type(plan.schema().field(0)), bytes })
+    };
+    let mut products = ProductScale::first(&*schema);
+    let mut lowered = products.first_plan(lower)?;
+    while products.advance() {
+        if let Ok(fallback) = lower(&products) {
+            lowered.bytes += fallback.bytes;
+            lowered.fallbacks.push(fallback.expr);
+        }
+    }
+    Ok(lowered)
 }
 
 /// A schema that has nothing but the table of inputs, and grants nothing.

@@ -65,6 +65,7 @@ use sql_functions::functions::byte_parts::OverloadPlanner;
 use sql_functions::functions::catalog::QueryCatalog;
 use sql_functions::functions::name_subscripts;
 use sql_functions::functions::ranks::adapt_window_function;
+use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::functions::{aggregate_functions, scalar_functions};
 use sql_functions::limits::function_memory::FunctionMemory;
 use sql_functions::limits::memory::QueryPool;
@@ -151,9 +152,15 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     ]
 }
 
-/// Results over IPROTO and Lua keep the scales of exact products.
-fn rounds_products(schema: &dyn Schema) -> bool {
-    schema.supports_format_17() && schema.has_postgres_types()
+/// What a plan is made for.
+#[derive(Clone, Copy)]
+pub enum Purpose<'a> {
+    /// One execution, with these values of the placeholders.
+    Statement(&'a [Value]),
+    /// Any values of these types.
+    Cache(&'a Parameters),
+    /// The check of a new view, which other sessions will plan again.
+    View,
 }
 
 fn parser_options() -> ParserOptions {
@@ -206,22 +213,26 @@ impl Session {
     }
 
     /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result and the WITH
-    /// queries that must run first. The placeholders get the values of `params`, unless `placeholders` gives them
-    /// types.
+    /// queries that must run first.
     pub fn logical_plan(
         &self,
         schema: &Arc<dyn Schema>,
         query: &Query,
-        params: &[Value],
-        placeholders: Option<&Parameters>,
+        purpose: Purpose<'_>,
+        products: &ProductScale,
     ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
+        let (params, placeholders): (&[Value], _) = match purpose {
+            Purpose::Statement(params) => (params, None),
+            Purpose::Cache(parameters) => (&[], Some(parameters)),
+            Purpose::View => (&[], None),
+        };
         let fields = placeholders.map_or_else(Vec::new, |parameters| {
             let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
             std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
         });
         let (mut widened, catalog) = (WidenedColumns::default(), QueryCatalog::new(schema.clone()));
-        let planners = &name_subscripts::planners(&catalog, &self.expr_planners(&**schema));
-        let finish = |plan| self.finish_plan(plan, &**schema, &catalog, placeholders.is_none().then_some(params));
+        let planners = &name_subscripts::planners(&catalog, &self.expr_planners(&**schema, products));
+        let finish = |plan| self.finish_plan(plan, &**schema, &catalog, purpose, products);
         loop {
             let mut query = Box::new(query.clone());
             let has_calls = schema.has_routines() && interpreted::number_calls(&mut query)?;
@@ -240,7 +251,7 @@ impl Session {
                 scans,
                 interpreted: &functions,
                 params,
-                apply_rules: &|plan| self.apply_value_rules(plan, &**schema, placeholders.is_some()),
+                apply_rules: &|plan| self.apply_value_rules(plan, &**schema, purpose, products),
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders, &|constant| {
@@ -268,15 +279,16 @@ impl Session {
         }
     }
 
-    /// Applies our passes to a plan from DataFusion's planner. Without `params`, its placeholders stay.
+    /// Applies our passes to a plan from DataFusion's planner.
     fn finish_plan(
         &self,
         mut plan: LogicalPlan,
         schema: &dyn Schema,
         catalog: &Arc<QueryCatalog>,
-        params: Option<&[Value]>,
+        purpose: Purpose<'_>,
+        products: &ProductScale,
     ) -> Result<LogicalPlan> {
-        if let Some(params) = params {
+        if let Purpose::Statement(params) = purpose {
             let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
             plan = plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?;
         }
@@ -286,13 +298,13 @@ impl Session {
             .and_then(shared_values::compute_once_per_row)
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
-        self.apply_value_rules(plan, schema, params.is_none()).map_err(from_datafusion_error)
+        self.apply_value_rules(plan, schema, purpose, products).map_err(from_datafusion_error)
     }
 
     /// Our planners go first, so that DataFusion's get only the expressions that they decline.
-    fn expr_planners(&self, schema: &dyn Schema) -> Vec<Arc<dyn ExprPlanner>> {
+    fn expr_planners(&self, schema: &dyn Schema, products: &ProductScale) -> Vec<Arc<dyn ExprPlanner>> {
         let mut planners = self.state.expr_planners().to_vec();
-        planners.insert(0, Arc::new(OperatorPlanner { rounds_products: rounds_products(schema) }));
+        planners.insert(0, Arc::new(OperatorPlanner { products: products.clone() }));
         if schema.supports_format_17() {
             planners.insert(0, Arc::new(OverloadPlanner));
         }
@@ -300,17 +312,24 @@ impl Session {
     }
 
     /// Runs the passes that decide what expressions compute.
-    fn apply_value_rules(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
+    fn apply_value_rules(
+        &self,
+        plan: LogicalPlan,
+        schema: &dyn Schema,
+        purpose: Purpose<'_>,
+        products: &ProductScale,
+    ) -> DfResult<LogicalPlan> {
         let plan = marked_types::rewrite_marked_types(plan, schema)?;
         let plan = array_rules::apply_array_rules(plan, schema)?;
-        self.apply_semantics(plan, schema, is_cached)
+        self.apply_semantics(plan, schema, purpose, products)
     }
 
     /// Computes the only column of a query without tables, which has the type text.
     ///
     /// Errors: those of planning; `Unsupported` if the optimiser cannot reduce it to a literal.
     fn constant_text(&self, schema: &Arc<dyn Schema>, query: &Query, params: &[Value]) -> Result<Option<String>> {
-        let (plan, ..) = self.logical_plan(schema, query, params, None)?;
+        let (plan, ..) =
+            self.logical_plan(schema, query, Purpose::Statement(params), &ProductScale::first(&**schema))?;
         let plan = with_folding_budget(|| self.state.optimize(&plan)).map_err(from_datafusion_error)?;
         let value = plan.expressions().pop().map(|value| value.unalias_nested().data);
         let text = value.as_ref().and_then(|value| value.as_literal()?.try_as_str());
@@ -319,15 +338,24 @@ impl Session {
     }
 
     /// Applies our type rules, and those of a PostgreSQL client's dialect.
-    fn apply_semantics(&self, plan: LogicalPlan, schema: &dyn Schema, is_cached: bool) -> DfResult<LogicalPlan> {
+    fn apply_semantics(
+        &self,
+        plan: LogicalPlan,
+        schema: &dyn Schema,
+        purpose: Purpose<'_>,
+        products: &ProductScale,
+    ) -> DfResult<LogicalPlan> {
         let apply_type_rules = |plan: LogicalPlan| match schema.has_old_rules() {
-            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?, rounds_products(schema)),
-            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan, rounds_products(schema))?),
+            true => expressions::apply_type_rules(json_values::rows_to_texts(plan)?, products),
+            false => json_values::embed_json_arguments(expressions::apply_type_rules(plan, products)?),
         };
         let Some(client) = schema.dialect() else { return apply_type_rules(plan) };
         let plan = dialect::check_text_formats(apply_type_rules(dialect::apply_postgres_types(plan)?)?, client)?;
-        let context = || client.date_context((!is_cached).then(|| schema.now_us()));
+        let context = || client.date_context((!matches!(purpose, Purpose::Cache(_))).then(|| schema.now_us()));
         let reads_all_dates = schema.has_postgres_types() && schema.supports_format_17();
+        if reads_all_dates && matches!(purpose, Purpose::View) {
+            date_input::reject_session_dates(&plan, context())?;
+        }
         let plan = if reads_all_dates { date_input::apply_date_input(plan, &context)? } else { plan };
         if client.time_zone.is_utc() {
             return Ok(plan);

@@ -70,6 +70,9 @@ pub trait QueryEngine: Send + Sync {
     /// Errors: name and type errors.
     fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>>;
 
+    /// Errors: name and type errors, also for a constant that the readers of this view would read differently.
+    fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()>;
+
     /// Plans a query for the light executor, whatever the values of its placeholders. Also returns its columns.
     ///
     /// Errors: name and type errors; `Unsupported` for what the light executor lacks.

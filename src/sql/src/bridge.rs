@@ -118,6 +118,10 @@ impl QueryEngine for EngineWithLimits {
         self.engine.fields(schema, query)
     }
 
+    fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()> {
+        self.engine.check_view(schema, query)
+    }
+
     fn lower_query(
         &self,
         schema: &Arc<dyn Schema>,

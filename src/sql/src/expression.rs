@@ -7,7 +7,7 @@
 use light::{Abort, Budget};
 use model::budget;
 use model::expression::Evaluator;
-use model::{ColumnType, Error, Result, Value};
+use model::{Code, ColumnType, Error, Result, Value};
 use sql_cluster::expression::{ExpressionPlanner, PlannedExpression};
 use sql_cluster::rules::Rules;
 use sql_engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
@@ -31,6 +31,7 @@ impl Cache {
 
 struct LightExpression {
     expr: light::Expr,
+    fallbacks: Vec<light::Expr>,
     inputs: Vec<ColumnType>,
     /// The type of the result; None for an untyped NULL.
     ty: Option<ColumnType>,
@@ -66,8 +67,9 @@ fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<Li
     budget::check()?;
     let mut cache = lock();
     cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
-    let planned = lowered
-        .map(|LoweredExpression { expr, ty, .. }| Arc::new(LightExpression { expr, inputs: inputs.to_vec(), ty }));
+    let planned = lowered.map(|LoweredExpression { expr, fallbacks, ty, .. }| {
+        Arc::new(LightExpression { expr, fallbacks, inputs: inputs.to_vec(), ty })
+    });
     cache.plans.insert(key, planned.clone());
     if cache.plans.len() > CACHED_PLANS_MAX || cache.bytes > CACHE_BYTES_MAX {
         let _evicted = std::mem::replace(&mut *cache, Cache::EMPTY);
@@ -84,6 +86,10 @@ impl PlannedExpression for LightExpression {
 
     fn lowered(&self) -> &light::Expr {
         &self.expr
+    }
+
+    fn has_fallbacks(&self) -> bool {
+        !self.fallbacks.is_empty()
     }
 
     fn reads_time(&self) -> bool {
@@ -103,7 +109,14 @@ impl Evaluator for LightExpression {
             }
         }
         // No other executor can take over, so each function has its own limits instead: see `lowering::standalone`.
-        let result = with_row_limits(|| self.expr.evaluate(&operands, &Budget::unlimited()));
+        let mut result = with_row_limits(|| self.expr.evaluate(&operands, &Budget::unlimited()));
+        for fallback in &self.fallbacks {
+            if let Err(Abort::Evaluation(error)) = &result
+                && matches!(error.code, Code::ValueOutOfRange | Code::WrongType)
+            {
+                result = with_row_limits(|| fallback.evaluate(&operands, &Budget::unlimited()));
+            }
+        }
         match (result.map(|value| value.into_owned()), self.ty) {
             (Ok(value), Some(ColumnType::Uuid)) => value.coerce(ColumnType::Uuid),
             (Ok(Value::Text(padded)), Some(ColumnType::Char { .. })) => {

@@ -95,3 +95,11 @@ def test_now_is_the_start_of_each_transaction(conn):
             assert found.fetchone() == (4,)
     assert outcome(conn, "INSERT INTO visit DEFAULT VALUES RETURNING day") == [[b"1970-01-01"]]
     assert outcome(conn, "ALTER TABLE visit ADD CHECK (day <= 'today')") == "22007"
+
+
+def test_a_view_has_no_date_that_depends_on_its_reader(conn):
+    conn.execute("CREATE TABLE stay (day DATE)")
+    for value in "DATE '3/4/2021'", "'now'::timestamptz", "day < 'today'", "(SELECT coalesce(day, '3/4/21'))":
+        assert outcome(conn, f"CREATE VIEW recent AS SELECT {value} AS v FROM stay") == "22007", value
+    conn.execute("CREATE VIEW recent (a, b, c) AS SELECT 'now', DATE 'March 4, 2021', 'now'::text::date = current_date")
+    assert outcome(conn, "SELECT * FROM recent") == [[b"now", b"2021-03-04", b"t"]]

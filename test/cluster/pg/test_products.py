@@ -1,6 +1,6 @@
-"""Formulas of prices on the PostgreSQL port have their exact values, wherever they are computed."""
+"""Formulas of prices have their exact values, wherever they are computed."""
 
-from decimal import Decimal
+from decimal import Context, Decimal
 
 import psycopg
 import pytest
@@ -14,8 +14,12 @@ NETS = [row["price"] * row["quantity"] * (1 - row["discount"] / 100) for row in 
 
 
 @pytest.fixture(scope="module")
-def conn(shared_factory):
-    cluster = pg.start(shared_factory.cluster(2), tls=False).wait_balanced()
+def cluster(shared_factory):
+    return pg.start(shared_factory.cluster(2), tls=False).wait_balanced()
+
+
+@pytest.fixture(scope="module")
+def conn(cluster):
     with pg.connect(cluster[0]) as connection:
         connection.execute(f"""
             CREATE TABLE line (id INT PRIMARY KEY, price NUMERIC, quantity NUMERIC, discount NUMERIC,
@@ -46,7 +50,47 @@ def test_a_formula_is_exact(conn, executor, formula):
     assert [value for (value,) in conn.execute(f"SELECT {formula} FROM line ORDER BY id")] == NETS
 
 
-@pytest.mark.parametrize("factor", ["1e-18", "1e8"])
-def test_a_product_that_its_type_cannot_hold_fails(conn, factor):
+def test_a_formula_works_over_iproto(cluster, conn):
+    for formula in NET, f"{NET} * (quantity / quantity)":
+        assert [value for (value,) in cluster[0].sql(f"SELECT {formula} FROM line ORDER BY id")] == NETS
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_a_product_gets_the_scale_that_its_value_needs(cluster, conn, executor):
+    conn.execute(f"SET picodata.executor = {executor}")
+    conn.execute("CREATE TABLE token (id INT PRIMARY KEY, a NUMERIC(38,18) CHECK (a * a > 0))")
+    for key, factor in enumerate(map(Decimal, ["1e-18", "1.123456789012345678", "12", "20.5", "1e8"])):
+        square, query = Context(prec=76).multiply(factor, factor), f"SELECT a * a FROM token WHERE id = {key}"
+        assert conn.execute("INSERT INTO token VALUES (%s, %s) RETURNING a * a", [key, factor]).fetchone() == (square,)
+        assert conn.execute(query).fetchone() == (square,)
+        assert cluster[0].sql(query) == [[square]]
+    # No scale holds both the smallest and the largest.
     with pytest.raises(psycopg.errors.NumericValueOutOfRange):
-        conn.execute(f"SELECT a * a FROM (SELECT {factor}::numeric(38,18)) t (a)")
+        conn.execute("SELECT a * a FROM token")
+    conn.execute("DELETE FROM token WHERE id > 0; CREATE INDEX ON token ((a * a))")
+    assert conn.execute("SELECT id FROM token WHERE a * a > 0").fetchall() == [(0,)]
+    conn.execute("DROP TABLE token")
+
+
+def test_a_product_of_39_digits_is_rounded(conn):
+    query = "SELECT (a * a)::text FROM (SELECT 11.123456789012345678::numeric(38,18)) t (a)"
+    assert conn.execute(query).fetchone() == ("123.731290937024843752527968",)
+
+
+def test_a_product_makes_room_for_the_other_values_of_its_column(conn):
+    query = "SELECT (quantity / 7) * (quantity / 7) FROM line WHERE id = 0 UNION SELECT price FROM line ORDER BY 1 DESC"
+    assert conn.execute(query).fetchone() == (ROWS[1]["price"],)
+
+
+def test_the_last_row_of_a_long_result_may_need_another_scale(conn):
+    query = """SELECT n, a * a, repeat('x', 50)
+        FROM (SELECT n, (CASE n WHEN 20000 THEN 1e-18 ELSE 1 END)::numeric(38,18) a
+        FROM generate_series(1, 20000) n) t"""
+    rows = sorted(row[:2] for row in conn.execute(query))
+    assert rows == [*((n, 1) for n in range(1, 20000)), (20000, Decimal("1e-36"))]
+
+
+def test_a_call_with_an_effect_is_not_repeated(conn):
+    conn.execute("CREATE SEQUENCE ticket")
+    rows = conn.execute("SELECT nextval('ticket'), (price / 7) * (quantity / 7) FROM line").fetchall()
+    assert sorted(number for number, _ in rows) == [1, 2, 3, 4]

@@ -16,7 +16,7 @@ const BOUNDED: &str = "
     abs acos acosh asin asinh atan atan2 atanh cbrt ceil ceiling cos cosh cot degrees div exp floor gcd greatest isnan
     iszero lcm least ln log log10 log2 mod nanvl pi pow power radians random round sign signum sin sinh sqrt tan tanh trunc
     integer_add integer_subtract integer_multiply float_add float_subtract float_multiply float_divide decimal_divide
-    decimal_multiply
+    decimal_multiply decimal_multiply_checked decimal_multiply_coarse decimal_multiply_trimmed
 
     ascii bit_length btrim character_length chr concat concat_ws concatenate contains ends_with initcap left like_pattern
     lower ltrim octet_length quote_ident quote_literal quote_nullable replace reverse right rtrim split_part starts_with

@@ -13,7 +13,7 @@ mod streaming;
 
 use crate::distribution::DistributionOptions;
 use crate::plan::semantics::materialize;
-use crate::plan::server_calls::{is_interpreted, is_notify, is_server_call, plan_calls};
+use crate::plan::server_calls::{has_effect, is_interpreted, is_notify, is_server_call, may_write, plan_calls};
 use crate::plan::{scalar_subqueries, unnest};
 use crate::resolve::Output;
 use crate::run::cancellation::make_joins_cancellable;
@@ -23,7 +23,7 @@ use crate::run::shuffle::ShuffleOutputs;
 use crate::run::site::{ExecutionSite, query_pool};
 use crate::run::spill::{ResultFile, SpillFolder};
 use crate::run::{fragment, lookups, provider, read_views, spill, split_batches};
-use crate::session::Session;
+use crate::session::{Purpose, Session};
 use crate::{distribution, explain, lowering};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -42,6 +42,7 @@ use sql_cluster::stop::StopFlag;
 use sql_cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
 use sql_functions::errors::{from_datafusion_error, is_memory_limit};
 use sql_functions::functions;
+use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::limits::memory::SharedPools;
 use sql_functions::limits::value_size::size_of_scalar;
 use sql_functions::limits::{depth, function_memory};
@@ -130,6 +131,7 @@ struct RunningQuery {
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
     calls: calls::MadeCalls,
+    products: ProductScale,
     /// The most memory that one of its parts has reserved on this instance.
     peak_memory_bytes: AtomicUsize,
 }
@@ -249,10 +251,24 @@ impl Engine {
     /// Errors: name and type errors.
     pub fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {
         depth::check_depth(query)?;
-        let (plan, outputs, _) = self.session.logical_plan(schema, query, &[], None)?;
-        let plan = self.session.coerce_types(plan)?;
+        let (plan, outputs) = ProductScale::first(&**schema).first_plan(|products| {
+            let (plan, outputs, _) = self.session.logical_plan(schema, query, Purpose::Statement(&[]), products)?;
+            Ok((self.session.coerce_types(plan)?, outputs))
+        })?;
         let columns = outputs.into_iter().zip(plan.schema().fields());
         Ok(columns.map(|(output, field)| Field::new(output.name, types::postgres_type(field))).collect())
+    }
+
+    /// Checks the query of a new view.
+    ///
+    /// Errors: name and type errors, also for a date such as `'today'`, which each reader would read differently.
+    pub fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()> {
+        if schema.has_postgres_types() {
+            depth::check_depth(query)?;
+            ProductScale::first(&**schema)
+                .first_plan(|products| self.session.logical_plan(schema, query, Purpose::View, products))?;
+        }
+        Ok(())
     }
 
     /// Plans a query for the light executor, and returns it with its columns.
@@ -287,7 +303,8 @@ impl Engine {
         parameters: &Parameters,
     ) -> Result<(LogicalPlan, Vec<ResultColumn>)> {
         depth::check_depth(query)?;
-        let (plan, outputs, shared) = self.session.logical_plan(schema, query, &[], Some(parameters))?;
+        let (plan, outputs, shared) = ProductScale::first(&**schema)
+            .first_plan(|products| self.session.logical_plan(schema, query, Purpose::Cache(parameters), products))?;
         if !shared.is_empty() || materialize::next_subplan(&plan).map_err(from_datafusion_error)?.is_some() {
             return Err(light::planner::unsupported("a part of it must be computed once and read several times"));
         }
@@ -385,6 +402,7 @@ impl Engine {
             stop: input.stop.child(),
         };
         RunningQuery {
+            products: ProductScale::first(&*site.schema),
             site: Arc::new(site),
             limits,
             tables: Vec::new(),
@@ -399,8 +417,29 @@ impl Engine {
         }
     }
 
-    /// Runs a query once. If buckets or tables changed meanwhile, the caller may retry: no row has been returned yet.
+    /// Forgets all of a run but the scale of its products.
+    fn restart(&self, running: &mut RunningQuery, input: &QueryInput<'_>) {
+        let products = running.products.clone();
+        *running = self.start(running.site.cluster.clone(), input, running.site.analyze);
+        running.products = products;
+    }
+
+    /// Runs a query. If buckets or tables changed meanwhile, the caller may retry: no row has been returned yet.
     async fn run(
+        &self,
+        running: &mut RunningQuery,
+        input: &QueryInput<'_>,
+    ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
+        loop {
+            match self.run_once(running, input).await {
+                Err(error) => running.products.fall_back(error)?,
+                done => return done,
+            }
+            self.restart(running, input);
+        }
+    }
+
+    async fn run_once(
         &self,
         running: &mut RunningQuery,
         input: &QueryInput<'_>,
@@ -424,8 +463,15 @@ impl Engine {
         input: &QueryInput<'_>,
     ) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check_depth(&input.query)?;
-        let (plan, outputs, shared) =
-            self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
+        let plan_with = |products: &ProductScale| {
+            self.session.logical_plan(&running.site.schema, &input.query, Purpose::Statement(&input.params), products)
+        };
+        let mut planned = running.products.first_plan(plan_with)?;
+        if running.products.has_next() && plan_calls(&planned.0, |call| has_effect(call) || may_write(call)) {
+            running.products.make_final();
+            planned = plan_with(&running.products)?;
+        }
+        let (plan, outputs, shared) = planned;
         let plans = shared.iter().map(|part| &part.plan).chain([&plan]);
         running.tables = provider::tables_of(plans).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.table_ids())?;

@@ -30,25 +30,45 @@ impl Engine {
     ) -> Result<RowSet> {
         let query = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, outputs) = self.logical_plan(&mut running, &input).await?;
-            let declared = Arc::clone(logical.schema().inner());
-            let logical = self.run_first_parts(&mut running, logical, input.caller).await?;
-            let (logical, _domains) = self.decorrelate(&running, &logical).await?;
-            let mut options = DistributionOptions { allow_broadcast: true };
             loop {
-                let plan = self.executable_plan(&running, &logical, options).await?;
-                let schema = types::with_type_marks_of(&declared, &plan.schema());
-                let columns = result_columns(outputs.clone(), &schema).into_iter().collect();
-                match self.send_rows(&running, plan, &schema, columns, rows_max, sink).await {
-                    Err(error) if !sink.has_rows() => options = running.fall_back(error, &logical, options)?,
-                    result => return result,
+                match self.stream_once(&mut running, &input, rows_max, sink).await {
+                    Ok(Some(rows)) => return Ok(rows),
+                    Ok(None) => running.products.make_final(),
+                    Err(error) => running.products.fall_back(error)?,
                 }
+                self.restart(&mut running, &input);
             }
         };
         with_budget(&input, query).await
     }
 
+    async fn stream_once(
+        &self,
+        running: &mut RunningQuery,
+        input: &QueryInput<'_>,
+        rows_max: usize,
+        sink: &dyn RowSink,
+    ) -> Result<Option<RowSet>> {
+        let (logical, outputs) = self.logical_plan(running, input).await?;
+        let declared = Arc::clone(logical.schema().inner());
+        let logical = self.run_first_parts(running, logical, input.caller).await?;
+        let (logical, _domains) = self.decorrelate(running, &logical).await?;
+        let mut options = DistributionOptions { allow_broadcast: true };
+        loop {
+            let plan = self.executable_plan(running, &logical, options).await?;
+            let schema = types::with_type_marks_of(&declared, &plan.schema());
+            let columns = result_columns(outputs.clone(), &schema).into_iter().collect();
+            match self.send_rows(running, plan, &schema, columns, rows_max, sink).await {
+                Err(error) if !sink.has_rows() => options = running.fall_back(error, &logical, options)?,
+                result => return result,
+            }
+        }
+    }
+
     /// Executes the plan and sends its rows to `sink`. Returns the last rows, which are too few to be sent on their own.
+    ///
+    /// Rows cannot be taken back. So while a later one may need another scale of products, they are dropped, and
+    /// None says that the scale fits them all.
     async fn send_rows(
         &self,
         running: &RunningQuery,
@@ -57,7 +77,8 @@ impl Engine {
         columns: ResultColumns,
         rows_max: usize,
         sink: &dyn RowSink,
-    ) -> Result<RowSet> {
+    ) -> Result<Option<RowSet>> {
+        let is_trial = running.products.has_next();
         let context = self.session.task_context(running.site_for(&plan).await?, &self.pool);
         let mut stream = function_memory::execute_tracked(plan, context).map_err(from_datafusion_error)?;
         let no_rows = || RowSet { columns: columns.clone(), rows: Vec::new(), count: 0 };
@@ -74,10 +95,13 @@ impl Engine {
                 pending.count += fit;
                 batch = batch.slice(fit, batch.num_rows() - fit);
                 if pending.rows.len() >= SENT_BYTES_MIN {
-                    sink.send(std::mem::replace(&mut pending, no_rows())).await?;
+                    let rows = std::mem::replace(&mut pending, no_rows());
+                    if !is_trial {
+                        sink.send(rows).await?;
+                    }
                 }
             }
         }
-        Ok(pending)
+        Ok((!is_trial || pending.count == total).then_some(pending))
     }
 }

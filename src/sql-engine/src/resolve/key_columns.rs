@@ -19,7 +19,7 @@ use crate::resolve::scope::QueryLevel;
 use model::expression::SqlExpression;
 use model::program::Step;
 use model::{CompiledExpression, Index, Table};
-use sql_cluster::expression::computes_same;
+use sql_cluster::expression::{computes_same, may_exceed_scale};
 use sql_cluster::rules::Rules;
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::fold_case;
@@ -127,7 +127,10 @@ fn rewrite_clauses(
 fn is_replaceable(program: &CompiledExpression, rules: Rules) -> bool {
     // The key column of a partial index reads that of the predicate first.
     let reads_row = program.columns().count() > usize::from(program.steps.last() == Some(&Step::OnlyIf));
-    reads_row && program.sql_step().is_none_or(|sql| computes_same(sql, rules) && !depends_on_other_columns(sql))
+    reads_row
+        && program
+            .sql_step()
+            .is_none_or(|sql| computes_same(sql, rules) && !may_exceed_scale(sql) && !depends_on_other_columns(sql))
 }
 
 /// Whether the value in a query may depend on whether any of its tables has an array: see `semantics::array_rules`.

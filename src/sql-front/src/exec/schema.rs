@@ -223,7 +223,9 @@ impl Execution<'_> {
         let mut probe = views::with_limit_zero(&resolved)?;
         views::expand(&mut probe, &*schema)?;
         nextval::reject_nextval_for_each_row(&probe)?;
-        let columns = self.executor.engine.query(self.cluster, self.query_request(probe)).await?.columns().to_vec();
+        let columns =
+            self.executor.engine.query(self.cluster, self.query_request(probe.clone())).await?.columns().to_vec();
+        self.executor.engine.check_view(&schema, &probe)?;
         if *replace {
             self.check_types_unchanged(&view, &columns).await?;
         }

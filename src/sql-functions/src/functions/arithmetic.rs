@@ -411,7 +411,7 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
             let known = ALL.into_iter().zip(&*FUNCTIONS).find(|(_, function)| **function == call.func);
             match (known, &call.args[..]) {
                 (Some(((_, operation), _)), [left, right]) => (operation, left, right),
-                (None, [left, right]) if call.name() == rounded_product::NAME => (Operation::Multiply, left, right),
+                (None, [left, right]) if rounded_product::is_product(&expr) => (Operation::Multiply, left, right),
                 _ => return Ok(Transformed::no(expr)),
             }
         }
@@ -421,10 +421,7 @@ pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<
     if !is_number(&l) || !is_number(&r) {
         return Ok(Transformed::no(expr));
     }
-    if operation == Operation::Multiply
-        && rounded_product::function_for(&l, &r).is_some()
-        && matches!(&expr, Expr::ScalarFunction(call) if call.name() == rounded_product::NAME)
-    {
+    if rounded_product::is_product(&expr) && kind_of(operation, &l, &r).is_none() {
         return Ok(Transformed::no(expr));
     }
     let again = match kind_of(operation, &l, &r).and_then(|kind| function(kind, operation)) {
@@ -494,8 +491,7 @@ fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &D
 /// Plans operators: with the functions above for numbers, and with those of `temporal` for dates and times.
 #[derive(Debug)]
 pub struct OperatorPlanner {
-    /// Whether products of decimals follow `rounded_product`.
-    pub rounds_products: bool,
+    pub products: rounded_product::ProductScale,
 }
 
 impl ExprPlanner for OperatorPlanner {
@@ -568,9 +564,8 @@ impl ExprPlanner for OperatorPlanner {
         {
             return Ok(PlannerResult::Planned(function.call(vec![expr.left, expr.right])));
         }
-        if self.rounds_products
-            && expr.op == BinaryOperator::Multiply
-            && let Some(function) = rounded_product::function_for(&left, &right)
+        if expr.op == BinaryOperator::Multiply
+            && let Some(function) = self.products.function_for(&left, &right)
         {
             return Ok(PlannerResult::Planned(function.call(vec![expr.left, expr.right])));
         }

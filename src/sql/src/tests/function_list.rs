@@ -26,7 +26,8 @@ jsonb_path_exists_opr jsonb_path_match_opr jsonb_path_text json_field jsonb_assi
 array_order cast_to_marked domain_value inet_compare inet_text sort_key with_sort_key without_sort_key
 bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits slice_dimension
 regex_operator regex_test similar_regex to_iso_8601
-decimal_multiply bytes_overlay bytes_position bytes_substring
+decimal_multiply decimal_multiply_checked decimal_multiply_coarse decimal_multiply_trimmed
+bytes_overlay bytes_position bytes_substring
 ";
 
 /// Every DataFusion function is either listed or in `INTERNAL`, and `INTERNAL` has no other names.

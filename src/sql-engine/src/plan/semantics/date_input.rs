@@ -11,6 +11,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
 use generics::{Plan, Tree};
 use model::ColumnType;
 use postgres::datetime::{DateContext, is_date_or_time};
+use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::{arrays, convert, date_input};
 use sql_functions::types::{column_type_of, parse_type};
 
@@ -28,6 +29,23 @@ pub fn apply_date_input(plan: LogicalPlan, context: &dyn Fn() -> DateContext) ->
     }
     let context = context();
     rewrite_expressions(plan, &|expr, schema| Ok(rewritten(expr, schema, context)))
+}
+
+/// Errors: `WrongType` for a literal that needs the current time or the date order of this session.
+pub fn reject_session_dates(plan: &LogicalPlan, session: DateContext) -> DfResult<()> {
+    let error_of = |expr: &Expr| {
+        let (ty, Expr::ScalarFunction(call)) = (target_type(expr)?, expr) else { return None };
+        let text = string_literal(call.args.first()?)?;
+        session.to_iso(text, ty).ok()?;
+        DateContext { zone: session.zone, ..DateContext::default() }.to_iso(text, ty).err()
+    };
+    plan.apply_deep(&mut |node| {
+        node.apply_exprs(&mut |expr| {
+            expr.exists(&mut |part| error_of(part).map_or(Ok(false), |error| Err(to_datafusion_error(error))))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(())
 }
 
 fn string_literal(expr: &Expr) -> Option<&str> {

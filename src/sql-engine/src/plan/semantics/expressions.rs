@@ -57,9 +57,10 @@ use model::{Code, ColumnType, Error};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::concat::concatenated;
 use sql_functions::functions::interpreted::callee_of;
+use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::functions::{
     arithmetic, byte_length, byte_parts, catalog, convert, floats, interval_length, is_own_function, json_build,
-    markers, quantified, rounded_product, wrong_types_error,
+    markers, quantified, wrong_types_error,
 };
 use sql_functions::limits::value_size::with_size_limit;
 use sql_functions::types::column_type_from_metadata;
@@ -103,8 +104,8 @@ pub fn apply_type_rules_to_constant(expr: Expr) -> DfResult<Expr> {
 /// Applies our type semantics to the expressions of a plan, and of the subqueries in it.
 ///
 /// Errors: `WrongType`.
-pub fn apply_type_rules(plan: LogicalPlan, rounds_products: bool) -> DfResult<LogicalPlan> {
-    let mut plan = apply_once(plan, rounds_products)?;
+pub fn apply_type_rules(plan: LogicalPlan, products: &ProductScale) -> DfResult<LogicalPlan> {
+    let mut plan = apply_once(plan, products)?;
     // Types that changed may change others, at most through all levels of subqueries.
     for _ in 0..ROUNDS_MAX {
         let refreshed = refresh_outer_types(plan)?;
@@ -112,7 +113,7 @@ pub fn apply_type_rules(plan: LogicalPlan, rounds_products: bool) -> DfResult<Lo
         if !refreshed.transformed {
             break;
         }
-        plan = apply_once(plan, rounds_products)?;
+        plan = apply_once(plan, products)?;
     }
     Ok(plan)
 }
@@ -125,11 +126,9 @@ fn rounded_count(count: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> 
     Ok(Transformed::yes(rewrite(cast(count, DataType::Int64), schema)?.data))
 }
 
-fn apply_once(plan: LogicalPlan, rounds_products: bool) -> DfResult<LogicalPlan> {
-    let rewrite = |part: Expr, schema: &DFSchema| match rounds_products {
-        true => rewrite(part, schema)?.transform_data(|part| Ok(rounded_product::limit_scale(part, schema))),
-        false => rewrite(part, schema),
-    };
+fn apply_once(plan: LogicalPlan, products: &ProductScale) -> DfResult<LogicalPlan> {
+    let rewrite =
+        |part: Expr, schema: &DFSchema| rewrite(part, schema)?.transform_data(|part| Ok(products.apply(part, schema)));
     let applied = plan.transform_up_deep(&mut |node| {
         if let LogicalPlan::Filter(filter) = &node {
             check_boolean(&filter.predicate, filter.input.schema())?;

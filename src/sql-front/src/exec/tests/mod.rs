@@ -77,6 +77,10 @@ impl QueryEngine for MockEngine {
         Err(unsupported("the engine is a mock"))
     }
 
+    fn check_view(&self, _: &Arc<dyn Schema>, _: &Query) -> Result<()> {
+        Ok(())
+    }
+
     fn lower_query(&self, _: &Arc<dyn Schema>, _: &Query, _: &Parameters) -> Result<(LightQuery, Vec<ResultColumn>)> {
         Err(unsupported("the engine is a mock"))
     }

@@ -34,7 +34,7 @@ def unload(connection, options):
 
 def test_copy_converts_each_character_of_each_encoding(pair):
     for connection in pair:
-        connection.execute("CREATE TABLE line (v TEXT)")
+        connection.execute("DROP TABLE IF EXISTS line; CREATE TABLE line (v TEXT)")
         for name, codec in CODECS.items():
             text = bytes(range(128, 256)).decode(codec, "ignore")
             load(connection, text.encode(codec), f"ENCODING '{name}'")
@@ -48,6 +48,26 @@ def test_copy_converts_each_character_of_each_encoding(pair):
         assert unload(connection, "ENCODING 'UTF8'") == "€\n€\n".encode()
         with pytest.raises(psycopg.errors.UntranslatableCharacter):
             unload(connection, "ENCODING 'LATIN1'")
+
+
+def test_a_later_byte_of_a_character_is_no_escape_or_delimiter(pair):
+    words = {"SJIS": "ｱポ表.ソ", "EUC_JP": "ｱé表", "GBK": "中亅乗.乗", "UHC": "한똠", "EUC_KR": "한글"}
+    for connection in pair:
+        connection.execute("DROP TABLE IF EXISTS line; CREATE TABLE line (v TEXT)")
+        for name, word in words.items():
+            connection.execute(f"SET client_encoding = {name}")
+            data = f"{word}\n".encode(name) * 2
+            for options in "DELIMITER '|'", r"FORMAT csv, QUOTE '|', ESCAPE '\'":
+                with connection.cursor().copy(f"COPY line FROM STDIN ({options})") as copy:
+                    for byte in data:
+                        copy.write(bytes([byte]))
+                assert unload(connection, options) == data
+                assert unload(connection, "ENCODING 'UTF8'") == f"{word}\n".encode() * 2
+                deleted = connection.execute(f"DELETE FROM line WHERE v = '{word}' AND v = %s RETURNING v", [word])
+                assert deleted.fetchall() == [(word,)] * 2
+            with pytest.raises(psycopg.DataError):
+                load(connection, data[:-2], "FORMAT text")
+    assert_same(pair, ["SET client_encoding = SJIS", "SELECT chr(12316), chr(65374), chr(8544)"])
 
 
 def test_values_have_the_encoding_of_the_client(pair):

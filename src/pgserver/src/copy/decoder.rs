@@ -59,7 +59,7 @@ impl Decoder {
         Ok(Self {
             encoding,
             input: InputBuffer::default(),
-            lines: LineSplitter::new(&options),
+            lines: LineSplitter::new(&options, encoding),
             tuples: TupleSplitter::default(),
             fields: LineFields::default(),
             header: options.header,

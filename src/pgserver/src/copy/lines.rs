@@ -6,6 +6,7 @@
 use super::input::{InputBuffer, format_error};
 use super::options::CopyOptions;
 use model::{Error, Result};
+use postgres::encoding::Encoding;
 
 /// The longest sequence that must be seen at once: `\.` and CRLF.
 const LOOKAHEAD_BYTES: usize = 4;
@@ -23,6 +24,7 @@ pub struct LineSplitter {
     quoting: Option<(u8, u8)>,
     /// The bytes that the scan must stop at.
     is_special: [bool; 256],
+    encoding: Encoding,
     line_end: Option<LineEnd>,
     /// The number of bytes of the current line that were scanned. The next fields have the scanner's state after them.
     scanned: usize,
@@ -36,13 +38,15 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    pub fn new(options: &CopyOptions) -> Self {
+    pub fn new(options: &CopyOptions, encoding: Encoding) -> Self {
         let (quoting, mut is_special) = (options.is_csv().then_some((options.quote, options.escape)), [false; 256]);
         let quotes = quoting.into_iter().flat_map(|(quote, escape)| [quote, escape]);
         quotes.chain(*b"\n\r\\").for_each(|byte| is_special[usize::from(byte)] = true);
+        (0x80..=0xff_u8).for_each(|byte| is_special[usize::from(byte)] |= encoding.character_length(byte) > 1);
         Self {
             quoting,
             is_special,
+            encoding,
             line_end: None,
             scanned: 0,
             is_quoted: false,
@@ -80,14 +84,16 @@ impl LineSplitter {
             self.scanned += ordinary;
             let (at, rest) = (self.scanned, &data[self.scanned..]);
             let byte = match rest {
-                [] | [b'\r' | b'\\', ..] if rest.len() < LOOKAHEAD_BYTES && !is_complete => return Ok(None),
+                [] | [b'\r' | b'\\' | 0x80..=0xff, ..] if rest.len() < LOOKAHEAD_BYTES && !is_complete => {
+                    return Ok(None);
+                }
                 [] => {
                     self.has_ended = true;
                     return Ok(Some((at, 0)));
                 }
                 [byte, ..] => *byte,
             };
-            self.scanned += 1;
+            self.scanned += self.encoding.character_length(byte).min(rest.len());
             self.follow_quotes(byte);
             match rest {
                 [b'\r' | b'\n', ..] if !self.is_quoted => return self.end_length(rest).map(|end| Some((at, end))),
@@ -95,7 +101,7 @@ impl LineSplitter {
                     self.has_ended = true;
                     return Ok(Some((at, 0)));
                 }
-                [b'\\', _, ..] if self.quoting.is_none() => self.scanned += 1,
+                [b'\\', 0..=0x7f, ..] if self.quoting.is_none() => self.scanned += 1,
                 _ => {}
             }
         }

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 
 /// A code, a phrase of its messages, and PostgreSQL's. `{name}` matches up to the text that follows it, or to the end.
 /// The details of an error take precedence for `{table}` and `{constraint}`, since they have no schema.
+/// `{ours}` keeps the matched phrase, for the programs that know it.
 #[rustfmt::skip]
 const PHRASES: &[(Code, &str, &str)] = &[
     (Code::DuplicateKey, r#"table "{table}" already has a row with this primary key"#, DUPLICATE),
@@ -47,8 +48,43 @@ const PHRASES: &[(Code, &str, &str)] = &[
     (Code::WrongType, r#""{text}" is not a value of type {type}"#, r#"invalid input syntax for type {type}: "{text}""#),
     (Code::WrongType, r#""{text}" is not a UUID"#, r#"invalid input syntax for type uuid: "{text}""#),
     (Code::AccessDenied, r#"user "{user}" has no right to {rights} on {kind} "{name}""#,
-        r#"permission denied for {kind} {name}: user "{user}" has no right to {rights} on {kind} "{name}""#),
+        "permission denied for {kind} {name}: {ours}"),
     (Code::Conflict, "could not serialize access: ", "could not serialize access due to concurrent update: "),
+    (Code::DuplicateKey, r#"table "{table}" has several rows with one key of the unique index "{constraint}""#,
+        r#"could not create unique index "{constraint}": {ours}"#),
+    (Code::ForeignKeyViolation, r#"a row of table "{table}" violates the foreign key "{constraint}""#,
+        r#"insert or update on table "{table}" violates foreign key constraint "{constraint}": {ours}"#),
+    (Code::SchemaAborted, r#"a row of table "{table}" violates the check constraint "{constraint}""#,
+        r#"check constraint "{constraint}" of relation "{table}" is violated by some row: {ours}"#),
+    (Code::SchemaAborted, r#"column "{column}" of table "{table}" cannot be null"#,
+        r#"column "{column}" of relation "{table}" contains null values: {ours}"#),
+    (Code::SchemaAborted, r#"table "{table}" has several rows with one"#, "could not create unique index: {ours}"),
+    (Code::NullViolation, r#"column "{column}" is NOT NULL and has no default"#,
+        r#"column "{column}" contains null values: {ours}"#),
+    (Code::NoSuchTable, r#"sequence "{name}" does not exist"#, r#"relation "{name}" does not exist: {ours}"#),
+    (Code::NoSuchTable, r#"there is no sequence "{name}""#, r#"sequence "{name}" does not exist: {ours}"#),
+    (Code::NoSuchIndex, r#"table "{table}" has no constraint "{name}""#,
+        r#"constraint "{name}" of relation "{table}" does not exist: {ours}"#),
+    (Code::NoSuchFunction, r#"there is no procedure or function "{name}""#, "function {name} does not exist: {ours}"),
+    (Code::InvalidStatement, r#"there is no type "{name}""#, r#"type "{name}" does not exist: {ours}"#),
+    (Code::InvalidStatement, r#"column "{name}" is ambiguous"#, r#"column reference "{name}" is ambiguous: {ours}"#),
+    (Code::InvalidStatement, "a scalar subquery returned more than one row",
+        "more than one row returned by a subquery used as an expression: {ours}"),
+    (Code::InvalidStatement, "ON CONFLICT DO UPDATE cannot change a row twice",
+        "ON CONFLICT DO UPDATE command cannot affect row a second time: {ours}"),
+    (Code::InvalidStatement, "ON CONFLICT names columns that are neither",
+        "there is no unique or exclusion constraint matching the ON CONFLICT specification: {ours}"),
+    (Code::InvalidStatement, "cannot write or lock rows: the transaction is read only",
+        "cannot execute this statement in a read-only transaction: {ours}"),
+    (Code::InUse, r#"table "{name}" can not be dropped: foreign key"#,
+        "cannot drop table {name} because other objects depend on it: {ours}"),
+    (Code::InUse, r#"table "{name}" can not be truncated: foreign key"#,
+        "cannot truncate a table referenced in a foreign key constraint: {ours}"),
+    (Code::WrongType, "the text is not JSON", "invalid input syntax for type json: {ours}"),
+    (Code::ValueOutOfRange, "{value} does not fit decimal", "numeric field overflow: {ours}"),
+    (Code::ValueOutOfRange, "{value} does not fit smallint", "smallint out of range: {ours}"),
+    (Code::ValueOutOfRange, "{value} does not fit integer", "integer out of range: {ours}"),
+    (Code::ValueOutOfRange, "{value} does not fit bigint", "bigint out of range: {ours}"),
 ];
 const DUPLICATE: &str = r#"duplicate key value violates unique constraint "{constraint}""#;
 const NO_RELATION: &str = r#"relation "{name}" does not exist"#;
@@ -90,6 +126,7 @@ fn replace<'t>(text: &'t str, ours: &'t str, theirs: &str, mut values: Vec<(&'t 
         values.push((name, value));
         rest = after;
     }
+    values.push(("ours", &text[before.len()..text.len() - rest.len()]));
     let (start, placeholders) = parts(theirs);
     let mut replaced = [before, start].concat();
     for (name, end) in placeholders {

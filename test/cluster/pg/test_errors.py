@@ -318,6 +318,11 @@ def test_set_not_null_beside_another_change_reports_a_null(both, other):
         "ALTER TABLE absent ADD a INT",
         "DROP TABLE absent",
         "SELECT p.absent FROM parent p",
+        "SELECT absent.id",
+        "SELECT id FROM parent, child",
+        "SELECT nextval('absent')",
+        "DROP SEQUENCE absent",
+        "SELECT 1::absent",
         "SELECT 'x'::uuid",
         "UPDATE parent SET absent = 1",
         "CREATE TABLE parent (id INT)",
@@ -332,5 +337,22 @@ def test_set_not_null_beside_another_change_reports_a_null(both, other):
 )
 def test_a_common_error_has_the_phrase_of_postgresql(both, text):
     for statement in {text.format(key) for key in KEYS}:
+        ours, theirs = (diagnostics(connection, statement).message_primary for connection in both)
+        assert theirs in ours
+
+
+def test_an_error_about_existing_rows_has_the_phrase_of_postgresql(both):
+    for conn in both:
+        conn.execute("CREATE TABLE twin (id INT PRIMARY KEY, a SMALLINT, b NUMERIC(2,1), c JSONB)")
+        conn.execute("INSERT INTO twin VALUES (1, -7), (2, -7)")
+    changes = "ADD UNIQUE (a); ADD CHECK (a > 0); ALTER b SET NOT NULL; ADD FOREIGN KEY (a) REFERENCES parent"
+    for statement in (
+        *(f"ALTER TABLE twin {change}" for change in [*changes.split(";"), "DROP CONSTRAINT absent"]),
+        *(f"UPDATE twin SET {value}" for value in ("a = 99999", "b = 10", "c = 'x'", "a = (SELECT a FROM twin)")),
+        *(f"INSERT INTO twin VALUES (1), (1) ON CONFLICT ({key}) DO UPDATE SET a = 0" for key in ("id", "a")),
+        "CREATE UNIQUE INDEX ON twin (a)",
+        "TRUNCATE parent",
+        "DROP TABLE parent",
+    ):
         ours, theirs = (diagnostics(connection, statement).message_primary for connection in both)
         assert theirs in ours

@@ -79,7 +79,12 @@ impl Resolver<'_> {
                 return self.note_outer_reference(at, expr);
             }
         }
-        let error = Error::new(Code::NoSuchColumn, format!("column \"{table}.{name}\" does not exist"));
+        let mut message = format!("column \"{table}.{name}\" does not exist");
+        // The port could not tell this message from that of a column with a dot in its name.
+        if self.schema.client_session().is_some() {
+            message = format!("missing FROM-clause entry for table \"{table}\": {message}");
+        }
+        let error = Error::new(Code::NoSuchColumn, message);
         Err(error.with_hint(format!("no table named \"{table}\" is visible in this part of the query")))
     }
 

@@ -23,7 +23,7 @@ PATTERNS = [
 TEXTS = ["", "aaab\ncat_9 Cc", "abcd 123 a+ b", "b\nC\a\b\\\x1b\f\r\t\v<a{b>&["]
 CALLS = r"""
 v ~ '\ya\y', v !~ '\ya\y', v ~* '\mA', v !~* '\mA', v ~ p, v ~ NULL, v::char(20) ~ '\s\Z', v ~ ('\y' || p)
-v ~ ANY (ARRAY['\ycat\y', '\Ab']), v !~ ALL ('{"(.)\\1"}'), CASE WHEN id > 1 THEN v ~ '\Aa' END
+v ~ ANY (ARRAY['\ycat\y', '\Ab']), v !~ ALL ('{(.)\\1}'), CASE WHEN id > 1 THEN v ~ '\Aa' END
 regexp_like(v, p), regexp_like(v, 'A\M', 'i'), regexp_like(v, '.', 'q'), regexp_count(v, '\y', 2)
 regexp_instr(v, '\m(.)', 1, 2, 1, '', 1), substring(v FROM 'c|ca|cat'), regexp_match(v, p)
 regexp_substr(v, p), regexp_substr(v, '\w+', 2, 2), regexp_substr(v, '(A)(.)', 1, 1, 'i', 2), regexp_substr(v, '', 99)

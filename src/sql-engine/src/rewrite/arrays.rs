@@ -1,10 +1,26 @@
 //! Rewrites `ARRAY[a, b]` as a call of `make_array`. DataFusion plans the elements of `ARRAY[...]` without the outer
-//! queries and CTEs that they may reference.
+//! queries and CTEs that they may reference. Also quotes the elements of array literals that the engine could not read.
 
-use crate::rewrite::call;
-use model::Result;
-use sql_syntax::walk;
-use sqlparser::ast::{Expr, Query};
+use crate::rewrite::{call, text};
+use model::{Result, Value, array};
+use sql_syntax::{literal, walk};
+use sqlparser::ast::{DataType, Expr, Query};
+
+/// Rewrites `'{a\,b}'` as `'{"a,b"}'`. The engine reads a backslash only within quotes, and stored expressions must
+/// accept the same texts in every build.
+pub fn quote_escaped_elements(expr: &mut Expr) {
+    let operand = match expr {
+        Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => right,
+        Expr::Cast { expr, data_type: DataType::Array(_), .. } => expr,
+        _ => return,
+    };
+    if let Some(Ok(Value::Text(written))) = literal::constant_value(operand)
+        && written.contains('\\')
+        && let Ok(items) = array::parse_strings(&written)
+    {
+        **operand = text(&array::to_text(&items, false));
+    }
+}
 
 /// Rewrites the arrays that contain a column or a subquery. It runs last, since other rewrites look for `ARRAY[...]`.
 pub fn rewrite_as_calls(query: &mut Query) -> Result<()> {

@@ -198,6 +198,9 @@ impl walk::RewritingVisitor for QueryRewriter<'_> {
         }
         typed::slice_last_dimension(expr);
         typed::keep_spaces_of_printed_literals(expr);
+        if self.schema.supports_format_17() {
+            arrays::quote_escaped_elements(expr);
+        }
         quantified::expand_array_literal(expr)
     }
 

@@ -16,7 +16,9 @@ use sql_syntax::nextval::{named_sequence, sequence_function_of};
 use sql_syntax::parts::quoted;
 use sql_syntax::server_functions::SequenceFunction;
 use sql_syntax::{has_only_body, plain_select, walk};
-use sqlparser::ast::{Expr, Query, Select, SelectItem, SetExpr};
+use sqlparser::ast::{
+    CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr,
+};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
@@ -60,6 +62,8 @@ pub(crate) async fn evaluate_nextval(
     if !found.iter().any(|call| call.in_function) && has_conditional_call(query)? {
         return Ok(());
     }
+    walk::change(query, &mut UnreachedCalls)?;
+    let found = Finder::of(query, false)?;
     let mut numbers = VecDeque::with_capacity(found.len());
     for Call { call, in_function } in found {
         let name = match call {
@@ -78,6 +82,35 @@ pub(crate) async fn evaluate_nextval(
         numbers.extend(cluster.next_sequence_values(&sequence, 1, deadline).await?);
     }
     walk::change(query, &mut Filler(numbers))
+}
+
+/// Replaces the call in `coalesce($1, nextval(...))` with a number of the same type, if a constant precedes it.
+struct UnreachedCalls;
+
+impl walk::RewritingVisitor for UnreachedCalls {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        fn has_value(expr: &Expr) -> bool {
+            match expr {
+                Expr::Nested(inner) | Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: inner, .. } => {
+                    has_value(inner)
+                }
+                _ => matches!(literal::constant_value(expr), Some(Ok(Value::Integer(_)))),
+            }
+        }
+        let Expr::Function(call) = expr else { return Ok(()) };
+        if let FunctionArguments::List(list) = &mut call.args
+            && let [
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(first)),
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(second)),
+            ] = &mut list.args[..]
+            && has_value(first)
+            && call.name.to_string().eq_ignore_ascii_case("coalesce")
+            && matches!(constant_call(second), Some(SequenceCall::Next { .. }))
+        {
+            *second = literal::expression_not_ordinal(&Value::Integer(1));
+        }
+        Ok(())
+    }
 }
 
 /// Whether a call is within CASE or `coalesce`, where only the engine knows whether it is reached, and all calls are in

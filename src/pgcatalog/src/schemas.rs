@@ -107,11 +107,16 @@ impl Catalog {
     pub(crate) fn visible_class(&self, name: &str) -> Option<&Class> {
         let class_in = |schema: &str| self.objects().class_named(self.schema_oid(schema)?, name);
         let of_system = self.objects().class_named(oids::PG_CATALOG, name);
-        if of_system.is_some() || self.path.temporary().is_none() {
-            return self.path.searched().find_map(class_in).or(of_system);
+        if of_system.is_none() && self.path.temporary().is_none() {
+            return self.path.searched().find_map(class_in);
         }
-        let stored = self.path.find(name, |stored| self.class_of_stored_name(stored).is_some())?;
-        self.class_of_stored_name(&stored)
+        let precedes_system = |stored: &str| {
+            stored == name || !temporary::is_temporary(stored) && self.path.has_catalog_after(self.schema_of(stored))
+        };
+        let is_found = |stored: &str| {
+            (of_system.is_none() || precedes_system(stored)) && self.class_of_stored_name(stored).is_some()
+        };
+        self.path.find(name, is_found).and_then(|stored| self.class_of_stored_name(&stored)).or(of_system)
     }
 
     /// Whether a class can be named without its schema.

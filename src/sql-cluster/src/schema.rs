@@ -117,7 +117,18 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The caller's search path.
     fn search_path(&self) -> SearchPath {
         let role = self.path_overrides().owner.as_deref();
-        self.search_path_setting().map_or_else(SearchPath::public, |value| self.search_path_of(&value, role))
+        self.search_path_or_public(self.search_path_setting(), role)
+    }
+    /// Like `search_path_of`, for a caller that may have no `search_path`.
+    fn search_path_or_public(&self, value: Option<String>, role: Option<&str>) -> SearchPath {
+        match value {
+            None if !self.has_catalog_namesakes() => SearchPath::public(),
+            value => self.search_path_of(value.as_deref().unwrap_or(model::namespace::PUBLIC_SCHEMA), role),
+        }
+    }
+    /// Whether a relation of `public` hides one of `pg_catalog` from some users only.
+    fn has_catalog_namesakes(&self) -> bool {
+        false
     }
     /// The search path with which the body of a routine begins, if the caller calls it.
     fn search_path_in(&self, routine: &Routine) -> SearchPath {
@@ -126,7 +137,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         let owner = owner.filter(|_| self.routine(&routine.name).is_some());
         let role = owner.as_deref().or(self.path_overrides().owner.as_deref());
         let value = own_search_path(routine).map(str::to_owned).or_else(|| self.search_path_setting());
-        value.map_or_else(SearchPath::public, |value| self.search_path_of(&value, role))
+        self.search_path_or_public(value, role)
     }
     /// Whether every name of the caller means an object of `public`, so that a text can be parsed without the catalog.
     fn has_plain_names(&self) -> bool {
@@ -135,6 +146,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
             && self.client_session().is_none_or(|client| client.has_plain_path())
             // Without the catalog, this word is a keyword before the name of a table.
             && !self.has_relation("only")
+            && !self.has_catalog_namesakes()
     }
     /// The name of the database that the caller has connected to.
     fn database_name(&self) -> &str {

@@ -11,6 +11,7 @@ import tarantool
 
 from harness import pg
 from harness.http import address_of, with_http
+from harness.programs import Client
 from harness.users import PASSWORD, login
 from harness.waiting import wait_until
 from pg.waits import value
@@ -106,6 +107,21 @@ def test_a_caller_cannot_replace_the_objects_of_a_definer(admin, clerk, body):
 def test_all_of_a_definer_runs_as_its_owner(admin, keeper, condition):
     admin.execute(f"CREATE OR REPLACE FUNCTION holds() RETURNS bool SECURITY DEFINER RETURN {condition}")
     assert value(keeper, "SELECT holds()") is True
+
+
+def test_a_view_in_public_hides_the_catalog_only_from_its_owner(db, admin, clerk, keeper):
+    first = "SELECT min(amname::text) FROM pg_am"
+    bodies = ["sql AS 'SELECT method()'", f"sql AS '{first}'", f"plpgsql AS 'BEGIN RETURN ({first}); END'"]
+    admin.execute(f"CREATE FUNCTION method() RETURNS text LANGUAGE sql AS '{first}'")
+    keeper.execute("CREATE VIEW pg_am AS SELECT 'own' AS amname; GRANT SELECT ON pg_am TO PUBLIC")
+    assert value(keeper, first) == value(admin, "TABLE public.pg_am") == "own"
+    assert Client(db, "keeper", PASSWORD).sql(first) == [["own"]]
+    assert value(admin, first) == value(clerk, first) == db.sql(first)[0][0] == "brin"
+    assert value(clerk, "SELECT ARRAY['pg_am'::regclass::int, 'pg_namespace'::regclass::int]") == [2601, 2615]
+    for body in [*bodies, f"sql RETURN ({first})"]:
+        admin.execute(f"CREATE OR REPLACE FUNCTION guarded() RETURNS text SECURITY DEFINER LANGUAGE {body}")
+        assert value(keeper, "SELECT guarded()") == "brin", body
+    keeper.execute("DROP VIEW pg_am")
 
 
 def test_a_function_borrows_no_privileges(admin, keeper):

@@ -26,7 +26,7 @@ use postgres::variables::{TypedVariables, split_names};
 use sql::bridge::planning_engine;
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// A version of the catalog, seen from this instance.
@@ -41,6 +41,8 @@ pub struct CatalogSchema {
     client: Option<Arc<ClientSession>>,
     trigger_depth: usize,
     path_overrides: PathOverrides,
+    /// See `Schema::has_catalog_namesakes`. Each statement asks, so it is computed once.
+    pub has_catalog_namesakes: bool,
 }
 
 impl CatalogSchema {
@@ -49,6 +51,7 @@ impl CatalogSchema {
         Self {
             state: Arc::default(),
             me: "".into(),
+            has_catalog_namesakes: false,
             rows: Arc::default(),
             by: None,
             client: None,
@@ -80,7 +83,8 @@ impl CatalogSchema {
     }
 
     pub fn with_state(&self, state: State) -> Self {
-        Self { state: Arc::new(state), ..self.clone() }
+        let has_catalog_namesakes = relations::namesakes(&state).next().is_some();
+        Self { state: Arc::new(state), has_catalog_namesakes, ..self.clone() }
     }
 
     fn with_temporary_schema(&self, mut path: SearchPath) -> SearchPath {
@@ -88,6 +92,15 @@ impl CatalogSchema {
             path.add_temporary(client.temporary.name());
         }
         path
+    }
+
+    /// The relations of `public` that must not hide those of `pg_catalog` from a role.
+    fn namesakes_of_others(&self, by: &Identity, path: &SearchPath) -> BTreeSet<String> {
+        let is_distrusted = |owner| !by.has_role(owner) && !path.has_catalog_after(relations::PUBLIC);
+        relations::namesakes(&self.state)
+            .filter(|(_, owner)| is_distrusted(*owner))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     fn catalog_relation(&self, schema: &str, name: &str) -> Option<&'static Relation> {
@@ -104,6 +117,7 @@ pub fn publish(state: &Arc<State>, me: &InstanceName) {
     let schema = CatalogSchema {
         state: Arc::clone(state),
         me: me.clone(),
+        has_catalog_namesakes: relations::namesakes(state).next().is_some(),
         rows,
         by: None,
         client: None,
@@ -119,16 +133,7 @@ pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
     *ROWS.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&rows));
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
     if let Some(schema) = current.as_ref() {
-        let (state, me) = (Arc::clone(&schema.state), schema.me.clone());
-        *current = Some(Arc::new(CatalogSchema {
-            state,
-            me,
-            rows,
-            by: None,
-            client: None,
-            trigger_depth: 0,
-            path_overrides: PathOverrides::default(),
-        }));
+        *current = Some(Arc::new(CatalogSchema { rows, ..CatalogSchema::clone(schema) }));
     }
 }
 
@@ -208,7 +213,9 @@ impl Schema for CatalogSchema {
             let mut path = self.with_temporary_schema(self.state.search_path(&names, &identity, role));
             // The caller of a SECURITY DEFINER routine must not be able to replace the routine's tables with its own.
             let of_others = path.temporary().map(|own| self.state.temporary_namesakes_of_others(own, identity.role));
-            path.distrust(of_others.unwrap_or_default());
+            let mut distrusted = self.namesakes_of_others(&identity, &path);
+            distrusted.extend(of_others.unwrap_or_default());
+            path.distrust(distrusted);
             return path;
         }
         // An administrator has no identity here, but its session knows its name.
@@ -216,7 +223,14 @@ impl Schema for CatalogSchema {
             (None, Some(client)) => client.identity.user.clone(),
             _ => self.user_name(),
         };
-        self.with_temporary_schema(self.state.search_path(&names, &self.caller(), &user))
+        let by = self.caller();
+        let mut path = self.with_temporary_schema(self.state.search_path(&names, &by, &user));
+        path.distrust(self.namesakes_of_others(&by, &path));
+        path
+    }
+
+    fn has_catalog_namesakes(&self) -> bool {
+        self.has_catalog_namesakes
     }
 
     fn database_name(&self) -> &str {

@@ -11,10 +11,13 @@ use model::Result;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Returns what the names of a session depend on besides the definitions; None if they mean the same as over IPROTO.
+/// Returns what the names of a session depend on besides the definitions; None if they depend on nothing else.
 pub fn path_key(session: &Session) -> Option<String> {
-    let (client, schema) = (session.client_session()?, schema::current()?);
-    if schema.state.schema.namespaces.has_only_public() && client.has_plain_path() {
+    let schema = schema::current()?;
+    let Some(client) = session.client_session() else {
+        return schema.has_catalog_namesakes.then(|| format!("{},{},", schema.state.access.version, session.user()));
+    };
+    if schema.state.schema.namespaces.has_only_public() && client.has_plain_path() && !schema.has_catalog_namesakes {
         return None;
     }
     let temporary = if client.temporary.is_in_use() { client.temporary.name() } else { "" };

@@ -4,9 +4,12 @@
 //! lines list the columns as `name:type`, or `name:type=value` for a value that most rows have.
 
 use catalog::State;
-use model::Value;
+use catalog::access::Object;
+use model::access::ADMIN;
+use model::{RoleId, Value};
 use postgres::oids;
 use postgres::types::Type;
+use std::ops::Bound;
 use std::sync::LazyLock;
 
 pub const PG_CATALOG: &str = "pg_catalog";
@@ -130,6 +133,22 @@ pub fn resolve(state: &State, is_postgres_client: bool, schema: &str, name: &str
         PG_CATALOG | INFORMATION_SCHEMA => find(schema, name),
         _ => None,
     }
+}
+
+/// The tables and views of `public` that have the name of a relation of `pg_catalog`, with their owners, unless that
+/// is `admin`. Each hides the relation only from its owner: a view would run its functions as any other reader.
+pub fn namesakes(state: &State) -> impl Iterator<Item = (&String, RoleId)> {
+    // The ranges leave out the temporary tables of all sessions.
+    let candidates = [("pg_", "pg_temp"), ("pg_temp~", "pg_~")].into_iter().flat_map(move |(from, to)| {
+        let range = (Bound::Included(from), Bound::Excluded(to));
+        let tables = state.schema.tables.range::<str, _>(range).map(|(name, _)| name);
+        tables.chain(state.schema.views.range::<str, _>(range).map(|(name, _)| name))
+    });
+    candidates.filter(|name| find(PG_CATALOG, name).is_some()).filter_map(move |name| {
+        let object =
+            state.schema.tables.get(name).map_or_else(|| Object::View(name.clone()), |it| Object::Table(it.id));
+        Some((name, state.access.owner(&object))).filter(|(_, owner)| *owner != ADMIN)
+    })
 }
 
 /// The OID of a table of `pg_catalog`, by which other rows refer to it.

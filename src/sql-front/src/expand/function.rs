@@ -14,6 +14,7 @@ use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path,
 use crate::expand::overloads::{self, CallSite};
 use crate::expand::type_of;
 use crate::expand::{cast_calls, row_arguments, row_outputs, views};
+use crate::parse::name_scope::may_name_catalog_namesake;
 use crate::parse::template::{parse_query_template, select_expression};
 use crate::result_shape::ResultShape;
 use model::routine::{CALL_DEPTH_MAX, Parameter, Returns, Routine};
@@ -396,7 +397,9 @@ impl<'a> Expansion<'a> {
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
         // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
         let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
-        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)? {
+        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)?
+            || may_name_catalog_namesake(&function.body, schema)
+        {
             return Ok(None);
         }
         // They also lack the overloads created since.

@@ -107,6 +107,18 @@ impl<'a> NameScope<'a> {
             && !self.path.borrow().has_catalog_after(self.split_name(stored).0)
     }
 
+    /// Whether a name without a schema means a relation of `pg_catalog`, although `public` has one of that name too.
+    pub fn skips_public_namesake(&self, name: &str) -> bool {
+        let is_found = |stored: &str| {
+            self.schema.has_relation(stored) && !is_temporary(stored) && !self.is_hidden_by_catalog(name, stored)
+        };
+        name.starts_with("pg_")
+            && self.schema.has_relation(name)
+            && !self.transition_tables.contains(name)
+            && matches!(self.schema.system_columns(CATALOG_SCHEMA, name), Some(SystemColumns::Catalog(_)))
+            && self.path.borrow().find(name, is_found).is_none()
+    }
+
     /// Returns the lookups that `parse` makes in this scope.
     pub fn lookups_of(&self, parse: impl FnOnce() -> Result<()>) -> Result<Lookups> {
         self.lookups.replace(Some(Lookups::new()));
@@ -120,6 +132,7 @@ impl<'a> NameScope<'a> {
         let found = self.find(kind, name);
         let missing = self.path.borrow().name_of_missing(name);
         let (schema, name) = match (&found, kind) {
+            (_, NameKind::Relation) if self.skips_public_namesake(name) => (CATALOG_SCHEMA, name),
             (Some(stored), _) => self.split_name(stored),
             (None, NameKind::Relation) if self.is_system_relation(name) => (CATALOG_SCHEMA, name),
             (None, NameKind::Relation) => self.split_name(&missing),
@@ -275,6 +288,12 @@ impl<'a> NameScope<'a> {
             schemas.insert(to.clone(), true);
         }
     }
+}
+
+/// Whether a name in a body may mean `pg_catalog` for one role and `public` for another. Only the interpreter looks
+/// names up for the role that runs the body.
+pub(crate) fn may_name_catalog_namesake(body: &str, schema: &dyn Schema) -> bool {
+    schema.has_catalog_namesakes() && body.to_ascii_lowercase().contains("pg_")
 }
 
 /// The place of the last part of a name.

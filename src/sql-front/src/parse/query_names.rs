@@ -5,7 +5,7 @@
 //! their qualified names as aliases instead. A first traversal finds those names, and a second one rewrites the query.
 
 use super::name_scope::{NameKind, NameScope, start_of};
-use model::namespace::{is_system_schema, stored_name};
+use model::namespace::{CATALOG_SCHEMA, is_system_schema, stored_name};
 use model::temporary::is_written_as_temporary;
 use model::{Code, Error, Result};
 use sql_syntax::call::{builtin_call, naming_part};
@@ -114,6 +114,10 @@ impl Resolver<'_> {
             1 if self.ctes.iter().flatten().any(|cte| cte == bare) => None,
             1 => {
                 self.names.note_lookup(NameKind::Relation, bare, start_of(name));
+                if self.names.skips_public_namesake(bare) {
+                    name.0.insert(0, ObjectNamePart::Identifier(quoted(CATALOG_SCHEMA)));
+                    return self.table(name, known_as);
+                }
                 Some(self.names.look_up(NameKind::Relation, bare))
             }
             _ => self.qualified(NameKind::Relation, &parts)?,

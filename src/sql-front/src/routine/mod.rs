@@ -20,6 +20,7 @@ pub use script::{Script, ScriptStorage};
 use crate::body::basic::{Body, Step};
 use crate::expand::variables::bind_basic;
 use crate::parse::body::parse_body;
+use crate::parse::name_scope::may_name_catalog_namesake;
 use crate::program::AllowedSteps;
 use crate::statement::Statement;
 use compiled::CompiledBody;
@@ -132,7 +133,7 @@ fn read_if_basic(routine: &Routine, schema: &dyn Schema) -> Result<Option<Body>>
 fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     let general = || Error::new(Code::Unsupported, format!("procedure \"{}\" must be interpreted", routine.name));
     // A master compiles the script again, with `public` as its search path.
-    if !searches_only_public(routine, schema) {
+    if !searches_only_public(routine, schema) || may_name_catalog_namesake(&routine.body, schema) {
         return Err(general());
     }
     read_if_basic(routine, schema)?.ok_or_else(general)

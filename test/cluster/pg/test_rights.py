@@ -124,6 +124,28 @@ def test_a_view_in_public_hides_the_catalog_only_from_its_owner(db, admin, clerk
     keeper.execute("DROP VIEW pg_am")
 
 
+@pytest.mark.parametrize("schema", ["public", "desk"])
+def test_a_function_takes_no_casts_of_other_users(admin, clerk, schema):
+    admin.execute("""CREATE OR REPLACE FUNCTION widened(a bigint DEFAULT int8(1)) RETURNS bigint SECURITY DEFINER
+        LANGUAGE plpgsql AS 'DECLARE b int; BEGIN EXECUTE ''SELECT int8(1)'' INTO b; RETURN a * b * int8(1); END'""")
+    clerk.execute(f"CREATE FUNCTION {schema}.int8(int) RETURNS bigint RETURN 9")
+    assert clerk.execute("SELECT int8(1), widened()").fetchall() == [(9, 1)]
+    found = admin.execute(f"SELECT int8(1), pg_catalog.int8(1), {schema}.int8(1)")
+    assert (found.fetchall(), found.description[0].name) == ([(1, 1, 9)], "int8")
+    admin.execute("CREATE TABLE wide (n bigint DEFAULT int8(1))")
+    assert value(admin, "INSERT INTO wide DEFAULT VALUES RETURNING n") == 1
+    admin.execute(f"DROP TABLE wide; DROP FUNCTION {schema}.int8")
+
+
+@pytest.mark.parametrize("schema", ["public", "desk"])
+def test_a_function_whose_name_became_built_in_keeps_its_callers(admin, clerk, schema):
+    admin.execute(f"CREATE FUNCTION {schema}.num_nulls(int) RETURNS int IMMUTABLE RETURN 9")
+    clerk.execute("CREATE TABLE counted (n int DEFAULT num_nulls(1) CHECK (num_nulls(n) > pg_catalog.num_nulls(n)))")
+    assert value(clerk, "INSERT INTO counted DEFAULT VALUES RETURNING n") == 9
+    assert clerk.execute("SELECT num_nulls(1), pg_catalog.num_nulls(1)").fetchall() == [(9, 0)]
+    admin.execute(f"DROP TABLE desk.counted; DROP FUNCTION {schema}.num_nulls")
+
+
 def test_a_function_borrows_no_privileges(admin, keeper):
     keeper.execute("CREATE FUNCTION jump() RETURNS bigint SECURITY DEFINER RETURN setval('counter', 7)")
     refuse(admin, "SELECT jump()")

@@ -6,6 +6,7 @@
 use crate::ddl::aggregates;
 use crate::ddl::constraints::version_checked_batch;
 use crate::ddl::triggers::drop_triggers_calling;
+use crate::expand::cast_calls;
 use crate::names::{NameResolver, usage_of_schema};
 use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
@@ -43,6 +44,9 @@ pub(crate) fn complete_definition(
     });
     routine.row_types().try_for_each(|table| check_row_type(table, schema))?;
     change_settings(&mut routine, &deferred.settings, schema)?;
+    for default in routine.parameters.iter_mut().filter_map(|parameter| parameter.default_expression.as_mut()) {
+        cast_calls::lower_in_text(default, schema)?;
+    }
     if deferred.binds_names {
         routine.body = with_bound_names(&routine, schema)?;
     }

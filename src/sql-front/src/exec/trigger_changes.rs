@@ -2,6 +2,7 @@
 
 use crate::ddl::triggers::{columns_of_condition, parse_condition, resolve_function, table_of_triggers};
 use crate::exec::Execution;
+use crate::expand::cast_calls;
 use crate::names::NameResolver;
 use crate::rights::required_rights;
 use crate::statement::{SchemaAction, SchemaStatement, Statement, TableAlterationDraft};
@@ -51,7 +52,8 @@ impl Execution<'_> {
         schema.require_ownership(&PrivilegeTarget::Table(table.name.clone()))?;
         written.validate(table)?;
         let mut trigger = Trigger { function: resolve_function(&written.function, &*schema)?, ..written.clone() };
-        let Some(text) = &written.condition else { return Ok(trigger) };
+        let Some(text) = &mut trigger.condition else { return Ok(trigger) };
+        cast_calls::lower_in_text(text, &*schema)?;
         trigger.rules = Rules::of_definition(&*schema).recorded;
         let condition = parse_condition(text)?;
         Box::pin(self.check_trigger_condition(table, &trigger)).await?;

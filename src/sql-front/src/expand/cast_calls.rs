@@ -1,37 +1,33 @@
 //! Lowers a type's name that is called as a function, such as `date(created_at)`, to a CAST.
 //!
-//! These are not built-in functions: any user-defined function of such a name keeps all its calls. Views and tables
-//! store the CAST.
+//! A user-defined function of such a name keeps the calls that `parse::shadowing` has left to it. Definitions store the
+//! CAST, so that a later function cannot take them over.
 
-use model::{ColumnType, Result};
+use crate::parse::cast_names::cast_of_call;
+use model::Result;
 use sql_cluster::Schema;
-use sql_syntax::extension_calls::{function_name_in_public_schema, plain_arguments};
-use sql_syntax::types::data_type_of;
+use sql_syntax::dialect::PicodataDialect;
+use sql_syntax::printing::to_sql;
 use sql_syntax::walk::{self, RewritingVisitor};
-use sqlparser::ast::{CastKind, Expr};
+use sqlparser::ast::Expr;
+use sqlparser::parser::Parser;
 
 /// Returns the name and the CAST of such a call; None for any other expression.
 pub(super) fn lowered(expr: &Expr, schema: &dyn Schema) -> Option<(String, Expr)> {
-    let Expr::Function(function) = expr else { return None };
-    let (name, _) = function_name_in_public_schema(&function.name)?;
-    let ty = match name.as_str() {
-        "bool" => ColumnType::Boolean,
-        "date" => ColumnType::Date,
-        "float4" => ColumnType::Real,
-        "float8" => ColumnType::Double,
-        "int2" => ColumnType::SmallInt,
-        "int4" => ColumnType::Integer,
-        "int8" => ColumnType::BigInt,
-        "jsonb" => ColumnType::Jsonb,
-        "text" => ColumnType::Text,
-        "timestamptz" => ColumnType::TimestampTz,
-        "uuid" => ColumnType::Uuid,
-        _ => return None,
-    };
-    let arguments = plain_arguments(function).filter(|_| schema.routines_named(&name).is_empty())?;
-    let [value] = &arguments[..] else { return None };
-    let (expr, data_type) = (Box::new((*value).clone()), data_type_of(ty).ok()?);
-    Some((name, Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None }))
+    cast_of_call(expr, |name| schema.routines_named(name).is_empty())
+}
+
+/// Lowers all such calls in the text of an expression. Its syntax errors are left to its other readers.
+pub(crate) fn lower_in_text(text: &mut String, schema: &dyn Schema) -> Result<()> {
+    let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
+    let Ok(mut expr) = parsed else { return Ok(()) };
+    sql_syntax::balance::balance(&mut expr);
+    let written = expr.clone();
+    lower_all(&mut expr, schema)?;
+    if expr != written {
+        *text = to_sql(expr)?;
+    }
+    Ok(())
 }
 
 /// Lowers all such calls in a tree.

@@ -3,11 +3,14 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::names::{Relation, unknown_schema};
+use crate::parse::cast_names::cast_of_call;
 use crate::parse::name_scope::{NameScope, unknown_database};
 use crate::parse::query_names;
 use crate::parse::tokens::fetch_counts;
+use model::namespace::{CATALOG_SCHEMA, stored_name};
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sql_syntax::array_assignment::part_and_value;
+use sql_syntax::call::naming_part;
 use sql_syntax::functions;
 use sql_syntax::literal;
 use sql_syntax::locks::misplaced_lock_error;
@@ -20,7 +23,7 @@ use sql_syntax::{PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{
     AccessExpr, CastKind, CeilFloorKind, DataType, DateTimeField, Expr, Function, FunctionArgumentClause,
     FunctionArguments, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
-    SelectFlavor, SetExpr, SetQuantifier, TableAlias, TableFactor, With,
+    SelectFlavor, SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, With,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -64,7 +67,19 @@ impl<'a> CallScope<'a> {
         self.names.map_or(Ok(()), |names| query_names::resolve(tree, names, &self.unqualified_at, &self.outer_ctes))
     }
 
-    fn qualify_if_shadowed(&self, name: &mut ObjectName) {
+    /// Returns the name and the CAST of a call such as `date(x)`, if a function of another user must not get it.
+    pub(super) fn contested_cast(&self, expr: &Expr) -> Option<(String, Expr)> {
+        if self.shadowed.is_empty() || !matches!(expr, Expr::Function(call) if call.name.0.len() == 1) {
+            return None;
+        }
+        cast_of_call(expr, |name| self.shadowed.contains(&stored_name(CATALOG_SCHEMA, name)))
+    }
+
+    pub(super) fn is_unqualified(&self, at: Location) -> bool {
+        self.unqualified_at.contains(&at)
+    }
+
+    pub(super) fn qualify_if_shadowed(&self, name: &mut ObjectName) {
         if let [ObjectNamePart::Identifier(word)] = &name.0[..]
             && self.unqualified_at.contains(&word.span.start)
             && self.shadowed.contains(&fold_case(word).text)
@@ -203,6 +218,13 @@ impl walk::RewritingVisitor for Clauses<'_> {
     }
 
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = &*item
+                && let Some((name, _)) = self.calls.contested_cast(naming_part(expr))
+            {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&name) };
+            }
+        }
         let Select {
             select_token: _,
             // Optimizer hints cannot change the result, so they are accepted and ignored.
@@ -247,6 +269,9 @@ impl walk::RewritingVisitor for Clauses<'_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some((_, cast)) = self.calls.contested_cast(expr) {
+            *expr = cast;
+        }
         if let Expr::Function(function) = expr {
             self.calls.qualify_if_shadowed(&mut function.name);
             list_steps_of_path(function);

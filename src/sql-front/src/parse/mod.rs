@@ -6,6 +6,7 @@
 
 pub(crate) mod access;
 pub(crate) mod body;
+pub(crate) mod cast_names;
 pub(crate) mod clauses;
 mod compound;
 pub(crate) mod copy;

@@ -5,6 +5,7 @@
 //! joined with their schema. That is right for stored SQL, and for any text while `Schema::has_plain_names` holds.
 
 use super::StatementParser;
+use crate::parse::shadowing::{is_built_in_since_format_17, is_trusted_by_all};
 use crate::statement::{SchemaAction, Statement, TableAlterationDraft};
 use model::namespace::{
     CATALOG_SCHEMA, NamespaceChange, SearchPath, is_system_schema, missing_error, split_name, stored_name,
@@ -178,6 +179,12 @@ impl<'a> NameScope<'a> {
             let is_stored = self.split_name(name).0 != PUBLIC_SCHEMA;
             self.exists(kind, name).then(|| if is_stored { name.to_owned() } else { path.name_of_missing(name) })
         })
+    }
+
+    /// Returns the stored name of a function outside `public` that keeps its calls although its name is built in.
+    pub fn find_shadowing_function(&self, name: &str) -> Option<String> {
+        let stored = is_built_in_since_format_17(name).then(|| self.find(NameKind::Routine, name))??;
+        (stored != name && is_trusted_by_all(&stored, self.schema)).then_some(stored)
     }
 
     /// Returns the stored name for a name without a schema. A later stage reports it if there is no such object.

@@ -148,11 +148,13 @@ impl Resolver<'_> {
             return Ok(None);
         };
         let is_unqualified = self.unqualified_calls.contains(&last.span.start);
-        if is_unqualified && !is_callable_by_users(bare) {
+        let is_looked_up =
+            is_unqualified && (!is_callable_by_users(bare) || self.names.find_shadowing_function(bare).is_some());
+        if is_looked_up {
             self.names.note_lookup(NameKind::Routine, bare, last.span.start);
         }
         let stored = match is_unqualified {
-            true if self.names.searches_only_public() || is_callable_by_users(bare) => None,
+            true if self.names.searches_only_public() || !is_looked_up => None,
             true => self.names.find(NameKind::Routine, bare),
             false => self.qualified(NameKind::Routine, &parts)?,
         };

@@ -3,8 +3,13 @@
 //! That depends on who wrote the call, so that no user can put code into the statements of others. Each function here
 //! returns the names that mean user-defined functions in a text. The parser qualifies their calls with `public`; any
 //! call of a built-in name that remains unqualified, such as a generated one, means the built-in function.
+//!
+//! A cast such as `date(x)` has the opposite default: a user's function gets its calls. If the author does not trust
+//! that function, the names include `pg_catalog.date`, and the parser writes the CAST.
 
+use crate::parse::cast_names::type_called;
 use crate::statement::{SchemaAction, SchemaStatement};
+use model::namespace::{CATALOG_SCHEMA, PUBLIC_SCHEMA, SearchPath, stored_name};
 use model::routine::{Routine, RoutineKind};
 use model::rules::SqlRules;
 use model::{PrivilegeTarget, RequiredRights, Rights};
@@ -24,26 +29,55 @@ regexp_substr set_byte uuid_send
 /// The words of a text that name both a built-in and a user-defined function. If there are any, users cannot share a
 /// plan of the text.
 pub(crate) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    words_where(text, schema, |name| {
+        names_both_functions(name, schema)
+            || type_called(name).is_some() && is_contested(name, ADMIN_NAME, &imposed_path(schema), schema)
+    })
+}
+
+fn names_both_functions(name: &str, schema: &dyn Schema) -> bool {
+    is_callable_by_users(name) && functions_named(name, schema).next().is_some()
+}
+
+/// The words of a text, in lower case, that pass a test; none if there are no routines.
+fn words_where(text: &str, schema: &dyn Schema, test: impl Fn(&str) -> bool) -> BTreeSet<String> {
     if !schema.has_routines() {
         return BTreeSet::new();
     }
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .filter(|word| word.starts_with(|c: char| !c.is_ascii_digit()))
         .map(|word| if word.contains(char::is_uppercase) { word.to_lowercase().into() } else { Cow::from(word) })
-        .filter(|name| is_callable_by_users(name))
-        .filter(|name| functions_named(name, schema).next().is_some())
+        .filter(|name| test(name))
         .map(Cow::into_owned)
         .collect()
 }
 
+/// The casts of a text whose names a function in `public` or in the path has, which the author does not trust.
+fn contested_casts(text: &str, author: &str, path: impl Fn() -> SearchPath, schema: &dyn Schema) -> BTreeSet<String> {
+    let mut names = words_where(text, schema, |name| type_called(name).is_some());
+    names.retain(|name| is_contested(name, author, &path(), schema));
+    names.iter().map(|name| stored_name(CATALOG_SCHEMA, name)).collect()
+}
+
+/// Those in a text of the caller.
+pub(super) fn contested_casts_of_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    contested_casts(text, &schema.user_name(), || imposed_path(schema), schema)
+}
+
+/// The schemas that the caller has not chosen: `public`, or the whole path if it runs as the owner of a routine.
+fn imposed_path(schema: &dyn Schema) -> SearchPath {
+    if schema.path_overrides().owner.is_some() { schema.search_path() } else { SearchPath::public() }
+}
+
 /// In a text of the caller: the functions that the caller trusts and may execute.
 pub(crate) fn shadowed_in_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
-    let mut names = ambiguous_names(text, schema);
+    let mut names = words_where(text, schema, |name| names_both_functions(name, schema));
     names.retain(|name| {
         functions_named(name, schema).any(|function| {
             is_trusted(&function, &schema.user_name(), schema) && schema.authorize(&[execution_of(&function)]).is_ok()
         })
     });
+    names.extend(contested_casts_of_statement(text, schema));
     names
 }
 
@@ -60,7 +94,7 @@ pub(crate) fn shadowed_after(statement: &SchemaStatement) -> impl Iterator<Item 
 /// In the body of a routine. A stored one means the same for all its callers.
 pub(crate) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema) -> BTreeSet<String> {
     let is_stored = schema.routine(&routine.name).is_some_and(|stored| stored.version == routine.version);
-    let mut names = ambiguous_names(&routine.body, schema);
+    let mut names = words_where(&routine.body, schema, |name| names_both_functions(name, schema));
     match routine.kind {
         _ if !is_stored => names = shadowed_in_statement(&routine.body, schema),
         // Keep the user functions that it called when it was created, which its required privileges record.
@@ -72,6 +106,10 @@ pub(crate) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema) -> BTreeS
             names.retain(|name| functions_named(name, schema).any(|it| is_trusted(&it, &owner, schema)))
         }
     }
+    if is_stored {
+        let owner = schema.owner_of_routine(&routine.name);
+        names.extend(contested_casts(&routine.body, &owner, || schema.search_path_in(routine), schema));
+    }
     // A function may wrap the built-in function of its name. It calls itself with the name of its schema.
     names.remove(routine.sql_name());
     names
@@ -81,12 +119,27 @@ fn functions_named(name: &str, schema: &dyn Schema) -> impl Iterator<Item = Arc<
     schema.routines_named(name).into_iter().filter(|routine| routine.kind != RoutineKind::Procedure)
 }
 
+/// Whether programs from before format 17 may have their own function of this built-in name.
+pub(super) fn is_built_in_since_format_17(name: &str) -> bool {
+    FORMAT_17_NAMES.split_whitespace().any(|known| known == name)
+}
+
+/// Whether the functions of this stored name keep the calls of all users.
+pub(super) fn is_trusted_by_all(stored: &str, schema: &dyn Schema) -> bool {
+    functions_named(stored, schema).any(|function| is_trusted(&function, ADMIN_NAME, schema))
+}
+
+fn is_contested(name: &str, author: &str, path: &SearchPath, schema: &dyn Schema) -> bool {
+    let stored = path.searched().chain([PUBLIC_SCHEMA]).map(|namespace| stored_name(namespace, name));
+    stored.flat_map(|stored| functions_named(&stored, schema)).any(|function| !is_trusted(&function, author, schema))
+}
+
 /// A function from before format 12, or one that is older than the built-in function, has had the calls of all users,
 /// and programs rely on that.
 fn is_trusted(function: &Routine, author: &str, schema: &dyn Schema) -> bool {
+    let (_, name) = schema.split_name(function.sql_name());
     let is_older = |format| {
-        format < SqlRules::FORMAT_17.format
-            && FORMAT_17_NAMES.split_whitespace().any(|name| name == function.sql_name())
+        format < SqlRules::FORMAT_17.format && (is_built_in_since_format_17(name) || type_called(name).is_some())
     };
     function.named_in_format.is_none_or(is_older) && !is_reserved(function.sql_name())
         || [author, ADMIN_NAME].contains(&schema.owner_of_routine(&function.name).as_str())

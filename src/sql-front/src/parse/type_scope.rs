@@ -33,7 +33,11 @@ impl<'a> TypeScope<'a> {
     pub fn new(text: &str, schema: &'a dyn Schema) -> Self {
         let path = schema.search_path();
         let searches_public = path.searched().any(|name| name == PUBLIC_SCHEMA);
-        let shadowed = if searches_public { shadowing::shadowed_in_statement(text, schema) } else { BTreeSet::new() };
+        let shadowed = if searches_public {
+            shadowing::shadowed_in_statement(text, schema)
+        } else {
+            shadowing::contested_casts_of_statement(text, schema)
+        };
         Self { shadowed, ..Self::in_path(schema, path) }
     }
 

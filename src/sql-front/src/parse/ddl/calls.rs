@@ -1,7 +1,9 @@
 //! Looks up the functions that the expressions of a table's definition call in the search path.
 
 use crate::parse::StatementParser;
+use crate::parse::clauses::CallScope;
 use crate::parse::name_scope::{NameKind, NameScope};
+use crate::parse::shadowing::is_built_in_since_format_17;
 use crate::program::user_calls::is_user_call;
 use model::Result;
 use sql_syntax::parts::quoted;
@@ -15,22 +17,46 @@ use sqlparser::ast::{Expr, Ident, ObjectName, ObjectNamePart};
 pub(super) fn resolve_calls(source: &StatementParser, expr: &Expr) -> Result<Expr> {
     let mut expr = expr.clone();
     if let Some(names) = source.calls.names {
-        walk::change(&mut expr, &mut Resolver(names))?;
+        walk::change(&mut expr, &mut Resolver { names, calls: &source.calls })?;
     }
     Ok(expr)
 }
 
-struct Resolver<'n, 's>(&'n NameScope<'s>);
+struct Resolver<'n, 's> {
+    names: &'n NameScope<'s>,
+    calls: &'n CallScope<'s>,
+}
+
+impl Resolver<'_, '_> {
+    /// Definitions could call a user's function before its name became built in, and still do.
+    fn qualify_if_shadowed(&self, name: &mut ObjectName) {
+        let [ObjectNamePart::Identifier(word)] = &name.0[..] else { return };
+        let bare = fold_case(word).text;
+        if is_built_in_since_format_17(&bare) && self.calls.is_unqualified(word.span.start) {
+            match self.names.find_shadowing_function(&bare) {
+                Some(stored) => *name = ObjectName::from(vec![Ident::new(PUBLIC_SCHEMA), quoted(&stored)]),
+                None => self.calls.qualify_if_shadowed(name),
+            }
+        }
+    }
+}
 
 impl RewritingVisitor for Resolver<'_, '_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some((_, cast)) = self.calls.contested_cast(expr) {
+            *expr = cast;
+        } else if let Expr::Function(call) = expr {
+            self.qualify_if_shadowed(&mut call.name);
+        }
         let is_of_user = is_user_call(expr);
         let (true, Expr::Function(call)) = (is_of_user, expr) else { return Ok(()) };
         let parts = call.name.0.iter().filter_map(ObjectNamePart::as_ident);
         let parts: Vec<String> = parts.map(|part| fold_case(part).text).collect();
         let stored = match &parts[..] {
-            [name] => self.0.find(NameKind::Routine, name),
-            [schema, name] if self.0.has_schema(schema) => Some(self.0.qualified(NameKind::Routine, schema, name)?),
+            [name] => self.names.find(NameKind::Routine, name),
+            [schema, name] if self.names.has_schema(schema) => {
+                Some(self.names.qualified(NameKind::Routine, schema, name)?)
+            }
             _ => None,
         };
         if let Some(stored) = stored.filter(|stored| Some(stored) != parts.last()) {

@@ -220,6 +220,18 @@ def test_cascade_drops_the_dependents_of_other_owners(admin, clerk, keeper, tabl
     assert value(admin, "SELECT to_regclass('drafted') IS NULL AND to_regproc('desk.drafts') IS NULL")
 
 
+def test_cascade_drops_a_schema_that_other_owners_use(admin, keeper):
+    admin.execute("""CREATE SCHEMA shed AUTHORIZATION keeper; CREATE TABLE shed.tool (id int);
+        CREATE FUNCTION shed.one() RETURNS int RETURN 1;
+        CREATE FUNCTION shed.pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE FUNCTION tools() RETURNS SETOF shed.tool LANGUAGE sql AS 'SELECT 1';
+        CREATE VIEW ones AS SELECT shed.one();
+        CREATE TRIGGER passing BEFORE INSERT ON place FOR EACH ROW EXECUTE FUNCTION shed.pass()""")
+    keeper.execute("DROP SCHEMA shed CASCADE")
+    assert value(admin, "SELECT to_regclass('ones') IS NULL AND to_regproc('tools') IS NULL")
+    assert value(admin, "SELECT count(*) FROM pg_trigger WHERE tgname = 'passing'") == 0
+
+
 def test_an_owner_loses_a_revoked_privilege(keeper):
     acl = "SELECT relacl::text FROM pg_class WHERE relname = 'journal'"
     keeper.execute("CREATE TABLE journal (id int PRIMARY KEY, a int[]); REVOKE SELECT, DELETE ON journal FROM keeper")

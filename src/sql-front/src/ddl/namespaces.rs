@@ -1,8 +1,7 @@
 //! Builds the changes that create, rename and drop schemas. DROP SCHEMA ... CASCADE is a batch of ordinary drops.
 
 use crate::ddl::constraints::version_checked_batch;
-use crate::ddl::routines::with_dependent_routines;
-use crate::ddl::triggers::drop_triggers;
+use crate::ddl::routines::{drop_table_with_functions, drop_with_callers};
 use crate::ddl::{extensions, user_types};
 use crate::parse::tokens::current_user::CURRENT_USER;
 use model::namespace::{NamespaceChange, PUBLIC_SCHEMA, exists_error, missing_error};
@@ -59,11 +58,8 @@ pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<Sche
         return Err(missing_error(name));
     }
     schema.require_ownership(&PrivilegeTarget::of_schema(name))?;
-    let (mut left, mut changes) = (contents(name, schema), drop_outside_triggers(name, schema));
+    let (mut left, mut changes) = (contents(name, schema), Vec::new());
     let mut after: Option<Arc<dyn Schema>> = None;
-    for change in &changes {
-        after = Some(after.as_deref().unwrap_or(schema).with_change(change)?);
-    }
     // An object that another one uses, such as the enum of a domain, waits for the next round.
     while !left.is_empty() {
         let (count, mut blocked, mut refusal) = (left.len(), Vec::new(), None);
@@ -71,7 +67,7 @@ pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<Sche
             match content.dropped_from(after.as_deref().unwrap_or(schema)) {
                 Ok(None) => {}
                 Ok(Some((change, next))) => {
-                    changes.push(change);
+                    changes.extend_from_slice(change.parts());
                     after = Some(next);
                 }
                 Err(error) if error.code == Code::InUse => {
@@ -94,33 +90,22 @@ pub(super) fn drop_with_contents(name: &str, schema: &dyn Schema) -> Result<Sche
     Ok(version_checked_batch(changes, schema))
 }
 
-/// The changes that drop the triggers of other schemas which call a function of this one.
-fn drop_outside_triggers(namespace: &str, schema: &dyn Schema) -> Vec<SchemaChange> {
-    let is_inside = |name: &str| schema.split_name(name).0 == namespace;
-    let tables =
-        schema.table_names().into_iter().filter(|name| !is_inside(name)).filter_map(|name| schema.table(&name));
-    tables.flat_map(|table| drop_triggers(&table, |trigger| trigger.functions().any(|name| is_inside(name)))).collect()
-}
-
 fn names_in(namespace: &str, mut names: Vec<String>, schema: &dyn Schema) -> Vec<String> {
     names.retain(|name| schema.split_name(name).0 == namespace);
     names
 }
 
-/// The objects of a schema, and the views and routines of other schemas that depend on its functions.
+/// The objects of a schema.
 fn contents(namespace: &str, schema: &dyn Schema) -> Vec<Content> {
-    let routines = with_dependent_routines(names_in(namespace, schema.routine_names(), schema), schema);
     let mut views = schema.views();
-    views.retain(|view| {
-        schema.split_name(&view.name).0 == namespace || view.calls.iter().any(|it| routines.contains(it))
-    });
+    views.retain(|view| schema.split_name(&view.name).0 == namespace);
     let own = |names: Vec<String>| names_in(namespace, names, schema).into_iter();
     let extensions = Extension::ALL.into_iter().filter(|it| namespace == PUBLIC_SCHEMA && it.schema() == namespace);
     views
         .into_iter()
         .map(|view| Content::View(view.name.clone()))
         .chain(own(schema.table_names()).map(Content::Table))
-        .chain(routines.into_iter().map(Content::Routine))
+        .chain(own(schema.routine_names()).map(Content::Routine))
         .chain(own(schema.sequence_names()).map(Content::Sequence))
         .chain(own(schema.user_type_names()).map(Content::Type))
         .chain(extensions.map(Content::Extension))
@@ -128,16 +113,16 @@ fn contents(namespace: &str, schema: &dyn Schema) -> Vec<Content> {
 }
 
 impl Content {
-    /// Returns the change that drops the object, and the schema after it; None if the object is gone already.
+    /// Returns the change that drops the object with its dependents, and the schema after it; None if it is gone.
     fn dropped_from(&self, schema: &dyn Schema) -> Result<Option<(SchemaChange, Arc<dyn Schema>)>> {
         let change = match self {
             Self::View(name) if schema.view(name).is_some() => {
                 SchemaChange::DropView { view: name.clone(), cascade: true }
             }
             Self::Table(name) if schema.table(name).is_some_and(|table| !table.is_internal()) => {
-                SchemaChange::DropTable { table: name.clone(), cascade: true }
+                drop_table_with_functions(name.clone(), schema)
             }
-            Self::Routine(name) if schema.routine(name).is_some() => SchemaChange::DropRoutine { name: name.clone() },
+            Self::Routine(name) if schema.routine(name).is_some() => drop_with_callers(name.clone(), schema),
             Self::Sequence(name) if schema.sequence(name).is_some() => {
                 SchemaChange::DropSequence { name: name.clone() }
             }

@@ -183,9 +183,12 @@ def test_the_audit_of_writes_has_the_queries_that_write(db, admin):
     with new_user(db, admin, "watched") as watched:
         watched.execute("""CREATE TABLE ledger (id serial);
             CREATE FUNCTION enter() RETURNS int LANGUAGE sql AS 'INSERT INTO ledger DEFAULT VALUES RETURNING id';
+            CREATE FUNCTION skip() RETURNS bigint RETURN setval('ledger_id_seq', 9);
+            CREATE VIEW numbering AS SELECT nextval('ledger_id_seq');
             CREATE VIEW entering AS SELECT enter()""")
         admin.execute("ALTER USER watched SET audit = 'write'")
         writes = ["SELECT enter()", "TABLE entering", "SELECT nextval('ledger_id_seq')", "DELETE FROM ledger"]
+        writes += ["SELECT skip()", "TABLE numbering"]
         for text in ["SELECT label() FROM ledger", "SELECT label()", *writes]:
             watched.execute(text)
 

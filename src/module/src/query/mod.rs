@@ -461,6 +461,7 @@ fn run_on_threads(
     let (retry_cause, call) = (context.retry_cause.clone(), Arc::clone(&context.call));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
+    let changes_sequence = cluster.watch_sequences();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let budget = workers::budget_of(session, &context)?;
     let first_rows = first_rows_by.map(|deadline| Budget { deadline, ..budget.clone() });
@@ -473,7 +474,7 @@ fn run_on_threads(
     });
     let result = workers::run(session, text, budget, deadline, work)
         .and_then(|result| has_read.await_replication().map(|()| result));
-    if call.has_tried_write() {
+    if call.has_tried_write() || changes_sequence() {
         crate::access::audited::record_write_of_query(session, text);
     }
     result.map_err(|error| {

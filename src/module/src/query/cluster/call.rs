@@ -13,6 +13,8 @@ pub(super) struct SharedCall {
     /// Whether the transaction belongs to a stream, a Lua function or a Lua procedure, which expects it not to end.
     pub is_bound: bool,
     pub migration: MigrationProgress,
+    /// Whether it has tried to advance or to set a sequence.
+    pub changes_sequence: AtomicBool,
 }
 
 /// The part of a call that a routine replaces when it commits.

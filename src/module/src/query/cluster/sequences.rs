@@ -7,9 +7,17 @@ use catalog::SequencePosition;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, sqlstate};
 use postgres::sequence_values::SequenceValues;
 use sql::cluster::{Authorizer, DataWriter, SequenceCall, require_sequence};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 impl ClusterAdapter {
+    /// Returns a function that tells whether the statement or its routines have tried to advance or to set a sequence.
+    pub fn watch_sequences(&self) -> impl Fn() -> bool + use<> {
+        let call = Arc::clone(&self.call);
+        move || call.changes_sequence.load(Ordering::Relaxed)
+    }
+
     pub(super) async fn run_sequence_call(&self, call: SequenceCall, deadline: Instant) -> Result<i64> {
         let schema = self.admission.schema();
         match call {
@@ -22,6 +30,7 @@ impl ClusterAdapter {
             SequenceCall::Set { name, value, is_called } => {
                 let (id, by, client) = (require_sequence(&*schema, &name)?.id, self.role(), self.client.clone());
                 self.authorize_sequence(&name, Rights::UPDATE)?;
+                self.call.changes_sequence.store(true, Ordering::Relaxed);
                 let position = SequencePosition { last: value, is_called };
                 self.in_statement(move |statement| {
                     statement.check_writable()?;

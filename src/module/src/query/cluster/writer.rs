@@ -122,6 +122,7 @@ impl DataWriter for ClusterAdapter {
 
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
         self.has_generated_values.store(true, Ordering::Relaxed);
+        self.call.changes_sequence.store(true, Ordering::Relaxed);
         let (sequence, client) = (sequence.clone(), self.client_session.clone());
         // Only PostgreSQL clients are refused `nextval` in a read-only transaction: others may rely on it.
         let statement = self.call.key().filter(|_| client.is_some());

@@ -33,6 +33,8 @@ QUERIES = [
     "SELECT '2024-01-01'::timestamp + '1 day' AS later FROM t",
     "SELECT id / 1e3 > 0 AS is_exact FROM t",
     "SELECT 7 AS a, 'x' AS b, true AS c, count(*) FROM (SELECT id FROM t) s GROUP BY a, b, c ORDER BY a",
+    "SELECT 7 AS k, 'x' AS l, count(*) FROM t GROUP BY ROLLUP (k, l)",
+    "SELECT 7 AS k, 1.5 AS l, true AS m, count(*) FROM t GROUP BY GROUPING SETS ((k, l), (k, m), ())",
     "SELECT 'w' AS k, 'x' AS l, count(*) FROM t GROUP BY ROLLUP (k, l)",
     "SELECT id, (jsonb_each(b)).* FROM t",
     "SELECT id, (json_each_text(j)).* FROM t",
@@ -78,3 +80,11 @@ def test_both_servers_load_a_dump_of_views(addresses, source):
     dump = run("pg_dump", "--no-owner", "--no-privileges", "--schema=shop", addresses[source])
     for name, address in addresses.items():
         assert load(address, dump) == expected, name
+
+
+def test_a_view_that_appends_a_string_to_bytes_equals_its_definition(addresses):
+    with psycopg.connect(addresses["picodata"], autocommit=True) as connection:
+        connection.execute("CREATE TABLE bytes AS SELECT 'x'::bytea AS b")
+        connection.execute("CREATE VIEW longer AS SELECT b || 'y' AS b FROM bytes")
+        (definition,) = connection.execute("SELECT pg_get_viewdef('longer')").fetchone()
+        assert connection.execute(definition).fetchall() == connection.execute("TABLE longer").fetchall()

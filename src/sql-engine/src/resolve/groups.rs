@@ -5,13 +5,14 @@ use crate::resolve::Resolver;
 use crate::resolve::scope::{QueryLevel, Relation};
 use crate::resolve::select::{select_list_position, strip_parentheses};
 use crate::rewrite::{call, literal_one, text};
-use model::Result;
-use sql_syntax::fold_case;
+use model::{ColumnType, Result};
 use sql_syntax::parts::column;
+use sql_syntax::types::{column_type, is_plain_numeric, spelling};
 use sql_syntax::walk;
+use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{
-    BinaryOperator, Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, ObjectNamePart,
-    OrderByExpr, Query, Select, Value,
+    BinaryOperator, CastKind, Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
+    ObjectNamePart, OrderByExpr, Query, Select, Value,
 };
 
 fn is_set(key: &Expr) -> bool {
@@ -25,7 +26,7 @@ const DISTINGUISHER: &str = "only_row";
 fn as_written(mut expr: &Expr) -> &Expr {
     while let Expr::Function(function) = expr
         && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
-        && name.value == DISTINGUISHER
+        && [DISTINGUISHER, "as_written"].contains(&name.value.as_str())
         && let FunctionArguments::List(list) = &function.args
         && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(inner))) = list.args.first()
     {
@@ -40,6 +41,23 @@ fn is_number(expr: &Expr) -> bool {
         Expr::UnaryOp { expr, .. } | Expr::Nested(expr) => is_number(expr),
         _ => false,
     }
+}
+
+/// Strips the cast of a constant to its own type. PostgreSQL's dumps have one in GROUP BY, but not in the select list.
+fn without_redundant_cast(expr: &Expr) -> &Expr {
+    let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, .. } = expr else {
+        return expr;
+    };
+    let is_cast_to = |ty| column_type(data_type).ok() == Some(ty) && spelling(data_type).is_none();
+    let is_redundant = match literal::constant_value(value) {
+        Some(Ok(model::Value::Integer(number))) => {
+            is_cast_to(if i32::try_from(number).is_ok() { ColumnType::Integer } else { ColumnType::BigInt })
+        }
+        Some(Ok(model::Value::Decimal(_))) => is_plain_numeric(data_type),
+        Some(Ok(model::Value::Boolean(_))) => is_cast_to(ColumnType::Boolean),
+        _ => false,
+    };
+    if is_redundant { value } else { expr }
 }
 
 impl Resolver<'_> {
@@ -74,7 +92,8 @@ impl Resolver<'_> {
         self.resolve_exprs(key)?;
         // An expression that occurs in the select list means the first such column.
         let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
-        if let Some(at) = outputs.iter().position(|output| has_sets && as_written(&output.expr) == key) {
+        let is_key = |expr: &Expr| without_redundant_cast(as_written(expr)) == without_redundant_cast(key);
+        if let Some(at) = outputs.iter().position(|output| has_sets && is_key(&output.expr)) {
             self.disambiguate_key(at, has_sets);
             *key = self.clone_output_expr(at)?;
         }

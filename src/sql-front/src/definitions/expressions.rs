@@ -302,6 +302,8 @@ fn operand_type(own: Type, sign: &str, other: Type) -> Option<Type> {
             "||" | "~" | "!~" | "~~" | "!~~" => match other {
                 // `'01'::bit` would keep one bit.
                 Type::BIT | Type::VARBIT => return None,
+                // The result is a string here, which a cast of the literal would make bytes.
+                Type::BYTEA if sign == "||" => return None,
                 Type::BYTEA | Type::JSONB => other,
                 _ => Type::TEXT,
             },

@@ -84,6 +84,30 @@ def test_a_constraint_and_a_constant_default_keep_the_zone_of_their_creator(pg_c
         session.execute("INSERT INTO visit VALUES ('2025-01-03 08:00')")
 
 
+@pytest.mark.parametrize("local", ["VALUE", "VALUE AT TIME ZONE 'Europe/Paris'"])
+def test_no_domain_brings_a_named_zone_to_a_global_table(session, local):
+    check = f"CHECK (extract(hour FROM {local}) > 8)"
+    session.execute("SET TIME ZONE 'Asia/Tokyo'")
+    session.execute(f"CREATE DOMAIN late TIMESTAMPTZ {check}; CREATE DOMAIN moment TIMESTAMPTZ")
+    session.execute("CREATE TABLE visit (id INT PRIMARY KEY, at moment) DISTRIBUTED GLOBALLY")
+    for text in [
+        "CREATE TABLE sale (id INT PRIMARY KEY, at late) DISTRIBUTED GLOBALLY",
+        "ALTER TABLE visit ADD until late",
+        "ALTER TABLE visit ALTER at TYPE late",
+        f"ALTER DOMAIN moment ADD {check}",
+    ]:
+        with pytest.raises(psycopg.errors.FeatureNotSupported, match="named time zone"):
+            session.execute(text)
+    session.execute("DROP TABLE visit; DROP DOMAIN late, moment")
+
+
+def test_a_definition_that_a_query_rejects_gets_a_warning(session):
+    warnings = []
+    session.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    session.execute("CREATE TABLE sale (day DATE CHECK (day + extract(day FROM day) > day) CHECK (day + 1 > day))")
+    assert ["rules of another protocol" in warning for warning in warnings] == [True]
+
+
 def test_old_definitions_keep_their_results_and_are_listed(factory):
     db = pg.start(factory.cluster(1, env={"PICODATA_FORMAT": "16"}))[0]
     first_quarter = f"SELECT id FROM sale WHERE {QUARTER} = 1 ORDER BY id"

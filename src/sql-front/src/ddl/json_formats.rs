@@ -21,7 +21,8 @@ pub(super) fn check(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
     change.parts().iter().flat_map(programs_of).try_for_each(check_program)
 }
 
-fn programs_of(change: &SchemaChange) -> Vec<&CompiledExpression> {
+/// The expressions that a change of a table or of a domain defines.
+pub(super) fn programs_of(change: &SchemaChange) -> Vec<&CompiledExpression> {
     match change {
         SchemaChange::Type(
             TypeChange::Create(UserType::Domain(domain))

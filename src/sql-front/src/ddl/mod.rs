@@ -9,6 +9,7 @@ mod convert;
 mod dependents;
 pub(super) mod draft;
 mod extensions;
+mod fallback_rules;
 pub(super) mod format_10;
 mod function_calls;
 mod generated_columns;

@@ -57,6 +57,7 @@ pub(crate) async fn run(
         Err(error) if if_exists::is_skipped(action, error.code, &*schema) => return Ok(None),
         checked => checked?,
     };
+    super::fallback_rules::warn(&change, &*schema, &**cluster);
     sequences::restrict_ordering(&mut change, &*schema);
     let change = if schema.supports_format_14() { change } else { change.without_default_texts() };
     match cluster.change_schema(change.clone(), deadline).await {

@@ -2,7 +2,7 @@
 
 use crate::ddl::function_calls;
 use crate::ddl::new_column::FillInputs;
-use crate::ddl::time_zones::{check_no_named_zones, check_session_zone};
+use crate::ddl::time_zones::{check_domains_of_global_tables, check_no_named_zones, check_session_zone};
 use crate::ddl::triggers::{conditions_after_column_rename, table_of_triggers, trigger_alteration};
 use crate::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
@@ -49,6 +49,7 @@ pub(crate) async fn run(
     let fill = FillInputs { now_us: context.now_us.unwrap_or_else(|| schema.now_us()), cluster: &**cluster };
     let checked = change(action, context, fill, names).and_then(|change| {
         check_session_zone(action, &change, names)?;
+        change.parts().iter().try_for_each(|part| check_domains_of_global_tables(part, names.schema))?;
         function_calls::check_not_inlined(&change, names.schema)?;
         super::json_formats::check(&change, names.schema)?;
         extensions::check_installed(&change, names.schema).map(|()| change)

@@ -5,6 +5,7 @@
 
 use crate::names::NameResolver;
 use crate::parse::scan::{TextLimits, scan};
+use crate::program::parse_text;
 use crate::statement::{SchemaAction, TableAlterationDraft};
 use model::program::Step;
 use model::user_type::{TypeAlteration, TypeChange, UserType};
@@ -12,6 +13,7 @@ use model::{
     Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Result, SchemaChange, Table, Value,
 };
 use postgres::local_time::read_instant;
+use sql_cluster::Schema;
 use sql_syntax::time_zone::AT_TIME_ZONE;
 use sql_syntax::walk::{self, ReadingVisitor};
 use sql_syntax::{fold_case, literal};
@@ -22,6 +24,42 @@ use zones::TimeZone;
 /// Errors: `Unsupported` if the table is global and the expression may look up a time zone by its name.
 pub(super) fn check_no_named_zones(table: &Table, expr: &Expr) -> Result<()> {
     if table.is_global() { walk::read(expr, &mut OnlyFixedZones) } else { Ok(()) }
+}
+
+/// Like `check_no_named_zones`, for the constraints that a change adds to a table through a domain.
+pub(super) fn check_domains_of_global_tables(change: &SchemaChange, schema: &dyn Schema) -> Result<()> {
+    let check_added = |before: &[Column], after: &Table| {
+        let added = after.columns.iter().filter(|it| before.iter().all(|old| old.domain != it.domain));
+        added.flat_map(|column| &column.domain).flat_map(|domain| &domain.checks).try_for_each(check_fixed_zone)
+    };
+    match change {
+        SchemaChange::CreateTable { table } if table.is_global() => check_added(&[], table),
+        SchemaChange::AlterTable { table, alteration } => {
+            let Some(before) = schema.table(table).filter(|table| table.is_global()) else { return Ok(()) };
+            let mut after = Table::clone(&before);
+            // The catalog reports an invalid alteration.
+            alteration.apply(&mut after).map_or(Ok(()), |()| check_added(&before.columns, &after))
+        }
+        SchemaChange::Type(TypeChange::Alter { name, alteration: TypeAlteration::ReplaceDomain { from, to } }) => {
+            let has_domain = |column: &Column| column.domain.as_ref().is_some_and(|domain| domain.name == *name);
+            let mut tables = schema.table_names().into_iter().filter_map(|table| schema.table(&table));
+            let is_global = tables.any(|table| table.is_global() && table.columns.iter().any(has_domain));
+            to.checks.iter().skip(from.checks.len()).filter(|_| is_global).try_for_each(check_fixed_zone)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_fixed_zone(check: &Check) -> Result<()> {
+    let recorded = check.program.sql_step().and_then(|sql| sql.time_zone());
+    if let Some(zone) = recorded.filter(|zone| !matches!(TimeZone::parse(zone), Some(TimeZone::Fixed(_)))) {
+        let message = format!(
+            "a global table cannot have constraint \"{}\", which computes in the named time zone \"{zone}\"",
+            check.name
+        );
+        return Err(Error::new(Code::Unsupported, message).with_hint("define the domain after SET TIME ZONE 'UTC'"));
+    }
+    walk::read(&parse_text(&check.program), &mut OnlyFixedZones)
 }
 
 struct OnlyFixedZones;

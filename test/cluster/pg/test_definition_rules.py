@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from harness import pg, wait_until
+from harness import backups, pg, wait_until
 
 COLUMNS = "at TIMESTAMP, tags TEXT, doc JSON, n INT"
 VALUES = "'2025-04-10 07:45', '', '[1]', NULL"
@@ -135,13 +135,17 @@ def test_old_definitions_keep_their_results_and_are_listed(factory):
         assert "function parts" not in column(session, listed)
 
 
-def test_views_and_routines_of_format_10_keep_jsonb_as_text(factory):
+def test_views_and_routines_of_format_10_keep_jsonb_as_text(factory, tmp_path):
     db = factory.cluster(1, env={"PICODATA_FORMAT": "10"}).start()[0]
     db.sql("""CREATE VIEW shown AS SELECT '{"b":1,"a":2}'::jsonb::text AS line""")
     db.sql("CREATE FUNCTION joined(n INT) RETURNS TEXT LANGUAGE sql AS $$ SELECT '20' || to_jsonb(n) $$")
     db.sql("""CREATE PROCEDURE kept() RETURNS TABLE (line TEXT) LANGUAGE plpgsql AS $$
         DECLARE d JSONB := '[1,2]'; BEGIN RETURN QUERY SELECT d::text; END $$""")
+    backups.back_up(db, tmp_path / "backup")
+    restored = factory.cluster(1).start()[0]
+    backups.restore(restored, tmp_path / "backup")
     upgrade(db)
-    assert db.sql("SELECT line, joined(7) FROM shown") == [['{"b":1,"a":2}', "207"]]
-    assert db.sql("CALL kept()") == [["[1,2]"]]
-    assert db.sql("SELECT name FROM _pico_outdated_definition ORDER BY 1") == [["joined"], ["kept"], ["shown"]]
+    for sql in (db.sql, restored.sql):
+        assert sql("SELECT line, joined(7) FROM shown") == [['{"b":1,"a":2}', "207"]]
+        assert sql("CALL kept()") == [["[1,2]"]]
+        assert sql("SELECT name FROM _pico_outdated_definition ORDER BY 1") == [["joined"], ["kept"], ["shown"]]

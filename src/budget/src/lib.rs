@@ -7,7 +7,7 @@
 //! | caller                          | calls                 | when the budget is exceeded |
 //! |---------------------------------|-----------------------|-----------------------------|
 //! | a function or an operator       | `check`, or a `Meter` | gets an error               |
-//! | the parser, a pass of a planner | `checkpoint`          | unwinds to `Budget::run`    |
+//! | a parser, a pass of a planner   | `checkpoint`          | unwinds to `Budget::run`    |
 //!
 //! Parsers and planners take an error for a reason to try something else, and may cache the outcome. Unwinding cannot
 //! be mistaken for that. On a thread without a budget, such as the tx thread, all checks pass.
@@ -26,7 +26,7 @@ use std::time::Instant;
 use stop::StopFlag;
 
 /// A poll may always allocate this much, so that a low limit for operators still lets a long text be parsed.
-const POLL_BYTES_MIN: usize = 128 << 20;
+pub const POLL_BYTES_MIN: usize = 128 << 20;
 const CHECKPOINTS_PER_CLOCK_READ: u8 = 16;
 /// The steps between two checks of a `Meter`. A step takes a few nanoseconds.
 const STEPS_PER_CHECK: usize = 1 << 16;
@@ -52,6 +52,8 @@ pub struct Budget {
 struct Current {
     stop: StopFlag,
     deadline: Instant,
+    /// The value of `ALLOCATED_BYTES` when the poll began.
+    floor_bytes: isize,
     /// The highest allowed value of `ALLOCATED_BYTES`.
     ceiling_bytes: isize,
     /// Whether a caller catches the unwinding of `checkpoint`.
@@ -99,12 +101,20 @@ impl Budget {
     fn make_current(&self, may_unwind: bool) -> Outer {
         // Operators may fill the limit before they spill, and need some room beside what they keep.
         let bytes = self.memory_bytes_max.saturating_add(self.memory_bytes_max / 8).max(POLL_BYTES_MIN);
-        let ceiling_bytes = ALLOCATED_BYTES.get().saturating_add_unsigned(bytes);
-        let mut inner =
-            Current { stop: self.stop.clone(), deadline: self.deadline, ceiling_bytes, may_unwind, checkpoints: 0 };
+        let floor_bytes = ALLOCATED_BYTES.get();
+        let ceiling_bytes = floor_bytes.saturating_add_unsigned(bytes);
+        let mut inner = Current {
+            stop: self.stop.clone(),
+            deadline: self.deadline,
+            floor_bytes,
+            ceiling_bytes,
+            may_unwind,
+            checkpoints: 0,
+        };
         CURRENT.with_borrow_mut(|current| {
             if let Some(outer) = current {
                 inner.deadline = inner.deadline.min(outer.deadline);
+                inner.floor_bytes = inner.floor_bytes.min(outer.floor_bytes);
                 inner.ceiling_bytes = inner.ceiling_bytes.min(outer.ceiling_bytes);
                 inner.may_unwind |= outer.may_unwind;
             }
@@ -148,6 +158,12 @@ pub fn check_room(bytes: usize) -> Result<(), Exceeded> {
         // A planner that computes a constant may ignore the error, so its next checkpoint must read the clock.
         current.check(bytes, true).inspect_err(|_| current.checkpoints = CHECKPOINTS_PER_CLOCK_READ - 1)
     })
+}
+
+/// Like `check_room`, for a copy of up to `bytes_max` of what this poll has allocated and still keeps.
+pub fn check_room_for_copy(bytes_max: usize) -> Result<(), Exceeded> {
+    let kept = CURRENT.with_borrow(|it| it.as_ref().map_or(0, |it| ALLOCATED_BYTES.get().wrapping_sub(it.floor_bytes)));
+    check_room(bytes_max.min(usize::try_from(kept).unwrap_or(0)))
 }
 
 /// Unwinds to `Budget::run` if the current budget is exceeded. This is no panic, and is not logged.

@@ -222,7 +222,7 @@ fn builtin_type(text: &str) -> Option<Type> {
         Some((before, rest)) => format!("{before} {}", rest.split_once(')')?.1),
         None => text.to_owned(),
     };
-    let plain = plain.split_whitespace().collect::<Vec<_>>().join(" ");
+    let plain = plain.split_whitespace().inspect(|_| model::budget::checkpoint()).collect::<Vec<_>>().join(" ");
     let by_catalog_name = |name: &str| postgres::types::TYPES.iter().find(|info| info.name == name).map(|info| info.ty);
     let ty = match parse_qualified(&plain).as_deref() {
         Ok([schema, name]) if schema == relations::PG_CATALOG => by_catalog_name(name),

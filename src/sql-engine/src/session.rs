@@ -34,7 +34,6 @@ use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
 use crate::resolve::{Output, resolve};
 use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, shared_queries, untyped, volatile};
-use crate::run::cancellation::make_windows_cancellable;
 use crate::run::provider::CatalogContext;
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
@@ -67,6 +66,7 @@ use sql_functions::functions::name_subscripts;
 use sql_functions::functions::ranks::adapt_window_function;
 use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::functions::{aggregate_functions, scalar_functions};
+use sql_functions::limits::aggregates::with_budget_checks;
 use sql_functions::limits::function_memory::FunctionMemory;
 use sql_functions::limits::memory::QueryPool;
 use sql_functions::limits::value_size::{
@@ -188,7 +188,9 @@ impl Session {
         functions.extend(scalar_functions());
         let windows = builder.window_functions().get_or_insert_default();
         windows.iter_mut().for_each(|function| *function = adapt_window_function(function));
-        builder.aggregate_functions().get_or_insert_default().extend(aggregate_functions());
+        let aggregates = builder.aggregate_functions().get_or_insert_default();
+        aggregates.extend(aggregate_functions());
+        aggregates.iter_mut().for_each(|function| *function = with_budget_checks(function));
         Self { state: builder.build(), runtime }
     }
 
@@ -385,7 +387,6 @@ impl Session {
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
-        let plan = make_windows_cancellable(plan).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }

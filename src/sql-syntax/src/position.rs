@@ -28,6 +28,7 @@ impl Position {
 
 /// Builds an error that points at a position in the SQL text.
 pub fn error_at(code: Code, message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
+    model::budget::checkpoint();
     let message = message.as_ref();
     at.map_or_else(|| Error::new(code, message), |at| excerpt::error_at(code, message, text, (at.line, at.column)))
 }

@@ -4,7 +4,10 @@ import re
 
 from harness.instance import ROOT
 
-TABLES = "CREATE TABLE t (a INT PRIMARY KEY, s TEXT, v INT[], j JSONB); INSERT INTO t VALUES (1, 'a', '{1}', '[1]')"
+TABLES = """
+    CREATE TYPE mood AS ENUM ('sad');
+    CREATE TABLE t (a INT PRIMARY KEY, s TEXT, v INT[], j JSONB);
+    INSERT INTO t VALUES (1, 'a', '{1}', '[1]')"""
 
 # The part in «» is repeated. In it, # is the number of the copy from 1, and ¤ is the number before it.
 LISTS = {
@@ -56,6 +59,9 @@ LISTS = {
     "ORDER BY": "SELECT a FROM t ORDER BY s«, a % #»",
     "PARTITION BY": "SELECT rank() OVER (PARTITION BY s«, a % #») FROM t",
     "MERGE": "MERGE INTO t USING t u ON t.a = u.a« WHEN MATCHED AND u.a = -# THEN DELETE»",
+    "added columns": "ALTER TABLE t« ADD c# int,» DROP missing",
+    "dropped tables": "DROP TABLE IF EXISTS x«, x#»",
+    "variables": "DO $$ DECLARE a int;« v# int := #;» BEGIN END $$",
     "ELSIF": "DO $$ BEGIN IF false THEN NULL;« ELSIF 0 = # THEN NULL;» END IF; END $$",
 }
 NESTINGS = {
@@ -75,9 +81,6 @@ NESTINGS = {
     "blocks": "DO $$ «BEGIN »NULL;« END;» $$",
 }
 
-# Beyond these counts, one step of DataFusion's SQL planner outlasts the grace period without calling any code of ours.
-UNINTERRUPTIBLE = {"aggregates": 500, "distinct aggregates": 500, "windows": 100, "UNION": 500, "EXCEPT": 500}
-
 TEXT = "repeat('a', 400000 + g % 2)"
 # It almost matches at every position of TEXT.
 PART = "repeat('a', 100000) || 'b'"
@@ -85,15 +88,67 @@ ARRAY = "(SELECT array_agg(n) FROM generate_series(1, 100000) n) || g"
 OTHER_ARRAY = "(SELECT array_agg(-n) FROM generate_series(1, 100000) n) || -g"
 JSON = "('[' || repeat('[1],', 50000) || g || ']')::jsonb"
 NUMBER = "2000000000 + g"
-# The values for the first parameter and for later ones, by the words that the manual has for them.
+NAMES = "string_to_array(repeat('0,', 50000) || g, ',')"
+OBJECT = "((SELECT json_object_agg(n, n)::text FROM generate_series(1, 20000) n) || repeat(' ', g % 2))::jsonb"
+# The values for the first parameter and for later ones. The first row whose pattern is in "function:parameter" applies.
 ARGUMENTS = [
-    ("array|keys|values", ARRAY, OTHER_ARRAY),
-    ("json", JSON, JSON),
-    ("bytes", f"convert_to({TEXT}, 'UTF8')", f"convert_to({PART}, 'UTF8')"),
-    ("timestamp", "now()", "now()"),
-    (r"number|integer|angle|element|length|start|first|last|index|dimension|seconds|\b[nxy]\b", "g", NUMBER),
+    (":(TRUE|strict|silent|after|create|pretty|reverse|with |is |missing|boolean)", "true"),
+    (":'UTF8'", "'UTF8'"),
+    (":'ASC'", "'DESC'"),
+    (":'NULLS", "'NULLS LAST'"),
+    (":flags", "'i'"),
+    (":escape", "'!'"),
+    (":format", "'hex'"),
+    (":algorithm", "'sha512'"),
+    (":zone", "'UTC'"),
+    (":(field|unit)", "'day'"),
+    (":treatment", "'delete_key'"),
+    (":vars", "'{}'"),
+    (":enum", "'sad'::mood"),
+    (":inet", "'127.0.0.1'::inet"),
+    (":UUID", "gen_random_uuid()"),
+    (":interval", "g * INTERVAL '1000 days'"),
+    (":timestamp|^(overlaps:|to_char:value|date_?part:)|:origin", "now() + g * INTERVAL '1 s'"),
+    (":map", f"map({OTHER_ARRAY} - 100000, {ARRAY})"),
+    ("^jsonb_path.*:path", "'$[*] ? (@[0] > $[*][0])'"),
+    (":path|^jsonb_(exists_a..:array|delete_path:value)|^pg_options", NAMES),
+    ("^json_(each|object_keys)", OBJECT),
+    (":json|^jsonb_con", JSON),
+    (":array|^array_(con)?cat|_zip:", ARRAY, OTHER_ARRAY),
+    (":(dimension|bit|byte|step|group|month|day|hour|minute|second)$|^regexp.*:(start|n)$", "1"),
+    ("^regexp.*:pattern", "repeat('a.', 2000) || 'b'"),
+    (":(number|integer|angle|element|length|first|last|digits|base|low|count|seed|key|pid|modifier)", "g", NUMBER),
+    (
+        ":([nxy]|index|oid|routine|high)$|:.*seconds|^(make_[dit]|array_(repl|pos|index)|pg_size|format_type)",
+        "g",
+        NUMBER,
+    ),
+    ("^substr:start|^(pg|col)_.*:(table|tablespace|role|object)$", "g"),
+    (":(bytes|bits)", f"convert_to({TEXT}, 'UTF8')"),
     ("", TEXT, PART),
 ]
+# The calls that have a syntax of their own, by a pattern for the function's name.
+SPECIAL_CALLS = {
+    "current_(date|time|timestamp|catalog)|localtime(stamp)?|user": "",
+    "overlay": f"({TEXT} PLACING {PART} FROM g FOR 2000000000)",
+    "position": f"({PART} IN {TEXT})",
+    "substring": f"({TEXT} FROM repeat('a.', 2000) || 'b')",
+    "trim": f"(BOTH {PART} FROM {TEXT})",
+    "array_fill": f"(g, ARRAY[{NUMBER}])",
+    "map": f"({OTHER_ARRAY} - 100000, {ARRAY})",
+    "make_map|named_struct|json_build_object": f"('a', {TEXT})",
+    "get_field": f"(named_struct('a', {TEXT}), 'a')",
+    "row_to_json": f"(ROW({TEXT}))",
+    "lag|lead|nth_value": f"({TEXT}, 2000000000)",
+    "ntile": "(2000000000)",
+    "lastval": "()",
+    "acldefault": "('r', g)",
+    "mode": f"() WITHIN GROUP (ORDER BY {TEXT})",
+    "percentile_disc": f"(0.5) WITHIN GROUP (ORDER BY {TEXT})",
+    "(percent|quant)ile_cont": "(0.5) WITHIN GROUP (ORDER BY g)",
+    "approx_percentile_cont": "(0.5, 2000000000) WITHIN GROUP (ORDER BY g)",
+    "approx_percentile_cont_with_weight": "(g, 0.5, 2000000000) WITHIN GROUP (ORDER BY g)",
+}
 OPERATORS = [
     f"{TEXT} LIKE '%' || repeat('a_', 20000) || 'b%'",
     f"{TEXT} ILIKE repeat('%a', 20000) || 'b'",
@@ -118,12 +173,20 @@ def constructs(lengths, depths):
     """Yields names and statements."""
     for templates, counts in ((LISTS, lengths), (NESTINGS, depths)):
         for name, template in templates.items():
-            limited = sorted({min(count, UNINTERRUPTIBLE.get(name, count)) for count in counts})
-            yield from ((f"{name} x {count}", repeated(template, count)) for count in limited)
+            yield from ((f"{name} x {count}", repeated(template, count)) for count in counts)
 
 
-def _argument(at, parameter):
-    return next(values[min(at, 1)] for words, *values in ARGUMENTS if re.search(words, parameter))
+def _argument(name, at, parameter):
+    values = next(values for words, *values in ARGUMENTS if re.search(words, f"{name}:{parameter}"))
+    return values[-1 if at else 0]
+
+
+def _argument_lists(name, listed):
+    if special := [arguments for names, arguments in SPECIAL_CALLS.items() if re.fullmatch(names, name)]:
+        return special
+    listed = listed.split(";")[0].replace(", or", " or").replace("`", "")
+    forms = [re.findall(r"[^, ][^,]*", re.sub(left_out, "", listed)) for left_out in (r"\[.*\]", r"[\[\]]")]
+    return sorted({f"({', '.join(_argument(name, at, it.strip()) for at, it in enumerate(form))})" for form in forms})
 
 
 def function_calls():
@@ -131,10 +194,8 @@ def function_calls():
     for section in (ROOT / "docs/functions.md").read_text().split("\n## "):
         over = " OVER (ORDER BY g)" if section.startswith("Window") else ""
         for names, listed in re.findall(r"^\| (`[a-z_].*?) \|(.*?)\|.*\|.*\|$", section, re.MULTILINE):
-            for form in sorted({listed.split("[")[0], listed.split(";")[0]}):
-                parameters = [parameter for parameter in form.split(",") if parameter.strip()]
-                arguments = ", ".join(_argument(at, parameter) for at, parameter in enumerate(parameters))
-                yield from (f"{name}({arguments}){over}" for name in re.findall("`(.*?)`", names))
+            for name in re.findall("`(.*?)`", names):
+                yield from (f"{name}{arguments}{over}" for arguments in _argument_lists(name, listed))
 
 
 def over_rows(expressions, counts):

@@ -123,8 +123,14 @@ def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slo
 
 
 def test_costly_checks_let_other_requests_run(instance, db):
-    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 1000000)) <> ''))")
-    writes = ["INSERT INTO costly SELECT g, 'abcde' FROM generate_series(1, 80) g", "UPDATE costly SET s = s || 'f'"]
+    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
+    db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 250000)))")
+    writes = [
+        "INSERT INTO costly SELECT g, 'abcde' FROM generate_series(1, 80) g",
+        "UPDATE costly SET s = s || 'f'",
+        huge_inputs.repeated("INSERT INTO costly VALUES (0, 'abcde')«, (-#, 'abcde')»", 79),
+        huge_inputs.repeated("INSERT INTO filled (id) VALUES (0)«, (#)»", 79),
+    ]
     with pg.connect(instance) as writer, concurrent.futures.ThreadPoolExecutor(1) as pool:
         for write in writes:
             written, moments_s = pool.submit(writer.execute, write), [instance.tx_cpu_s()]

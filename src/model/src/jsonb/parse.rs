@@ -77,6 +77,9 @@ impl<'a> Parser<'a> {
             return Err(Error::TooDeep);
         }
         self.parts_left = self.parts_left.checked_sub(1).ok_or(TOO_MANY_PARTS)?;
+        if self.parts_left.is_multiple_of(256) {
+            budget::checkpoint();
+        }
         Ok(())
     }
 

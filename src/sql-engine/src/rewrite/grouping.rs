@@ -13,6 +13,10 @@ const ITEMS_MAX: usize = 50_000;
 /// The maximum number of keys in a CUBE that is left to the planner.
 const CUBE_KEYS_MAX: usize = 16;
 
+/// DataFusion supports 64 different keys, but compares all of them with each other before it refuses more. This limit
+/// leaves room for different spellings of one key.
+const KEYS_MAX: usize = 512;
+
 type Sets = Vec<Vec<Expr>>;
 
 /// Whether the planner cannot handle this grouping expression.
@@ -20,7 +24,7 @@ pub fn needs_expansion(expr: &Expr) -> bool {
     match expr {
         // The planner would build all its sets before it counts them.
         Expr::Cube(lists) if lists.len() > CUBE_KEYS_MAX => true,
-        Expr::Rollup(lists) | Expr::GroupingSets(lists) if lists.len() > SETS_MAX => true,
+        Expr::Rollup(lists) | Expr::GroupingSets(lists) if lists.len() > SETS_MAX || has_too_many_keys(lists) => true,
         Expr::Rollup(lists) | Expr::Cube(lists) => {
             let mut seen = HashSet::new();
             lists.iter().any(|list| list.len() > 1 || matches!(&list[..], [Expr::Tuple(_)]) || !seen.insert(list))
@@ -30,6 +34,10 @@ pub fn needs_expansion(expr: &Expr) -> bool {
         }
         _ => false,
     }
+}
+
+fn has_too_many_keys(sets: &[Vec<Expr>]) -> bool {
+    sets.iter().flatten().collect::<HashSet<_>>().len() > KEYS_MAX
 }
 
 /// Rewrites a grouping expression as plain GROUPING SETS.
@@ -56,6 +64,9 @@ pub fn expand_to_sets(expr: &mut Expr) -> Result<()> {
         }
         _ => return Ok(()),
     };
+    if has_too_many_keys(&sets) {
+        return Err(Error::new(Code::Unsupported, "grouping sets with more than 64 columns are not supported"));
+    }
     *expr = Expr::GroupingSets(sets.into_iter().map(without_duplicates).collect());
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Runs a fragment on its storage: turns the bytes of a request into a stream of frames.
 
-use crate::run::cancellation::{make_decoded_windows_cancellable, make_joins_cancellable};
+use crate::run::cancellation::make_joins_cancellable;
 use crate::run::codec::PlanCodec;
 use crate::run::frames::{Encoder, FragmentSummary, RunFragmentRequest, decode_broadcast, error_frame};
 use crate::run::lookups;
@@ -81,7 +81,7 @@ pub async fn execution_site_for(
 /// Prepares a fragment for execution: adds index lookups to joins, batch splitting, cancellation checks and spilling.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let plan = split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?;
-    let plan = make_decoded_windows_cancellable(make_joins_cancellable(plan)?)?;
+    let plan = make_joins_cancellable(plan)?;
     spill::enable_spilling(plan, site)
 }
 

@@ -225,11 +225,12 @@ impl ContextProvider for CatalogContext<'_> {
     }
 
     fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
-        self.state.aggregate_functions().get(name).cloned()
+        // With one `Arc` for all calls, the planner would compare addresses, and miss the checkpoint of the function.
+        self.state.aggregate_functions().get(name).map(|function| Arc::new(AggregateUDF::clone(function)))
     }
 
     fn get_window_meta(&self, name: &str) -> Option<Arc<WindowUDF>> {
-        self.state.window_functions().get(name).cloned()
+        self.state.window_functions().get(name).map(|function| Arc::new(WindowUDF::clone(function)))
     }
 
     fn get_variable_type(&self, _: &[String]) -> Option<DataType> {

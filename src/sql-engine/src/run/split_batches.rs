@@ -2,7 +2,7 @@
 //!
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`. The input of `unnest` is split too: see
-//! `long_arrays`.
+//! `long_arrays`. A window over whole partitions accounts for nothing, so its input is counted here.
 
 use crate::plan::physical::inputs::with_children;
 use crate::plan::workarounds::hide_properties::HidePropertiesExec;
@@ -11,10 +11,13 @@ use crate::run::long_arrays;
 use crate::run::lookups::CollectKeysExec;
 use crate::run::scan::ScanExec;
 use crate::run::shuffle::ShuffleReadExec;
-use datafusion::arrow::datatypes::{DataType, Schema};
+use crate::run::site::query_pool;
+use crate::run::spill::batches::data_bytes;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::error::Result as DfResult;
+use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -28,10 +31,12 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::StreamExt;
 use futures::stream::iter;
 use generics::Tree;
+use model::budget::POLL_BYTES_MIN;
 use sql_functions::limits::check_budget;
 use sql_functions::limits::value_size::{may_be_large, size_of as size_of_array, size_of_scalar, sub_batch_row_counts};
 use std::fmt;
@@ -39,15 +44,25 @@ use std::sync::Arc;
 
 /// Constants up to this size are ignored, even if each row of a batch gets its own copy.
 const SHORT_BYTES: usize = 1 << 10;
+/// The size of a string in a column, apart from its text.
+const VIEW_BYTES: usize = 16;
 
 /// Inserts a `SplitBatchesExec` below each local node that needs one.
 pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         if let Some(unnest) = node.downcast_ref::<UnnestExec>()
-            && let expanded @ Some(_) = lists_beside_arrays(unnest)
+            && let Some(expanded) = lists_beside_arrays(unnest)
         {
             let input = unnest.input().clone();
-            return with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants: 0, expanded })]);
+            return with_children(
+                &node,
+                vec![Arc::new(SplitBatchesExec { input, reader: Reader::Unnest { expanded } })],
+            );
+        }
+        if let Some(window) = node.downcast_ref::<WindowAggExec>() {
+            let width = |field: &FieldRef| field.data_type().primitive_width().unwrap_or(VIEW_BYTES);
+            let reader = Reader::Window { row_bytes: node.schema().fields().iter().map(width).sum() };
+            return with_children(&node, vec![Arc::new(SplitBatchesExec { input: window.input().clone(), reader })]);
         }
         if !copies_values(&*node) {
             return Ok(node);
@@ -57,7 +72,7 @@ pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn Exec
         if constants <= SHORT_BYTES && !may_share(&*input)? {
             return Ok(node);
         }
-        with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants, expanded: None })])
+        with_children(&node, vec![Arc::new(SplitBatchesExec { input, reader: Reader::Copying { constants } })])
     })
 }
 
@@ -151,10 +166,18 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
 #[derive(Debug)]
 pub struct SplitBatchesExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The bytes of constants that the node above adds to each row.
-    constants: usize,
-    /// The columns that the node above expands, if it is `unnest`.
-    expanded: Option<Arc<[usize]>>,
+    reader: Reader,
+}
+
+/// The node above a `SplitBatchesExec`.
+#[derive(Clone, Debug)]
+enum Reader {
+    /// It copies each row, and adds this many bytes of constants.
+    Copying { constants: usize },
+    /// It expands these columns.
+    Unnest { expanded: Arc<[usize]> },
+    /// It keeps all rows, and then builds one batch with this many bytes for each.
+    Window { row_bytes: usize },
 }
 
 impl SplitBatchesExec {
@@ -192,19 +215,45 @@ impl ExecutionPlan for SplitBatchesExec {
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let input = children.pop().unwrap_or_else(|| self.input.clone());
-        Ok(Arc::new(Self { input, constants: self.constants, expanded: self.expanded.clone() }))
+        Ok(Arc::new(Self { input, reader: self.reader.clone() }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let (constants, expanded) = (self.constants, self.expanded.clone());
-        let parts = self.input.execute(partition, context)?.flat_map(move |batch| match (batch, expanded.clone()) {
-            (Ok(batch), Some(expanded)) => iter(long_arrays::split_for_unnest(batch, expanded)).boxed(),
-            (Ok(batch), None) => iter(split_batch(batch, constants).map(Ok)).boxed(),
+        let reader = self.reader.clone();
+        if let Reader::Window { row_bytes } = reader {
+            let bytes_max = query_pool(&context)?.bytes_max().max(POLL_BYTES_MIN);
+            return Ok(limit_window_input(self.input.execute(partition, context)?, row_bytes, bytes_max));
+        }
+        let parts = self.input.execute(partition, context)?.flat_map(move |batch| match (batch, reader.clone()) {
+            (Ok(batch), Reader::Unnest { expanded }) => iter(long_arrays::split_for_unnest(batch, expanded)).boxed(),
+            (Ok(batch), Reader::Copying { constants }) => iter(split_batch(batch, constants).map(Ok)).boxed(),
             (error, _) => iter([error]).boxed(),
         });
         let parts = parts.map(|part| check_budget().and(part));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts)))
     }
+}
+
+/// The rows are not reserved in the pool, where the sort below the window may still count them.
+fn limit_window_input(
+    input: SendableRecordBatchStream,
+    row_bytes: usize,
+    bytes_max: usize,
+) -> SendableRecordBatchStream {
+    let (schema, mut buffers) = (input.schema(), RecordBatchMemoryCounter::new());
+    let (mut buffer_bytes, mut value_bytes, mut rows) = (0, 0, 0);
+    let counted = input.map(move |batch| {
+        let batch = batch?;
+        // Buffers may have other rows too, and values may be shared, so each sum is an upper bound.
+        buffer_bytes += buffers.count_batch(&batch);
+        value_bytes += data_bytes(&batch);
+        rows += batch.num_rows();
+        if usize::min(buffer_bytes, value_bytes) + rows * row_bytes > bytes_max {
+            return Err(DataFusionError::ResourcesExhausted("a window function keeps too many rows".into()));
+        }
+        Ok(batch)
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, counted))
 }
 
 /// Splits a batch into slices that are small enough to copy.

@@ -213,6 +213,7 @@ impl CatalogWriter for DdlRecorder {
         }
         let (mut schema, mut parts, mut created) = (Arc::clone(&recorded.schema), Vec::new(), Vec::new());
         for part in change.parts().iter().cloned() {
+            model::budget::check()?;
             let is_new = schema.table(part.object_name()).is_some_and(|table| recorded.created.contains(&table.id));
             let part = if is_new { constraints::without_validation(part) } else { part };
             schema = schema.with_change(&part)?;

@@ -199,6 +199,7 @@ impl ScalarUDFImpl for CheckedOperation {
     /// Always uses parentheses. DataFusion replaces subexpressions with columns of the same name, and that must not
     /// change the name of the whole expression.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        model::budget::checkpoint();
         let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
         Ok(format!("({})", names.join(&format!(" {} ", self.operation.sign()))))
     }
@@ -220,6 +221,7 @@ impl ScalarUDFImpl for CheckedOperation {
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        model::budget::checkpoint();
         match (self.kind, types) {
             (Kind::Decimal, [DataType::Decimal128(_, left), DataType::Decimal128(_, right)]) => {
                 Ok(DataType::Decimal128(PRECISION_MAX, quotient_scale(*left, *right)))

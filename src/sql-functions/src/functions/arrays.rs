@@ -277,6 +277,7 @@ impl Parser<'_> {
         }
         let mut length = 0;
         while !self.take('}') {
+            model::budget::checkpoint();
             if length > 0 && !self.take(',') {
                 return None;
             }

@@ -120,11 +120,13 @@ fn convert_from(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef>
 
 /// Formats each byte as two hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut out, byte| {
-        // Writing to a String cannot fail.
-        let _ = write!(out, "{byte:02x}");
-        out
-    })
+    let mut out = String::with_capacity(bytes.len() * 2);
+    for part in bytes.chunks(4 << 10) {
+        model::budget::checkpoint();
+        let digits = part.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        out.extend(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    }
+    out
 }
 
 fn base64(bytes: &[u8]) -> String {
@@ -173,6 +175,7 @@ fn escaped(bytes: &[u8]) -> String {
             b'\\' => out.push_str("\\\\"),
             0 | 0x80.. => {
                 // Writing to a String cannot fail.
+                model::budget::checkpoint();
                 let _ = write!(out, "\\{byte:03o}");
             }
             byte => out.push(char::from(*byte)),

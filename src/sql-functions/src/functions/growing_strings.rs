@@ -99,12 +99,12 @@ fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
         let fill_chars = fill.chars().count();
         let (copies, rest) = (missing / fill_chars, prefix(fill, missing % fill_chars));
         texts.reserve(fill.len().saturating_mul(copies).saturating_add(rest.len() + text.len()))?;
-        let filling = fill.repeat(copies);
-        let parts = match side {
-            Side::Left => [filling.as_str(), rest, text],
-            Side::Right => [text, filling.as_str(), rest],
+        let (before, after) = match side {
+            Side::Left => ("", text),
+            Side::Right => (text, ""),
         };
-        texts.builder.append_value(parts.concat());
+        let result = [before, &fill.repeat(copies), rest, after].concat();
+        texts.builder.append_value(result);
         Ok(())
     })
 }

@@ -95,5 +95,6 @@ fn fold_case(text: &str) -> String {
         if letters.len() == 1 { letters.next() } else { None }
     }
     let upper = |letter: char| only(letter.to_uppercase()).filter(|_| letter != '\u{131}').unwrap_or(letter);
-    text.chars().map(|letter| only(upper(letter).to_lowercase()).unwrap_or(letter)).collect()
+    let letters = text.chars().inspect(|_| model::budget::checkpoint());
+    letters.map(|letter| only(upper(letter).to_lowercase()).unwrap_or(letter)).collect()
 }

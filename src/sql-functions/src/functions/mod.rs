@@ -179,6 +179,7 @@ impl Eq for Function {}
 
 impl Hash for Function {
     fn hash<H: Hasher>(&self, state: &mut H) {
+        model::budget::checkpoint();
         self.name.hash(state);
     }
 }
@@ -190,6 +191,7 @@ impl ScalarUDFImpl for Function {
 
     /// Names an operator as written, so that column names do not change when it becomes a function.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        model::budget::checkpoint();
         let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
         Ok(match self.operator_symbol {
             Some(sign) => names.join(&format!(" {sign} ")),

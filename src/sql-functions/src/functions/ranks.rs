@@ -1,8 +1,8 @@
 //! Adapts DataFusion's window functions. Ranks become BIGINT, since differences of unsigned integers wrap around.
-//! IGNORE NULLS checks the budget, since it may search the whole partition for each row.
+//! IGNORE NULLS checks the budget, since it may search the whole partition for each row. So do long results.
 
-use crate::limits::check_budget;
-use crate::limits::value_size::to_signed_type;
+use crate::limits::value_size::{CollectedResults, may_be_large, to_signed_type};
+use crate::limits::{Checkpoint, check_budget};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{SortOptions, cast};
 use datafusion::arrow::datatypes::FieldRef;
@@ -28,11 +28,11 @@ pub fn row_number() -> Expr {
 }
 
 pub fn adapt_window_function(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
-    Arc::new(AdaptedFunction(function.clone()).into())
+    Arc::new(AdaptedFunction(Checkpoint(function.clone())).into())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct AdaptedFunction(Arc<WindowUDF>);
+struct AdaptedFunction(Checkpoint<Arc<WindowUDF>>);
 
 impl WindowUDFImpl for AdaptedFunction {
     fn name(&self) -> &str {
@@ -53,11 +53,17 @@ impl WindowUDFImpl for AdaptedFunction {
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> DfResult<Box<dyn PartitionEvaluator>> {
         let (is_ranking, ignores_nulls) = (RANKING_FUNCTIONS.contains(&self.name()), args.ignore_nulls());
+        let copies_values = args.input_fields().iter().any(|field| may_be_large(field.data_type()));
         let inner = self.0.partition_evaluator_factory(args)?;
-        if !is_ranking && !ignores_nulls {
+        if !is_ranking && !ignores_nulls && !copies_values {
             return Ok(inner);
         }
-        Ok(Box::new(AdaptedEvaluator { inner, is_ranking, needs_whole_partition: self.name() == "lead" }))
+        Ok(Box::new(AdaptedEvaluator {
+            inner,
+            is_ranking,
+            needs_whole_partition: ignores_nulls && self.name() == "lead",
+            results: CollectedResults::default(),
+        }))
     }
 
     fn field(&self, args: WindowUDFFieldArgs) -> DfResult<FieldRef> {
@@ -88,6 +94,7 @@ struct AdaptedEvaluator {
     is_ranking: bool,
     /// Row by row, `lead` takes quadratic time over a run of NULLs. Over a whole partition it is linear.
     needs_whole_partition: bool,
+    results: CollectedResults,
 }
 
 impl AdaptedEvaluator {
@@ -116,7 +123,7 @@ impl PartitionEvaluator for AdaptedEvaluator {
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DfResult<ScalarValue> {
         if !self.is_ranking {
             check_budget()?;
-            return self.inner.evaluate(values, range);
+            return self.results.add(self.inner.evaluate(values, range)?);
         }
         let count = self.inner.evaluate(values, range)?;
         count.cast_to(&to_signed_type(&count.data_type()))

@@ -6,7 +6,7 @@ use crate::functions::matches::{NUMBER, TEXT, coerce_prefix, number_at_least, st
 use crate::functions::posix::{self, Groups};
 use crate::functions::{Function, each_row, text, wrong_types_error};
 use crate::limits::check_budget;
-use crate::limits::value_size::LimitedStringBuilder;
+use crate::limits::value_size::{LimitedStringBuilder, check_room};
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
@@ -131,6 +131,11 @@ fn check_budget_after(steps: usize) -> model::Result<()> {
     Ok(())
 }
 
+/// The approximate size of a pattern's syntax tree, for each byte of its text.
+const PARSED_BYTES_PER_BYTE: usize = 256;
+/// A search by the `regex` crate keeps two copies of each group's offsets for each state.
+const GROUP_BYTES_PER_STATE: usize = 32;
+
 enum Engine {
     Posix(posix::Regex),
     Rust(Regex),
@@ -198,6 +203,7 @@ impl Pattern {
     /// Errors: `InvalidStatement` for an invalid pattern or flag.
     fn new(pattern: &str, flags: &str) -> DfResult<Self> {
         check_budget()?;
+        check_room(pattern.len().saturating_mul(PARSED_BYTES_PER_BYTE))?;
         let engine = match pattern.strip_prefix(POSIX_MARK) {
             // What only the `regex` crate reads, such as `\p{L}`, has always worked on the PostgreSQL port too.
             Some(pattern) => compile_posix(pattern, flags)
@@ -207,6 +213,9 @@ impl Pattern {
             None if flags.contains(['R', 'U']) => Err(invalid_pattern()),
             None => compile_rust(pattern, flags).map(Engine::Rust).ok_or_else(invalid_pattern),
         };
+        if let Ok(Engine::Rust(regex)) = &engine {
+            check_room(pattern.len().saturating_mul(regex.captures_len() * GROUP_BYTES_PER_STATE))?;
+        }
         Ok(Self { engine: engine.map_err(to_datafusion_error)?, is_global: flags.contains('g') })
     }
 

@@ -37,6 +37,7 @@ fn regex_of(pattern: &str, escape: &str) -> Result<String> {
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let (mut bracket_depth, mut bracket_start) = (0, 0);
     while let Some(c) = chars.next() {
+        model::budget::checkpoint();
         match c {
             _ if escape.starts_with(c) => match chars.next() {
                 Some('"') if bracket_depth == 0 => {

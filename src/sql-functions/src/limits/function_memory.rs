@@ -219,6 +219,8 @@ pub fn call_with_memory_accounting(
 ) -> DfResult<ColumnarValue> {
     super::check_budget()?;
     let Some(made) = current_function_memory() else { return call(args) };
+    // The parsers of values have checkpoints, and nothing else catches their unwinding in a fragment or a task.
+    let call = |args| made.budget.run(|| call(args)).map_err(super::budget_error)?;
     let rows = args.number_rows;
     if is_same_for_all(&args) {
         let one = |arg: ColumnarValue| match arg {

@@ -48,6 +48,9 @@ const COLUMNS_MAX: usize = 4096;
 /// The approximate number of string bytes that are copied at once.
 const COPIED_BYTES: usize = 8 << 20;
 
+/// A result up to this size is harmless even if each row of a batch has a copy.
+const SHORT_RESULT_BYTES: usize = 1 << 10;
+
 /// The overhead of a list element, apart from its string.
 const ELEMENT_BYTES: usize = 16;
 
@@ -70,11 +73,36 @@ impl LimitedStringBuilder {
         self.bytes = self.bytes.saturating_add(bytes);
         charge(self.bytes)?;
         self.meter.add(bytes).map_err(budget_error)?;
-        check_room(bytes)
+        // The string is built, and then copied into the column.
+        check_room(bytes.saturating_mul(2))
     }
 
     pub fn finish(mut self) -> ArrayRef {
         Arc::new(self.builder.finish())
+    }
+}
+
+/// Checks the budget after each result of an aggregate or a window function. DataFusion collects these results one by
+/// one, and then copies them all into a column.
+#[derive(Debug, Default)]
+pub(crate) struct CollectedResults {
+    bytes: usize,
+}
+
+impl CollectedResults {
+    pub fn add(&mut self, result: ScalarValue) -> DfResult<ScalarValue> {
+        let bytes = match &result {
+            ScalarValue::List(_) => size_of_scalar(&result)?.total(),
+            ScalarValue::Binary(Some(bytes)) | ScalarValue::BinaryView(Some(bytes)) => bytes.len(),
+            other => other.try_as_str().flatten().map_or(0, str::len),
+        };
+        if bytes > SHORT_RESULT_BYTES {
+            self.bytes = self.bytes.saturating_add(bytes);
+            budget::check_room_for_copy(self.bytes).map_err(budget_error)?;
+            // The state that it was copied from may be from earlier polls, which the budget does not count.
+            check_room(bytes + bytes / 2)?;
+        }
+        Ok(result)
     }
 }
 
@@ -134,7 +162,7 @@ pub fn check_allocation(bytes: usize) -> DfResult<()> {
 }
 
 /// Asks the statement's budget before a large allocation. Small ones are noticed afterwards.
-fn check_room(bytes: usize) -> DfResult<()> {
+pub(crate) fn check_room(bytes: usize) -> DfResult<()> {
     if bytes < COPIED_BYTES { Ok(()) } else { budget::check_room(bytes).map_err(budget_error) }
 }
 
@@ -283,7 +311,7 @@ pub fn check_column_limit(columns: usize) -> model::Result<()> {
 #[derive(Clone, Copy, Default)]
 pub struct ValueSize {
     bytes: usize,
-    longest: usize,
+    pub(super) longest: usize,
     elements: usize,
 }
 

@@ -76,6 +76,7 @@ impl State {
         let mut after = self.clone();
         let (mut parts, mut columns) = (Vec::new(), 0);
         for (at, change) in batch.parts().iter().enumerate() {
+            model::budget::checkpoint();
             let by =
                 if by != ADMIN && after.is_dropped_by_cascade(change, &batch.parts()[at + 1..]) { ADMIN } else { by };
             parts.push(after.prepare_and_commit(by, change, id, version)?);

@@ -4,7 +4,7 @@
 //!
 //! The planner inlines a CTE at each reference. `rewrite` gives nondeterministic CTEs a name that begins with
 //! `NAME_PREFIX`. If such a name occurs several times in a plan, the CTE runs first, and its rows become an in-memory
-//! table of the plan.
+//! table of the plan. So does a volatile one that is read for each outer row, or in each step of a recursion.
 
 use crate::plan::unnest::outer_columns_of;
 use datafusion::arrow::datatypes::{Field, Schema};
@@ -135,11 +135,31 @@ fn marked_alias(node: &LogicalPlan) -> Option<&SubqueryAlias> {
     }
 }
 
+/// Returns the volatile CTEs within a correlated subquery or a recursive term that could run before it.
+fn repeated_volatile_parts(node: &LogicalPlan) -> DfResult<Vec<SubqueryAlias>> {
+    let mut parts = Vec::new();
+    let repeated = match node {
+        LogicalPlan::Subquery(it) if !it.outer_ref_columns.is_empty() => &it.subquery,
+        LogicalPlan::RecursiveQuery(it) => &it.recursive_term,
+        _ => return Ok(parts),
+    };
+    repeated.apply_deep(&mut |node| {
+        if let Some(alias) = marked_alias(node)
+            && node.exists(&mut |part| Ok(part.expressions().iter().any(|expr| expr.is_volatile())))?
+            && is_self_contained(node)?
+        {
+            parts.push(alias.clone());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(parts)
+}
+
 /// Returns the next subplan to materialize, which contains no other; None when none is left.
 pub fn next_subplan(plan: &LogicalPlan) -> DfResult<Option<SharedSubplan>> {
     let mut parts: BTreeMap<String, (usize, SubqueryAlias)> = BTreeMap::new();
     plan.apply_deep(&mut |node| {
-        if let Some(alias) = marked_alias(node) {
+        for alias in marked_alias(node).cloned().into_iter().chain(repeated_volatile_parts(node)?) {
             parts.entry(alias.alias.table().to_owned()).or_insert_with(|| (0, alias.clone())).0 += 1;
         }
         Ok(TreeNodeRecursion::Continue)

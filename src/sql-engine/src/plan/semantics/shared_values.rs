@@ -37,6 +37,8 @@ use std::sync::Arc;
 
 /// The name prefix of the columns added to a plan for values that must be computed once per row.
 const COLUMN_PREFIX: &str = "__argument_";
+/// The name prefix of a volatile subquery in a function's body.
+const CALL_PREFIX: &str = "__call_";
 /// An argument with more expression nodes than this becomes a column instead of being copied to each use.
 const COPIED_NODES_MAX: usize = 32;
 
@@ -297,7 +299,7 @@ impl Binder {
                 let renamed = body.transform_up(&mut |part| {
                     let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
                     let plan =
-                        LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).alias(self.new_name("__call_"))?;
+                        LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).alias(self.new_name(CALL_PREFIX))?;
                     Ok(Transformed::yes(with_subquery(part, plan.build()?)))
                 })?;
                 renamed.data
@@ -470,7 +472,25 @@ fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
 fn needs_row_key(subquery: &Subquery) -> bool {
     let is_without_key =
         |outer: Vec<OuterColumn>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_function_argument(column));
-    is_volatile(&subquery.subquery) && outer_columns_of(&subquery.subquery).is_ok_and(is_without_key)
+    is_volatile_outside_ctes(&subquery.subquery).unwrap_or(true)
+        && outer_columns_of(&subquery.subquery).is_ok_and(is_without_key)
+}
+
+/// Like `is_volatile`, without the CTEs that run once before the query. Those of a function run for each call.
+fn is_volatile_outside_ctes(plan: &LogicalPlan) -> DfResult<bool> {
+    let mut found = false;
+    plan.apply_deep(&mut |node| {
+        if let LogicalPlan::SubqueryAlias(alias) = node {
+            let name = alias.alias.table();
+            if name.starts_with(materialize::NAME_PREFIX) && !is_materialized(node) && is_self_contained(node)? {
+                return Ok(TreeNodeRecursion::Jump);
+            }
+            found |= name.starts_with(CALL_PREFIX) && is_volatile(node);
+        }
+        found |= node.expressions().iter().any(Expr::is_volatile);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
 }
 
 fn has_subquery_without_key(expr: &Expr) -> bool {

@@ -148,6 +148,7 @@ const PATTERNS: [(&str, Field); 54] = [
 pub fn parse(template: &str) -> Vec<TimeTemplatePart> {
     let (mut parts, mut rest) = (Vec::new(), template);
     while !rest.is_empty() {
+        model::budget::checkpoint();
         let [plain, translated] = ["FM", "TM"].map(|word| without_word(rest, word));
         let tail = plain.or(translated).unwrap_or(rest);
         let Some((name, field, case)) = pattern_at(tail) else {
@@ -198,6 +199,7 @@ fn take_text<'a>(text: &'a str, parts: &mut Vec<TimeTemplatePart>) -> &'a str {
     match chars.next() {
         Some('"') => {
             while let Some(c) = chars.next() {
+                model::budget::checkpoint();
                 match c {
                     '"' => break,
                     '\\' => parts.push(TimeTemplatePart::Text(chars.next().unwrap_or(c), true)),

@@ -87,6 +87,7 @@ impl NumberTemplate {
         let mut sign_at = None;
         let mut rest = template;
         while let Some(first) = rest.chars().next() {
+            model::budget::checkpoint();
             let is_next = |word: &&str| rest.starts_with(*word) || (rest.starts_with(word.to_lowercase().as_str()));
             let word = WORDS.into_iter().chain(["S", "V"]).find(is_next);
             let Some(word) = word else {
@@ -112,6 +113,7 @@ impl NumberTemplate {
             '"' => {
                 let mut chars = tail.chars();
                 while let Some(c) = chars.next().filter(|c| *c != '"') {
+                    model::budget::checkpoint();
                     self.parts.push(NumberTemplatePart::Text(if c == '\\' { chars.next().unwrap_or(c) } else { c }));
                 }
                 chars.as_str()

@@ -5,7 +5,7 @@
 //! say otherwise. The call then raises an error that names the failed rows, or lists them in its result.
 
 use super::{RowForm, read_options, rights_for, serve, table_of};
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, TimeSlice};
 use crate::router::changes::EncodedChanges;
 use crate::router::coordinator::{LocksOnRollback, ReadLocks, StatementScope};
 use crate::router::scatter::EncodedRows;
@@ -56,7 +56,7 @@ fn write_many(call: &mut Call<'_>, scope: Option<&StatementScope>, verb: OpKind,
     let options = args.options()?;
     let mode = mode_of(&options);
     let (deadline, shape) = read_options(&options, &route, scope)?;
-    let written = read_rows(&route, list, verb, mode, form)?;
+    let written = read_rows(&route, list, verb, mode, form, deadline)?;
     if written.tuples.is_empty() {
         return Err(Error::new(Code::Argument, format!("{} takes at least one row", call.name())));
     }
@@ -113,8 +113,17 @@ struct ParsedRows {
     tuples: Vec<Range<usize>>,
 }
 
-fn read_rows(route: &Rc<TableRoute>, list: &[u8], verb: OpKind, mode: OnRowError, form: RowForm) -> Result<ParsedRows> {
-    let mut reader = Reader::new(list);
+fn read_rows(
+    route: &Rc<TableRoute>,
+    list: &[u8],
+    verb: OpKind,
+    mode: OnRowError,
+    form: RowForm,
+    deadline: Deadline,
+) -> Result<ParsedRows> {
+    // Computing columns may take long, and the arguments of a call do not outlast a yield.
+    let (copy, mut slice) = (route.layout.has_computed_columns().then(|| list.to_vec()), TimeSlice::default());
+    let mut reader = Reader::new(copy.as_deref().unwrap_or(list));
     let count = reader.array_len().map_err(|_| Error::new(Code::Argument, "the rows must be an array"))?;
     if count > ROWS_MAX {
         return Err(Error::new(
@@ -127,6 +136,9 @@ fn read_rows(route: &Rc<TableRoute>, list: &[u8], verb: OpKind, mode: OnRowError
     rows.spans.reserve(count);
     let mut tuples = Vec::with_capacity(count);
     for position in 0..count {
+        if copy.is_some() {
+            slice.yield_if_over(deadline)?;
+        }
         let tuple = read_row(route, &mut reader, &mut rows, form).map_err(|mut error| {
             error.message = format!("row {}: {}", position + 1, error.message);
             error

@@ -1,7 +1,7 @@
 //! Runs point statements, which touch one or a few keys, on the fiber that received them: binds their parameters and
 //! sends them as crud operations.
 
-use crate::host::{Deadline, logical_clock};
+use crate::host::{Deadline, TimeSlice, logical_clock};
 use crate::router::changes::EncodedChanges;
 use crate::router::coordinator::StatementScope;
 use crate::router::execute::Request;
@@ -58,7 +58,8 @@ pub fn execute(
         return Ok(None);
     }
     let mut buffers = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
-    let result = match plan.bind(params, &route.writer(), &mut buffers.bound) {
+    let mut slice = TimeSlice::default();
+    let result = match plan.bind_until(params, &route.writer(), &mut buffers.bound, &mut || slice.is_over()) {
         Ok(BindOutcome::Ready) => run(plan, &route, statement, deadline, &mut buffers),
         Ok(BindOutcome::NeedsEngine) => Ok(None),
         Err(error) if postgres::datetime::is_format_error(&error) => Ok(None),

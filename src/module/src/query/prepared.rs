@@ -180,6 +180,7 @@ impl Invocation<'_> {
             client: self.session.client_session().map(Arc::as_ref),
             reads: ExecutionReads::at(None).into(),
             rows_read: &self.tally.rows_read,
+            slice: RefCell::default(),
         };
         if let Some(kept) = self.kept {
             return kept.run(&prepared, &self.arguments, &host).map(|attempt| match attempt {

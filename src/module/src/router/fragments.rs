@@ -7,7 +7,7 @@ use super::coordinator::{StatementScope, StatementSnapshot, WorkOptions};
 use super::execute::master_of;
 use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, peer, sequences};
 use crate::host::concurrently::{self, Task};
-use crate::host::{Deadline, random};
+use crate::host::{Deadline, TimeSlice, random};
 use crate::net::protocol::VERSION_WITH_LIGHT_EXECUTOR;
 use crate::storage;
 use crud::change::RowChange;
@@ -37,6 +37,7 @@ pub struct StatementHost<'s> {
     pub client: Option<&'s ClientSession>,
     pub reads: Cell<ExecutionReads>,
     pub rows_read: &'s Cell<u64>,
+    pub slice: RefCell<TimeSlice>,
 }
 
 /// The reads of one execution.
@@ -164,6 +165,11 @@ impl Host for StatementHost<'_> {
 
     fn random(&self) -> Result<[u8; 16]> {
         random::bytes()
+    }
+
+    fn before_row_expressions(&self) -> Result<()> {
+        self.slice.borrow_mut().yield_if_over(self.options.write_deadline)?;
+        self.statement.check()
     }
 }
 

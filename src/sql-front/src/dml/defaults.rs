@@ -243,7 +243,7 @@ pub(crate) fn coerce_given_values(table: &Table, columns: &[usize], given: &mut 
 /// Builds complete rows from the coerced values, the values generated for `missing_defaults`, and constant defaults.
 ///
 /// Errors: `NullViolation`, `CheckViolation`.
-pub(crate) fn complete_rows(
+fn complete_rows(
     table: &Table,
     columns: &[usize],
     given: Vec<Vec<Option<Value>>>,
@@ -255,7 +255,7 @@ pub(crate) fn complete_rows(
 }
 
 /// Like `complete_rows`, without the checks.
-pub(super) fn merged_rows(
+pub(crate) fn merged_rows(
     table: &Table,
     columns: &[usize],
     given: Vec<Vec<Option<Value>>>,

@@ -44,8 +44,7 @@ pub(super) use by_key::{KeyedChange, KeyedSelect};
 pub(super) use casts::{SourceCasts, TargetTypes, target_types};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{
-    DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, complete_rows, missing_defaults,
-    sequence_of,
+    DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, merged_rows, missing_defaults, sequence_of,
 };
 pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};

@@ -90,6 +90,17 @@ impl PointPlan {
     /// Errors: `Argument` for a wrong number of parameters or broken bytes; in an INSERT or UPDATE `NullViolation`,
     /// `WrongType`, `ValueOutOfRange` for values that their columns do not take.
     pub fn bind(&self, params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<BindOutcome> {
+        self.bind_until(params, writer, bound, &mut || false)
+    }
+
+    /// Like `bind`, but gives up between two rows with CHECK constraints or computed columns once `is_over` says so.
+    pub fn bind_until(
+        &self,
+        params: &[u8],
+        writer: &RowWriter<'_>,
+        bound: &mut BoundPlan,
+        is_over: &mut dyn FnMut() -> bool,
+    ) -> Result<BindOutcome> {
         bound.items.clear();
         bound.ends.clear();
         bound.operations.clear();
@@ -111,11 +122,19 @@ impl PointPlan {
                 if rows.iter().any(|row| row.iter().zip(&self.layout.visible).any(is_read)) {
                     return Ok(BindOutcome::NeedsEngine);
                 }
-                rows.iter().try_for_each(|row| insert_row(row, params, writer, bound))?;
-                if rows.len() > 1 {
-                    // Check here, because each storage checks only its own rows and the others would still write
-                    // theirs.
-                    (0..bound.len()).try_for_each(|at| self.layout.verify(bound.item(at).0))?;
+                let checks_rows = rows.len() > 1 && self.layout.has_constraints();
+                for row in rows {
+                    if checks_rows && is_over() {
+                        return Ok(BindOutcome::NeedsEngine);
+                    }
+                    insert_row(row, params, writer, bound)?;
+                }
+                // Check here, because each storage checks only its own rows and the others would still write theirs.
+                for at in (0..bound.len()).filter(|_| checks_rows) {
+                    if is_over() {
+                        return Ok(BindOutcome::NeedsEngine);
+                    }
+                    self.layout.verify(bound.item(at).0)?;
                 }
                 Ok(BindOutcome::Ready)
             }

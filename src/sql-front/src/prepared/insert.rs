@@ -7,7 +7,7 @@ use crate::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::statement::OnConflict;
 use light::value::heap_bytes;
 use light::{Abort, Budget, KeyLookup, Outcome, Plan, Projection};
-use model::{Code, Sequence, Table, Value};
+use model::{Code, Generated, Sequence, Table, Value};
 use sql_cluster::result::StatementResult;
 use std::sync::Arc;
 
@@ -223,9 +223,25 @@ impl Insert {
                 None => Vec::new(),
             };
             let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };
-            generated.push((position, inputs.values(&self.table, position, count)?));
+            if !matches!(self.table.columns[position].generated, Some(Generated::Computed(_))) {
+                generated.push((position, inputs.values(&self.table, position, count)?));
+                continue;
+            }
+            let mut values = Vec::with_capacity(count);
+            for _ in 0..count {
+                host.before_row_expressions()?;
+                values.extend(inputs.values(&self.table, position, 1)?);
+            }
+            generated.push((position, values));
         }
-        dml::complete_rows(&self.table, &self.columns, given, generated).map_err(abort)
+        let mut rows = dml::merged_rows(&self.table, &self.columns, given, generated);
+        for (at, row) in rows.iter_mut().enumerate() {
+            if at > 0 {
+                host.before_row_expressions()?;
+            }
+            dml::check_complete_row(&self.table, row).map_err(abort)?;
+        }
+        Ok(rows)
     }
 }
 
@@ -249,6 +265,7 @@ impl Update {
                     let Some(mut new) = self.values.evaluate(frame.with(&[&old, &row]), &budget)? else {
                         continue;
                     };
+                    host.before_row_expressions()?;
                     self.casts.apply(&mut new)?;
                     repeated.check_may_write(at)?;
                     changed.push(

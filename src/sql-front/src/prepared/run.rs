@@ -21,6 +21,13 @@ pub trait Host: Transport {
 
     /// Sixteen random bytes.
     fn random(&self) -> Result<[u8; 16]>;
+
+    /// Precedes the expressions of a table's definition for one row, whose work the executor does not count. May yield.
+    ///
+    /// Errors: `Timeout`, `Cancelled`.
+    fn before_row_expressions(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 impl Prepared {

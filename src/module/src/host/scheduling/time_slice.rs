@@ -1,6 +1,8 @@
 //! Tells a loop on the tx thread when it has computed long enough, and must let other fibers run.
 
 use super::clock::precise_ns;
+use crate::host::{Deadline, fiber, txn};
+use model::{Code, Error, Result};
 
 /// Reading the thread's CPU time is a system call, so it is done only this often.
 const READING_INTERVAL_NS: u64 = 2_000_000;
@@ -27,6 +29,21 @@ impl TimeSlice {
             *next_reading_ns = now_ns + READING_INTERVAL_NS;
         }
         is_over
+    }
+
+    /// Lets other fibers run if the slice is used up, and begins the next. It never yields within a box transaction.
+    ///
+    /// Errors: `Timeout`.
+    pub fn yield_if_over(&mut self, deadline: Deadline) -> Result<()> {
+        if !self.is_over() || txn::is_active() {
+            return Ok(());
+        }
+        fiber::sleep_zero();
+        *self = Self::default();
+        if deadline.has_passed() {
+            return Err(Error::new(Code::Timeout, "the request timed out while its rows were checked"));
+        }
+        Ok(())
     }
 }
 

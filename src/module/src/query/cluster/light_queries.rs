@@ -60,7 +60,17 @@ fn run(
         write_deadline: deadline,
     };
     let (targets, reads) = (Default::default(), ExecutionReads::at(snapshot).into());
-    let host = StatementHost { router, snapshot: &routes, options, targets, statement, client: None, reads, rows_read };
+    let host = StatementHost {
+        router,
+        snapshot: &routes,
+        options,
+        targets,
+        statement,
+        client: None,
+        reads,
+        rows_read,
+        slice: Default::default(),
+    };
     for _ in 1..UNPINNED_EXECUTIONS {
         match query.run(&host) {
             Err(Abort::RowsChanged) => host.reads.set(ExecutionReads::at(snapshot)),

@@ -1,5 +1,6 @@
 """A replica goes on applying its master's writes while it builds an index, and can replace its master meanwhile."""
 
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -25,6 +26,7 @@ SLOW_BUILD = """
     end)
 """
 INDEXES = "return box.space._index:select{box.space.t.id}"
+CHECKPOINT = "local gc = box.info.gc() return gc.checkpoint_is_in_progress, gc.checkpoints[#gc.checkpoints].signature"
 KEYS = "local index = box.space.t.index[1] return index:count(2000, 'LE'), index:min().v"
 
 
@@ -99,3 +101,27 @@ def test_the_master_is_replaced_during_a_build(factory):
     master.sql("UPDATE t SET v = -1 WHERE id = 1")
     cluster.wait_one_schema()
     wait_until(lambda: all(it.eval(KEYS) == [2000, -1] for it in cluster), "the same keys on all members")
+
+
+@pytest.mark.long_timers
+@pytest.mark.parametrize("checkpoint", ["automatic", "manual"])
+def test_an_instance_starts_after_a_checkpoint_was_due_during_a_vinyl_build(factory, checkpoint):
+    cluster = factory.cluster(1).start()
+    db = cluster[0]
+    db.call("set_setting", "schema_timeout_s", 100)
+    fill(db, "vinyl")
+    db.sql("CREATE TABLE other (id INT PRIMARY KEY, body VARBINARY)")
+    db.eval("box.snapshot() box.cfg{checkpoint_wal_threshold = 100000}")
+    with ThreadPoolExecutor() as pool:
+        built = begin_build(pool, db, db, "CREATE INDEX by_v ON t (v)")
+        before = db.eval(CHECKPOINT)
+        if checkpoint == "automatic":
+            db.call("crud.insert", "other", [1, os.urandom(200_000)])
+            assert db.eval(CHECKPOINT) == before
+        else:
+            _, during = db.eval(f"box.snapshot() is_released = true {CHECKPOINT}")
+            built.result()
+            wait_until(lambda: db.eval(CHECKPOINT)[1] > during, "another checkpoint")
+            assert db.eval("return box.cfg.checkpoint_wal_threshold, box.cfg.checkpoint_interval") == [100_000, 3600]
+        db.kill()
+    assert cluster.start()[0].sql("SELECT count(*) FROM t") == [[ROWS]]

@@ -153,6 +153,17 @@ pub fn tuple_bytes_max(engine: model::Engine) -> Result<usize> {
     Ok(Reader::new(&internal::BOX_CFG.call_msgpack("tuple_bytes_max", &args)?).uint()? as usize)
 }
 
+/// Runs `work` while Tarantool begins no automatic checkpoint. Yields.
+pub fn without_checkpoints(work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let switch = |function: &str| internal::CHECKPOINTS.call_msgpack(function, &[0x90]).map(drop);
+    let result = crate::host::guard::catch_panic(|| {
+        switch("suspend")?;
+        work()
+    });
+    switch("resume")?;
+    result
+}
+
 pub fn set_memtx_quota(bytes: u64) -> Result<()> {
     let mut options = Options::default();
     options.uint("memtx_memory", bytes);

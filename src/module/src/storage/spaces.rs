@@ -5,6 +5,7 @@
 
 use super::{index_build, truncation};
 use crate::host::{IteratorKind, Space, Transaction, local_writes};
+use crate::local::box_cfg;
 use crate::node::names::BUCKET_FIELD;
 use catalog::SchemaChangeId;
 use crud::compare::field_of;
@@ -176,10 +177,15 @@ pub fn create_or_update_with(table: &Table, build: impl Fn(u32, &[u8]) -> Result
 /// Errors: those of `index_build::build`.
 pub fn build_index(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     // The primary index is only ever built for an empty table.
-    match table.engine {
-        Engine::Memtx if index != 0 => index_build::build(table, index, row),
-        Engine::Memtx | Engine::Vinyl => put_index(row),
+    if index == 0 {
+        return put_index(row);
     }
+    let build = || match table.engine {
+        Engine::Memtx => index_build::build(table, index, row),
+        Engine::Vinyl => put_index(row),
+    };
+    // Tarantool may be unable to start from a checkpoint that began during a build: see `checkpoints.lua`.
+    if Space(table.id).len(0)? == 0 { build() } else { box_cfg::without_checkpoints(build) }
 }
 
 /// Returns a row of `_index` with the mark of a provisional index.
@@ -211,7 +217,13 @@ pub fn has_provisional_index(table: TableId, index: u32) -> Result<bool> {
 /// Errors: any Tarantool error.
 pub fn put_index(row: &[u8]) -> Result<()> {
     let put = || INDEX.replace(row).map(drop);
-    if is_provisional(row) { local_writes::run(INDEX, put) } else { put() }
+    if !is_provisional(row) {
+        return put();
+    }
+    // The published row may have arrived since the caller looked. With the mark, it would be dropped later.
+    let mut fields = Reader::new(row);
+    let (_, table, index) = (fields.array_len()?, fields.uint()?, fields.uint()?);
+    if INDEX.get(0, &key(&[table, index]))?.is_some() { Ok(()) } else { local_writes::run(INDEX, put) }
 }
 
 /// Renames existing spaces after their tables. A name that Tarantool rejects does not stop the other renames.

@@ -1,5 +1,9 @@
 -- Decides when Tarantool makes a checkpoint (a snapshot), so that the WAL that a start replays stays about as small as
 -- the data. A background fiber adjusts the threshold after each checkpoint.
+--
+-- A checkpoint that begins during an index build has the index's uncommitted row. Tarantool cannot start from it if the
+-- index is on vinyl, or if the build fails and its table is dropped. So automatic checkpoints are suspended for
+-- picodata's builds, and one that overlaps any build is followed by another.
 
 local fiber = require('fiber')
 local fio = require('fio')
@@ -9,8 +13,12 @@ jit.off(true, true)
 local checkpoints = {}
 
 local CHECKPOINT_PAUSE_S = 1
+--- The pause after a checkpoint has failed, as it does on a full disk.
+local RETRY_S = 30
 --- The WAL may always grow by this much between two snapshots.
 local LOG_BYTES_MIN = 32 * 2 ^ 20
+--- The options with which Tarantool begins no checkpoint.
+local SUSPENDED = {checkpoint_wal_threshold = 2 ^ 52, checkpoint_interval = 0}
 
 --- Whether the storage has files of vinyl.
 function checkpoints.uses_vinyl()
@@ -72,6 +80,46 @@ local function limit_wal_size()
     end
 end
 
+--- The options that `resume` restores.
+local saved_options = {}
+
+--- Keeps Tarantool from beginning checkpoints until `resume`.
+function checkpoints.suspend()
+    for name in pairs(SUSPENDED) do saved_options[name] = saved_options[name] or box.cfg[name] end
+    box.cfg(table.copy(SUSPENDED))
+end
+
+--- Restores the options, except for those that an operator has set meanwhile.
+function checkpoints.resume()
+    for name, value in pairs(saved_options) do
+        if box.cfg[name] == SUSPENDED[name] then box.cfg({[name] = value}) end
+        saved_options[name] = nil
+    end
+    limit_wal_size()
+end
+
+--- Whether the newest checkpoint may have the row of an index that was being built.
+local is_suspect = false
+
+--- A trigger of `_index`, which runs before the build.
+local function watch_index_build(_, new)
+    if new == nil or new[2] == 0 then return end
+    local was_underway, last = box.info.gc().checkpoint_is_in_progress, last_checkpoint()
+    local function on_end()
+        is_suspect = is_suspect or box.info.gc().checkpoint_is_in_progress ~= was_underway or last_checkpoint() ~= last
+    end
+    box.on_commit(on_end)
+    box.on_rollback(on_end)
+end
+
+local function replace_suspect_checkpoint()
+    is_suspect = false
+    if not pcall(box.snapshot) then
+        fiber.sleep(RETRY_S)
+        is_suspect = true
+    end
+end
+
 --- Runs the work that follows each checkpoint. It polls, because Tarantool has no trigger for that.
 local function watch_checkpoints()
     local was_underway, last = true, last_checkpoint()
@@ -84,6 +132,10 @@ local function watch_checkpoints()
             -- Use a new fiber: box.cfg may wait for a change of replication, which may wait for an index build.
             fiber.new(limit_wal_size)
         end
+        -- Without a new row in the WAL, Tarantool would keep the old file.
+        if is_suspect and not is_underway and next(saved_options) == nil and box.info.signature > signature then
+            fiber.new(replace_suspect_checkpoint):name('pico_snapshot')
+        end
         was_underway, last = is_underway, signature
         fiber.sleep(CHECKPOINT_PAUSE_S)
     end
@@ -93,6 +145,7 @@ end
 function checkpoints.start()
     own_threshold = box.cfg.checkpoint_wal_threshold
     limit_wal_size()
+    box.space._index:on_replace(watch_index_build)
     fiber.new(watch_checkpoints):name('pico_checkpoints')
     -- Tarantool before 2.11.7 counts the WAL size from 0 at each start, so restarts would let it grow without limit.
     if log_bytes_to_replay() > own_threshold / 2 then

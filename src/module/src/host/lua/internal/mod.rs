@@ -33,7 +33,7 @@ pub static TRIGGERS: Script =
     Script { name: c"=picodata.internal.triggers", source: include_str!("triggers.lua"), uses: &[] };
 pub static USERS: Script = Script { name: c"=picodata.internal.users", source: include_str!("users.lua"), uses: &[] };
 
-static CHECKPOINTS: Script =
+pub static CHECKPOINTS: Script =
     Script { name: c"=picodata.internal.checkpoints", source: include_str!("checkpoints.lua"), uses: &[] };
 static IPROTO_SQL: Script =
     Script { name: c"=picodata.internal.iproto_sql", source: include_str!("iproto_sql.lua"), uses: &[] };

@@ -35,6 +35,8 @@ QUERIES = [
     "SELECT 7 AS a, 'x' AS b, true AS c, count(*) FROM (SELECT id FROM t) s GROUP BY a, b, c ORDER BY a",
     "SELECT 7 AS k, 'x' AS l, count(*) FROM t GROUP BY ROLLUP (k, l)",
     "SELECT 7 AS k, 1.5 AS l, true AS m, count(*) FROM t GROUP BY GROUPING SETS ((k, l), (k, m), ())",
+    "SELECT DISTINCT 1 AS k, parent FROM t ORDER BY k, parent",
+    "SELECT DATE '2024-01-31' + INTERVAL '3' MONTH - INTERVAL '1 2:03' DAY TO MINUTE AS due FROM t",
     "SELECT 'w' AS k, 'x' AS l, count(*) FROM t GROUP BY ROLLUP (k, l)",
     "SELECT id, (jsonb_each(b)).* FROM t",
     "SELECT id, (json_each_text(j)).* FROM t",

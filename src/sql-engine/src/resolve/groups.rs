@@ -43,8 +43,8 @@ fn is_number(expr: &Expr) -> bool {
     }
 }
 
-/// Strips the cast of a constant to its own type. PostgreSQL's dumps have one in GROUP BY, but not in the select list.
-fn without_redundant_cast(expr: &Expr) -> &Expr {
+/// Strips the cast of a constant to its own type. PostgreSQL's dumps have one in a key, but not in the select list.
+pub(super) fn without_redundant_cast(expr: &Expr) -> &Expr {
     let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, .. } = expr else {
         return expr;
     };

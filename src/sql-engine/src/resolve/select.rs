@@ -138,7 +138,10 @@ impl Resolver<'_> {
             return Ok(Some(at));
         }
         self.resolve_exprs(key)?;
-        let is_key = |output: &Column| in_parentheses(&output.expr) == in_parentheses(key);
+        let is_key = |output: &Column| {
+            groups::without_redundant_cast(in_parentheses(&output.expr))
+                == groups::without_redundant_cast(in_parentheses(key))
+        };
         Ok(self.levels.last().and_then(|level| level.outputs.iter().position(is_key)))
     }
 

@@ -221,6 +221,7 @@ pub(super) fn parse_tokens(
     all_fields::enclose_cast_rows(&mut tokens);
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
+    interval_precision::casts_to_literals(&mut tokens);
     order_options(&mut tokens);
     tokens::key_storage::remove_storage_clauses(&mut tokens);
     normalize_locking_clauses(&mut tokens);

@@ -99,3 +99,18 @@ def test_a_manually_created_space_survives_an_id_collision_with_a_new_table(shop
         other.sql(text)
     other.sql(text)
     assert master.eval("return box.space.own:len()") == [1]
+
+
+@pytest.mark.long_timers
+def test_a_function_that_a_starting_master_has_yet_to_create_is_no_difference(factory, tmp_path):
+    failpoints = tmp_path / "failpoints"
+    cluster = factory.cluster(1, env={"PICODATA_FAILPOINTS": str(failpoints)}).start()
+    db, name = cluster[0], "picodata.crud.count"
+    # The trigger prevents a repair in this process, so the storage is like that of an older release.
+    db.eval("box.schema.func.drop(...) box.space._func:on_replace(function() error('no repair') end)", name)
+    db.kill()
+    logged = len(db.log())
+    failpoints.write_text("lead.begins park 1200")
+    cluster.start().wait_one_schema()
+    assert db.eval("return box.schema.func.exists(...)", name) == [True]
+    assert not failpoints.exists() and f"{name} is missing" not in db.log()[logged:]

@@ -3,13 +3,13 @@
 
 use super::reconciler::{self, TABLES_PER_YIELD};
 use crate::access::logins;
-use crate::host::{WorkSignal, fiber, local_writes, space};
+use crate::host::{Deadline, WorkSignal, fiber, local_writes, space};
 use crate::node::{self, Node, SchemaInspection};
 use crate::router;
 use crate::storage::{self, spaces};
 use catalog::State;
 use model::{Result, Table, TableState};
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use xxhash_rust::xxh3::Xxh3;
@@ -19,6 +19,8 @@ const GATHER_S: f64 = 0.1;
 /// The first and the maximum pause before differences are checked again.
 const RECHECK_FIRST_MS: u64 = 300;
 const RECHECK_MAX_MS: u64 = 30_000;
+/// How long the first report of differences waits for a master to create and replicate what a new release needs.
+const FIRST_REPORT_DELAY_MS: u64 = 10_000;
 /// Maximum number of reported differences: they are sent with every report.
 const REPORTED_MAX: usize = 10;
 
@@ -26,6 +28,7 @@ tx_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
     /// The catalog version for which an inspection was last requested.
     static REQUESTED_VERSION: Cell<u64> = const { Cell::new(0) };
+    static FIRST_REPORT_AT: OnceCell<Deadline> = const { OnceCell::new() };
 }
 
 /// Starts the fiber that compares Tarantool's schema with the catalog and repairs differences.
@@ -103,7 +106,10 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
     if !is_certain {
         return Ok(false);
     }
-    if node.status.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
+    let is_early = can_repair
+        && node.status.inspection.borrow().is_none()
+        && !FIRST_REPORT_AT.with(|at| at.get_or_init(|| Deadline::after_ms(FIRST_REPORT_DELAY_MS)).has_passed());
+    if is_early || node.status.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
         found.differs.iter().for_each(|what| log::warn!("schema: {what}"));
     }
     if can_repair && node.master_term().is_some() && !space::is_read_only() {

@@ -16,6 +16,16 @@ fn is_named(function: &Function, name: &str) -> bool {
     matches!(&function.name.0[..], [ObjectNamePart::Identifier(own)] if own.value.eq_ignore_ascii_case(name))
 }
 
+/// Operands are rewritten first, so a cast may be wrapped by now.
+fn is_cast_to_text(expr: &Expr) -> bool {
+    match expr {
+        Expr::Function(function) if is_named(function, "as_written") => {
+            arguments(function).first().is_some_and(is_cast_to_text)
+        }
+        _ => matches!(expr, Expr::Cast { data_type: DataType::Text, .. }),
+    }
+}
+
 impl QueryRewriter<'_> {
     fn has_posix_patterns(&self) -> bool {
         self.schema.has_postgres_types() && self.schema.supports_format_17()
@@ -64,7 +74,7 @@ fn as_regex_search(expr: &Expr) -> Option<Expr> {
             call(SUBSTRING, vec![expr.as_ref().clone(), regex(pattern, Some(escape.as_ref().clone()))])
         }
         Expr::Substring { expr, substring_from: Some(pattern), substring_for: None, shorthand: false, .. }
-            if matches!(**pattern, Expr::Cast { data_type: DataType::Text, .. }) =>
+            if is_cast_to_text(pattern) =>
         {
             call(SUBSTRING, vec![expr.as_ref().clone(), pattern.as_ref().clone()])
         }

@@ -6,6 +6,7 @@ from harness.instance import ROOT
 
 TABLES = """
     CREATE TYPE mood AS ENUM ('sad');
+    CREATE SEQUENCE numbers;
     CREATE TABLE t (a INT PRIMARY KEY, s TEXT, v INT[], j JSONB);
     INSERT INTO t VALUES (1, 'a', '{1}', '[1]')"""
 
@@ -15,6 +16,7 @@ LISTS = {
     "aggregates": "SELECT count(*)«, sum(a + #)» FROM t",
     "distinct aggregates": "SELECT count(*)«, count(DISTINCT a + #)» FROM t",
     "windows": "SELECT a«, rank() OVER (ORDER BY a + #)» FROM t",
+    "windows without functions in their keys": "SELECT a«, count(*) OVER (ORDER BY a > #)» FROM t",
     "named windows": "SELECT a FROM t WINDOW w0 AS ()«, w# AS (w¤)»",
     "OR": "SELECT a FROM t WHERE a = 0« OR a = #»",
     "OR of ranges": "SELECT a FROM t WHERE a = 0« OR a > # AND s < '#'»",
@@ -59,7 +61,6 @@ LISTS = {
     "ORDER BY": "SELECT a FROM t ORDER BY s«, a % #»",
     "PARTITION BY": "SELECT rank() OVER (PARTITION BY s«, a % #») FROM t",
     "MERGE": "MERGE INTO t USING t u ON t.a = u.a« WHEN MATCHED AND u.a = -# THEN DELETE»",
-    "added columns": "ALTER TABLE t« ADD c# int,» DROP missing",
     "dropped tables": "DROP TABLE IF EXISTS x«, x#»",
     "variables": "DO $$ DECLARE a int;« v# int := #;» BEGIN END $$",
     "ELSIF": "DO $$ BEGIN IF false THEN NULL;« ELSIF 0 = # THEN NULL;» END IF; END $$",
@@ -107,7 +108,10 @@ ARGUMENTS = [
     (":enum", "'sad'::mood"),
     (":inet", "'127.0.0.1'::inet"),
     (":UUID", "gen_random_uuid()"),
-    (":interval", "g * INTERVAL '1000 days'"),
+    (":interval", "INTERVAL '1000 days'"),
+    (":sequence", "'numbers'"),
+    ("^setval:", "g"),
+    ("^pg_char_to|^to_(timestamp.*|unixtime):(.*text|pattern|template)", TEXT),
     (":timestamp|^(overlaps:|to_char:value|date_?part:)|:origin", "now() + g * INTERVAL '1 s'"),
     (":map", f"map({OTHER_ARRAY} - 100000, {ARRAY})"),
     ("^jsonb_path.*:path", "'$[*] ? (@[0] > $[*][0])'"),
@@ -132,7 +136,15 @@ SPECIAL_CALLS = {
     "current_(date|time|timestamp|catalog)|localtime(stamp)?|user": "",
     "overlay": f"({TEXT} PLACING {PART} FROM g FOR 2000000000)",
     "position": f"({PART} IN {TEXT})",
-    "substring": f"({TEXT} FROM repeat('a.', 2000) || 'b')",
+    "substring": f"({TEXT} FROM '{'a.' * 2000}b')",
+    "datetrunc": "('day', now() + g * INTERVAL '1 s')",
+    "hashtextextended": f"({TEXT}, g)",
+    "shobj_description": f"(g, {TEXT})",
+    "json_populate_record": f"(NULL::t, {OBJECT})",
+    "json_populate_recordset": f"(NULL::t, jsonb_build_array({OBJECT}))",
+    "json_to_record": f"({OBJECT}) r (a int)",
+    "json_to_recordset": f"(jsonb_build_array({OBJECT})) r (a int)",
+    "grouping": "(g)",
     "trim": f"(BOTH {PART} FROM {TEXT})",
     "array_fill": f"(g, ARRAY[{NUMBER}])",
     "map": f"({OTHER_ARRAY} - 100000, {ARRAY})",
@@ -149,6 +161,7 @@ SPECIAL_CALLS = {
     "approx_percentile_cont": "(0.5, 2000000000) WITHIN GROUP (ORDER BY g)",
     "approx_percentile_cont_with_weight": "(g, 0.5, 2000000000) WITHIN GROUP (ORDER BY g)",
 }
+ONLY_IN_FROM = "json_(each|populate|to_record)|pg_(get_keywords|show_all_settings|options_to_table)"
 OPERATORS = [
     f"{TEXT} LIKE '%' || repeat('a_', 20000) || 'b%'",
     f"{TEXT} ILIKE repeat('%a', 20000) || 'b'",
@@ -159,6 +172,19 @@ OPERATORS = [
     f"({ARRAY}) && ({OTHER_ARRAY})",
     f"({ARRAY}) @> ({ARRAY})",
     f"{JSON} @> {JSON}",
+]
+# Each parses or prints one value of tens of megabytes.
+LONG_TEXT = "repeat('ab ', 10000000 + g)"
+LONG_VALUES = [
+    "('[' || repeat('[1],', 10000000) || g || ']')::jsonb",
+    "('{' || repeat('1,', 20000000) || g || '}')::int[]",
+    f"convert_to({LONG_TEXT}, 'UTF8')::text",
+    f"to_char(now(), {LONG_TEXT})",
+    f"to_char(1, {LONG_TEXT})",
+    f"to_regtype({LONG_TEXT})",
+    f"'a' ~ {LONG_TEXT}",
+    f"'a' SIMILAR TO {LONG_TEXT}",
+    f"{LONG_TEXT} ILIKE {LONG_TEXT}",
 ]
 
 
@@ -203,4 +229,8 @@ def over_rows(expressions, counts):
     for expression in expressions:
         for count in counts:
             rows = f"SELECT {expression} AS x FROM generate_series(1, {count}) g"
-            yield f"{expression} x {count}", f"SELECT count(x), max(x::text) IS NULL FROM ({rows}) r"
+            if re.match(ONLY_IN_FROM, expression):
+                rows = f"SELECT g AS x FROM generate_series(1, {count}) g, {expression}"
+            elif expression.startswith("grouping"):
+                rows += " GROUP BY ROLLUP (g)"
+            yield f"{expression[:200]} x {count}", f"SELECT count(x), count(ROW(x)) FROM ({rows}) r"

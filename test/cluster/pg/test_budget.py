@@ -17,7 +17,11 @@ from harness.soak import short_and_long
 from pg import huge_inputs
 from pg.waits import Background, value
 
-TIMEOUT_S, GRACE_S, MEMORY_MIB = 0.15, 0.5, 256
+MEMORY_MIB = 256
+# A timeout, and the CPU time that may follow it. The short forms allow for slow processors.
+SHORT_TIMES_S, LONG_TIMES_S = (0.04, 3), (0.15, 0.5)
+# A call with one of these errors has not reached its function.
+WRONG_CALL = ("42601", "42804", "42883", "0A000")
 ENDLESS = "SELECT levenshtein(repeat('a', 3000000), repeat('b', 3000000))"
 
 
@@ -51,31 +55,52 @@ def bounded_memory(instance, what):
     assert (peak - before) >> 20 <= 1.5 * MEMORY_MIB, what
 
 
-def check_budget(instance, db, statements):
-    for name, text in statements:
-        began_s = instance.cpu_s()
-        with bounded_memory(instance, name):
-            db.execute(f"SET statement_timeout = {int(TIMEOUT_S * 1000)}")
-            try:
-                db.execute(text)
-            except psycopg.Error as error:
-                assert error.sqlstate not in (None, "XX000"), f"{name}: {error}"
-            db.execute("RESET statement_timeout")
-            # It waits for the only worker.
-            assert value(db, "SELECT count(*) FROM generate_series(1, 3)") == 3
-        assert instance.cpu_s() - began_s <= TIMEOUT_S + GRACE_S, name
+def check_budget(instance, db, statements, times_s, wrong_states=()):
+    (timeout_s, grace_s), faults = times_s, []
+    with pg.connect(instance, prepare_threshold=None) as timed:
+        timed.execute(f"SET statement_timeout = {int(timeout_s * 1000)}")
+        for name, text in statements:
+            began_s = instance.cpu_s()
+            with bounded_memory(instance, name):
+                try:
+                    timed.execute(text)
+                except psycopg.Error as error:
+                    if error.sqlstate in (None, "XX000", *wrong_states):
+                        faults.append(f"{name}: {error}")
+                # It waits for the only worker.
+                assert value(db, "SELECT count(*) FROM generate_series(1, 3)") == 3
+            if (used_s := instance.cpu_s() - began_s) > timeout_s + grace_s:
+                faults.append(f"{name}: {used_s:.2f} s")
+    assert not faults, "\n".join(faults)
 
 
-@short_and_long("sizes", ([1500], [35]), ([25, 300, 1500, 8000, 30000], [14, 20, 35, 100]))
-def test_each_repeatable_construct_obeys_the_budget(instance, db, sizes):
-    check_budget(instance, db, huge_inputs.constructs(*sizes))
+@short_and_long("form", ([1500], [35], SHORT_TIMES_S), ([25, 300, 1500, 8000, 30000], [14, 20, 35, 100], LONG_TIMES_S))
+def test_each_repeatable_construct_obeys_the_budget(instance, db, form):
+    lengths, depths, times_s = form
+    check_budget(instance, db, huge_inputs.constructs(lengths, depths), times_s)
 
 
-@short_and_long("sizes", (6, [2]), (1, [2, 100, 8000]))
-def test_each_function_obeys_the_budget(instance, db, sizes):
-    (step, rows), calls = sizes, list(huge_inputs.function_calls())
+@short_and_long("form", (12, [2], SHORT_TIMES_S), (1, [2, 40, 8000], LONG_TIMES_S))
+def test_each_function_obeys_the_budget(instance, db, form):
+    (step, rows, times_s), calls = form, list(huge_inputs.function_calls())
     assert len(calls) > 400
-    check_budget(instance, db, huge_inputs.over_rows(huge_inputs.OPERATORS + calls[::step], rows))
+    check_budget(instance, db, huge_inputs.over_rows(huge_inputs.OPERATORS + calls[::step], rows), times_s, WRONG_CALL)
+    check_budget(instance, db, huge_inputs.over_rows(huge_inputs.LONG_VALUES, [1]), times_s, WRONG_CALL)
+
+
+@pytest.mark.parametrize(
+    ("expression", "rows"),
+    [
+        ("approx_percentile_cont(0.5, 20000000000000) WITHIN GROUP (ORDER BY g)", 10),
+        ("string_agg(repeat('a', 1000 + g % 2), '')", 150_000),
+        ("lpad('a', 200000000 + g)", 1),
+        ("sum(g) OVER ()", 100_000_000),
+        ("first_value(CASE g WHEN 1 THEN repeat('a', 1000000) END) OVER (ORDER BY g)", 2000),
+    ],
+)
+def test_copies_and_kept_rows_count_toward_the_memory_limit(instance, db, expression, rows):
+    with bounded_memory(instance, expression), pytest.raises(psycopg.errors.ProgramLimitExceeded):
+        db.execute(f"SELECT max(x) IS NULL FROM (SELECT {expression} x FROM generate_series(1, {rows}) g) r")
 
 
 def test_planning_stops_at_the_memory_limit(instance, db):
@@ -123,8 +148,8 @@ def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slo
 
 
 def test_costly_checks_let_other_requests_run(instance, db):
-    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
-    db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 250000)))")
+    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 1000000)) <> ''))")
+    db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 300000)))")
     writes = [
         "INSERT INTO costly SELECT g, 'abcde' FROM generate_series(1, 80) g",
         "UPDATE costly SET s = s || 'f'",

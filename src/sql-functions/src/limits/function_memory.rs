@@ -79,6 +79,11 @@ impl FunctionMemory {
         self.account().grow(bytes)
     }
 
+    /// Frees the results that only the account still keeps.
+    pub(super) fn release_unused(&self) {
+        self.account().sweep();
+    }
+
     fn sweep_if_due(&self) {
         let mut account = self.account();
         if account.new_bytes > SWEEP_BYTES {

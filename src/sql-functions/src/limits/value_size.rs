@@ -163,7 +163,13 @@ pub fn check_allocation(bytes: usize) -> DfResult<()> {
 
 /// Asks the statement's budget before a large allocation. Small ones are noticed afterwards.
 pub(crate) fn check_room(bytes: usize) -> DfResult<()> {
-    if bytes < COPIED_BYTES { Ok(()) } else { budget::check_room(bytes).map_err(budget_error) }
+    if bytes < COPIED_BYTES {
+        return Ok(());
+    }
+    if let Some(made) = function_memory::current_function_memory() {
+        made.release_unused();
+    }
+    budget::check_room(bytes).map_err(budget_error)
 }
 
 fn charge(bytes: usize) -> DfResult<()> {

@@ -35,6 +35,8 @@ use wire::message::{decode, encode};
 
 /// The timeout for fetching the history of masters: unresponsive members must not delay the start.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for an instance with unreadable storage, which exits if it gets no answer.
+const UNREADABLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the governor to stop depending on a diverged instance.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that an instance with unreadable storage waits for the governor to stop depending on it. It is long,
@@ -114,7 +116,8 @@ impl<'a> DivergenceCheck<'a> {
     }
 
     fn new_identity(&self, folder: &DataFolder, identity: &Identity) -> Result<Option<Identity>> {
-        let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
+        let timeout = if self.unreadable.is_some() { UNREADABLE_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let answer = self.fetch_history(0, Deadline::after(timeout))?;
         let answer = match self.unreadable {
             Some(reason) => {
                 log::error!(

@@ -131,6 +131,7 @@ impl<'v> Evaluation<'v> {
     }
 
     fn spend_steps(&mut self, steps: usize) -> Outcome<()> {
+        model::budget::checkpoint();
         let too_long = || Stop::limit("a JSON path takes too many steps".to_owned());
         self.steps_left = self.steps_left.checked_sub(steps).ok_or_else(too_long)?;
         Ok(())

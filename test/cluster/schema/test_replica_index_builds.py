@@ -104,7 +104,7 @@ def test_the_master_is_replaced_during_a_build(factory):
 
 
 @pytest.mark.long_timers
-@pytest.mark.parametrize("checkpoint", ["automatic", "manual"])
+@pytest.mark.parametrize("checkpoint", ["automatic", pytest.param("manual", marks=pytest.mark.soak)])
 def test_an_instance_starts_after_a_checkpoint_was_due_during_a_vinyl_build(factory, checkpoint):
     cluster = factory.cluster(1).start()
     db = cluster[0]

@@ -147,7 +147,7 @@ impl Store for BoxStore {
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         self.check_constraints(space, RowRef::Tuple(tuple), |_| Ok(Some(tuple.to_vec())))?;
         self.note_write(space);
-        self.check_memory(space, tuple)?;
+        self.check_memory(space, tuple).or_else(|refusal| admit_replacement(space, tuple, refusal))?;
         self.save_for_undo(space, RowRef::Tuple(tuple))?;
         Space(space).replace(tuple).map(drop).map_err(|error| translate_write_error(space, error, tuple))
     }
@@ -269,6 +269,18 @@ impl BoxStore {
         let grows = new.len() > old.len() + SMALL_GROWTH_BYTES;
         memory::charge_row(space, new.len(), if grows { Priority::Growth } else { Priority::Replacement })
     }
+}
+
+/// Admits a row that was refused as new data, if it replaces one of about its size or a larger one.
+#[cold]
+fn admit_replacement(space: TableId, tuple: &[u8], refusal: Error) -> Result<()> {
+    let tables = super::get()?.tables();
+    let Some(layout) = tables.get(space) else { return Err(refusal) };
+    let old_bytes = Space(space).get(0, &RowRef::Tuple(tuple).stored_key(layout)?)?.map(|old| old.size());
+    if old_bytes.is_none_or(|bytes| tuple.len() > bytes + SMALL_GROWTH_BYTES) {
+        return Err(refusal);
+    }
+    memory::charge_row(space, tuple.len(), Priority::Replacement)
 }
 
 /// Rewrites a Tarantool error in terms of tables instead of spaces and the internal name of the primary index.

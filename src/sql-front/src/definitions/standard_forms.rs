@@ -69,7 +69,9 @@ impl RewritingVisitor for StandardForms {
         }
         let restored = match call_of(expr) {
             Some((ARRAY_OR_EMPTY, arguments)) => array_query(&arguments),
-            Some((UNNEST, arrays)) => json_call(&arrays).or_else(|| set_call(&arrays)).map(selected_set),
+            Some((UNNEST, arrays)) => {
+                json_call(&arrays).or_else(|| set_call(&arrays)).map(|(name, arguments)| selected_set(&name, arguments))
+            }
             Some(("as_written" | SINGLE_ROW_FUNCTION, marked)) => {
                 Some(builtin_call("COALESCE", marked.into_iter().take(1)))
             }
@@ -105,8 +107,8 @@ fn wrap_constant_key(key: &mut Expr, projection: &mut [SelectItem]) {
 }
 
 /// Builds the call of a set-returning function in a select list. That of `json_each` stands for its values.
-fn selected_set((name, arguments): (String, Vec<Expr>)) -> Expr {
-    let call = builtin_call(&name, arguments);
+fn selected_set(name: &str, arguments: Vec<Expr>) -> Expr {
+    let call = builtin_call(name, arguments);
     if !name.contains("_each") {
         return call;
     }

@@ -94,3 +94,11 @@ def test_a_call_with_an_effect_is_not_repeated(conn):
     conn.execute("CREATE SEQUENCE ticket")
     rows = conn.execute("SELECT nextval('ticket'), (price / 7) * (quantity / 7) FROM line").fetchall()
     assert sorted(number for number, _ in rows) == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_a_sum_of_39_digits_is_printed_whole(conn, executor):
+    conn.execute(f"SET picodata.executor = {executor}")
+    sums = "SELECT a + a AS s FROM (SELECT (id + 61.85)::numeric(38,36) FROM line WHERE id = 0) t (a)"
+    forms = "s::text, '' || s, concat(s), format('%s', s), to_json(s)::text, array_to_string(ARRAY[s], '')"
+    assert set(conn.execute(f"SELECT {forms} FROM ({sums}) r").fetchone()) == {"123.7" + "0" * 35}

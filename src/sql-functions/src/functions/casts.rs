@@ -16,6 +16,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::scalar::ScalarValue;
+use model::types::DECIMAL_PRECISION_MAX;
 use model::{ColumnType, Decimal, Value};
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ pub fn is_lossless(from: &DataType, to: ColumnType) -> bool {
             i16::from(places) >= i16::from(*scale)
                 && whole_digits(wanted, places) >= i16::from(*precision) - i16::from(*scale)
         }
+        // Arithmetic can give such a value one more digit, which DataFusion would not print.
+        (DataType::Decimal128(DECIMAL_PRECISION_MAX, _), T::Text | T::Json) => false,
         (DataType::Decimal128(..), to) => matches!(to, T::Text | T::Boolean | T::Json),
         (DataType::Float16 | DataType::Float32 | DataType::Float64, T::Real) => *from != DataType::Float64,
         (DataType::Float16 | DataType::Float32 | DataType::Float64, to) => matches!(to, T::Double | T::Boolean),

@@ -22,8 +22,8 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Date32Type, Field, Float32Type, Float64Type, IntervalMonthDayNanoType,
-    Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
+    ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, DecimalType, Field, Float32Type, Float64Type,
+    IntervalMonthDayNanoType, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
 };
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
@@ -222,6 +222,10 @@ pub fn to_text(array: &ArrayRef) -> DfResult<ArrayRef> {
     Ok(match array.data_type() {
         DataType::Float32 => texts::<Float32Type>(array, |f| float_text(f64::from(f), &format!("{f:e}"), 6)),
         DataType::Float64 => texts::<Float64Type>(array, |f| float_text(f, &format!("{f:e}"), 15)),
+        // Arrow cuts a value at its type's precision, which the result of arithmetic can exceed.
+        DataType::Decimal128(_, scale) => {
+            texts::<Decimal128Type>(array, |unscaled| Decimal128Type::format_decimal(unscaled, u8::MAX, *scale))
+        }
         DataType::Date32 => texts::<Date32Type>(array, |day| shown(Value::Date(day.into()))),
         DataType::Time64(_) => texts::<Time64MicrosecondType>(array, |time| shown(Value::Time(time))),
         // Cast to microseconds first: DataFusion gives an array that mixes dates and timestamps another unit.

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, TableType, binary_expr, cast, lit, when,
 };
 use generics::{Plan, Tree};
+use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, Error};
 use sql_cluster::Schema;
 use sql_functions::errors::to_datafusion_error;
@@ -74,10 +75,12 @@ fn rewrite(expr: &Expr, schema: &DFSchema, prints_as_cast: bool) -> DfResult<Opt
         ("array_has_all", [array, sought]) if dimensions_and_element_type(&array.get_type(schema)?).0 == 1 => {
             Some(call.func.call(vec![without_nulls(array.clone()), sought.clone()]))
         }
-        ("array_to_string", [array, rest @ ..]) if prints_as_cast => {
+        ("array_to_string", [array, rest @ ..]) => {
             let ty = array.get_type(schema)?;
             let (depth, element) = dimensions_and_element_type(&ty);
-            if depth != 1 || !(element.is_temporal() || element.is_floating() || element.is_binary()) {
+            let has_other_form = element.is_temporal() || element.is_floating() || element.is_binary();
+            let may_lose_digit = matches!(element, DataType::Decimal128(DECIMAL_PRECISION_MAX, _));
+            if depth != 1 || !(prints_as_cast && has_other_form || may_lose_digit) {
                 return Ok(None);
             }
             let texts = rewrite_cast(array, &ty, &array_of(DataType::Utf8View, 1));

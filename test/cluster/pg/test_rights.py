@@ -137,6 +137,21 @@ def test_a_function_takes_no_casts_of_other_users(admin, clerk, schema):
     admin.execute(f"DROP TABLE wide; DROP FUNCTION {schema}.int8")
 
 
+def test_a_function_takes_no_calls_that_other_users_address_to_pg_catalog(admin, clerk):
+    clerk.execute("CREATE FUNCTION public.pg_lag() RETURNS int IMMUTABLE RETURN 9")
+    assert value(clerk, "SELECT pg_catalog.pg_lag()") == value(admin, "SELECT pg_lag()") == 9
+    for statement in (
+        "SELECT pg_catalog.pg_lag()",
+        'SELECT * FROM "pg_catalog".PG_LAG()',
+        "CREATE TABLE lags (n int DEFAULT pg_catalog.pg_lag())",
+        "DO $$ BEGIN PERFORM pg_catalog.pg_lag(); END $$",
+    ):
+        with pytest.raises(psycopg.errors.UndefinedFunction):
+            admin.execute(statement)
+    admin.execute("ALTER FUNCTION pg_lag OWNER TO admin; GRANT EXECUTE ON FUNCTION pg_lag TO PUBLIC")
+    assert value(clerk, "SELECT pg_catalog.pg_lag()") == 9
+
+
 @pytest.mark.parametrize("schema", ["public", "desk"])
 def test_a_function_whose_name_became_built_in_keeps_its_callers(admin, clerk, schema):
     admin.execute(f"CREATE FUNCTION {schema}.num_nulls(int) RETURNS int IMMUTABLE RETURN 9")

@@ -75,6 +75,19 @@ impl<'a> CallScope<'a> {
         cast_of_call(expr, |name| self.shadowed.contains(&stored_name(CATALOG_SCHEMA, name)))
     }
 
+    /// Errors: `NoSuchFunction` if another user's function would get a call that was written with `pg_catalog`.
+    pub(super) fn reject_contested(&self, name: &ObjectName) -> Result<()> {
+        if let [ObjectNamePart::Identifier(word)] = &name.0[..]
+            && !self.shadowed.is_empty()
+            && !self.is_unqualified(word.span.start)
+            && let Some(name) = self.shadowed.get(&stored_name(CATALOG_SCHEMA, &fold_case(word).text))
+        {
+            let error = Error::new(Code::NoSuchFunction, format!("function {name} does not exist"));
+            return Err(error.with_hint("call another user's function with the name of its own schema"));
+        }
+        Ok(())
+    }
+
     pub(super) fn is_unqualified(&self, at: Location) -> bool {
         self.unqualified_at.contains(&at)
     }
@@ -273,6 +286,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
             *expr = cast;
         }
         if let Expr::Function(function) = expr {
+            self.calls.reject_contested(&function.name)?;
             self.calls.qualify_if_shadowed(&mut function.name);
             list_steps_of_path(function);
         }
@@ -331,6 +345,7 @@ impl walk::RewritingVisitor for Clauses<'_> {
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+            self.calls.reject_contested(name)?;
             self.calls.qualify_if_shadowed(name);
         }
         let takes_definitions = may_return_records(factor);

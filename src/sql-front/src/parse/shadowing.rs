@@ -5,7 +5,8 @@
 //! call of a built-in name that remains unqualified, such as a generated one, means the built-in function.
 //!
 //! A cast such as `date(x)` has the opposite default: a user's function gets its calls. If the author does not trust
-//! that function, the names include `pg_catalog.date`, and the parser writes the CAST.
+//! that function, the names include `pg_catalog.date`, and the parser writes the CAST. Likewise a user's function
+//! stands in for `pg_catalog.f(x)` that is not built in; if the author does not trust it, the parser refuses the call.
 
 use crate::parse::cast_names::type_called;
 use crate::statement::{SchemaAction, SchemaStatement};
@@ -29,9 +30,10 @@ regexp_substr set_byte uuid_send
 /// The words of a text that name both a built-in and a user-defined function. If there are any, users cannot share a
 /// plan of the text.
 pub(crate) fn ambiguous_names(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    let mut is_replaceable = replaceable_names();
     words_where(text, schema, |name| {
-        names_both_functions(name, schema)
-            || type_called(name).is_some() && is_contested(name, ADMIN_NAME, &imposed_path(schema), schema)
+        is_replaceable(name) && is_contested(name, ADMIN_NAME, &imposed_path(schema), schema)
+            || names_both_functions(name, schema)
     })
 }
 
@@ -40,7 +42,7 @@ fn names_both_functions(name: &str, schema: &dyn Schema) -> bool {
 }
 
 /// The words of a text, in lower case, that pass a test; none if there are no routines.
-fn words_where(text: &str, schema: &dyn Schema, test: impl Fn(&str) -> bool) -> BTreeSet<String> {
+fn words_where(text: &str, schema: &dyn Schema, mut test: impl FnMut(&str) -> bool) -> BTreeSet<String> {
     if !schema.has_routines() {
         return BTreeSet::new();
     }
@@ -52,16 +54,25 @@ fn words_where(text: &str, schema: &dyn Schema, test: impl Fn(&str) -> bool) -> 
         .collect()
 }
 
-/// The casts of a text whose names a function in `public` or in the path has, which the author does not trust.
-fn contested_casts(text: &str, author: &str, path: impl Fn() -> SearchPath, schema: &dyn Schema) -> BTreeSet<String> {
-    let mut names = words_where(text, schema, |name| type_called(name).is_some());
+/// Returns a test for the successive words of a text: whether one names a cast, or a function that `pg_catalog` lacks.
+fn replaceable_names() -> impl FnMut(&str) -> bool {
+    let mut follows_catalog = false;
+    move |name| {
+        std::mem::replace(&mut follows_catalog, name == CATALOG_SCHEMA) && !is_callable_by_users(name)
+            || type_called(name).is_some()
+    }
+}
+
+/// The replaceable names of a text that a function in `public` or in the path has, which the author does not trust.
+fn contested_calls(text: &str, author: &str, path: impl Fn() -> SearchPath, schema: &dyn Schema) -> BTreeSet<String> {
+    let mut names = words_where(text, schema, replaceable_names());
     names.retain(|name| is_contested(name, author, &path(), schema));
     names.iter().map(|name| stored_name(CATALOG_SCHEMA, name)).collect()
 }
 
 /// Those in a text of the caller.
-pub(super) fn contested_casts_of_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
-    contested_casts(text, &schema.user_name(), || imposed_path(schema), schema)
+pub(super) fn contested_calls_of_statement(text: &str, schema: &dyn Schema) -> BTreeSet<String> {
+    contested_calls(text, &schema.user_name(), || imposed_path(schema), schema)
 }
 
 /// The schemas that the caller has not chosen: `public`, or the whole path if it runs as the owner of a routine.
@@ -77,7 +88,7 @@ pub(crate) fn shadowed_in_statement(text: &str, schema: &dyn Schema) -> BTreeSet
             is_trusted(&function, &schema.user_name(), schema) && schema.authorize(&[execution_of(&function)]).is_ok()
         })
     });
-    names.extend(contested_casts_of_statement(text, schema));
+    names.extend(contested_calls_of_statement(text, schema));
     names
 }
 
@@ -108,7 +119,7 @@ pub(crate) fn shadowed_in_body(routine: &Routine, schema: &dyn Schema) -> BTreeS
     }
     if is_stored {
         let owner = schema.owner_of_routine(&routine.name);
-        names.extend(contested_casts(&routine.body, &owner, || schema.search_path_in(routine), schema));
+        names.extend(contested_calls(&routine.body, &owner, || schema.search_path_in(routine), schema));
     }
     // A function may wrap the built-in function of its name. It calls itself with the name of its schema.
     names.remove(routine.sql_name());

@@ -36,7 +36,7 @@ impl<'a> TypeScope<'a> {
         let shadowed = if searches_public {
             shadowing::shadowed_in_statement(text, schema)
         } else {
-            shadowing::contested_casts_of_statement(text, schema)
+            shadowing::contested_calls_of_statement(text, schema)
         };
         Self { shadowed, ..Self::in_path(schema, path) }
     }

@@ -46,6 +46,7 @@ impl RewritingVisitor for Resolver<'_, '_> {
         if let Some((_, cast)) = self.calls.contested_cast(expr) {
             *expr = cast;
         } else if let Expr::Function(call) = expr {
+            self.calls.reject_contested(&call.name)?;
             self.qualify_if_shadowed(&mut call.name);
         }
         let is_of_user = is_user_call(expr);

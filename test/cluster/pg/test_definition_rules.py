@@ -101,6 +101,13 @@ def test_no_domain_brings_a_named_zone_to_a_global_table(session, local):
     session.execute("DROP TABLE visit; DROP DOMAIN late, moment")
 
 
+def test_a_definition_that_a_query_rejects_gets_a_warning(session):
+    warnings = []
+    session.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    session.execute("CREATE TABLE sale (day DATE CHECK (day + extract(day FROM day) > day) CHECK (day + 1 > day))")
+    assert ["rules of another protocol" in warning for warning in warnings] == [True]
+
+
 def test_old_definitions_keep_their_results_and_are_listed(factory):
     db = pg.start(factory.cluster(1, env={"PICODATA_FORMAT": "16"}))[0]
     first_quarter = f"SELECT id FROM sale WHERE {QUARTER} = 1 ORDER BY id"

@@ -61,6 +61,7 @@ LISTS = {
     "ORDER BY": "SELECT a FROM t ORDER BY s«, a % #»",
     "PARTITION BY": "SELECT rank() OVER (PARTITION BY s«, a % #») FROM t",
     "MERGE": "MERGE INTO t USING t u ON t.a = u.a« WHEN MATCHED AND u.a = -# THEN DELETE»",
+    "added columns": "ALTER TABLE t« ADD c# int,» DROP missing",
     "dropped tables": "DROP TABLE IF EXISTS x«, x#»",
     "variables": "DO $$ DECLARE a int;« v# int := #;» BEGIN END $$",
     "ELSIF": "DO $$ BEGIN IF false THEN NULL;« ELSIF 0 = # THEN NULL;» END IF; END $$",

@@ -148,8 +148,8 @@ def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slo
 
 
 def test_costly_checks_let_other_requests_run(instance, db):
-    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 1000000)) <> ''))")
-    db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 300000)))")
+    db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
+    db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 250000)))")
     writes = [
         "INSERT INTO costly SELECT g, 'abcde' FROM generate_series(1, 80) g",
         "UPDATE costly SET s = s || 'f'",

@@ -1,6 +1,7 @@
 """A replica goes on applying its master's writes while it builds an index, and can replace its master meanwhile."""
 
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -104,7 +105,9 @@ def test_the_master_is_replaced_during_a_build(factory):
 
 
 @pytest.mark.long_timers
-@pytest.mark.parametrize("checkpoint", ["automatic", pytest.param("manual", marks=pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "checkpoint", ["automatic", "manual", "signal and crash", pytest.param("signal", marks=pytest.mark.soak)]
+)
 def test_an_instance_starts_after_a_checkpoint_was_due_during_a_vinyl_build(factory, checkpoint):
     cluster = factory.cluster(1).start()
     db = cluster[0]
@@ -118,8 +121,16 @@ def test_an_instance_starts_after_a_checkpoint_was_due_during_a_vinyl_build(fact
         if checkpoint == "automatic":
             db.call("crud.insert", "other", [1, os.urandom(200_000)])
             assert db.eval(CHECKPOINT) == before
+        elif checkpoint == "manual":
+            assert db.eval(f"require('fiber').create(box.snapshot) is_released = true {CHECKPOINT}") == before
+            during = before[1]
         else:
-            _, during = db.eval(f"box.snapshot() is_released = true {CHECKPOINT}")
+            db.process.send_signal(signal.SIGUSR1)
+            wait_until(lambda: db.eval(CHECKPOINT)[1] > before[1], "a checkpoint")
+            _, during = db.eval(CHECKPOINT)
+            assert db.eval("return is_building()") == [True]
+        if checkpoint in ("manual", "signal"):
+            db.eval("is_released = true")
             built.result()
             wait_until(lambda: db.eval(CHECKPOINT)[1] > during, "another checkpoint")
             assert db.eval("return box.cfg.checkpoint_wal_threshold, box.cfg.checkpoint_interval") == [100_000, 3600]

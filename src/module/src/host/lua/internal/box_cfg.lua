@@ -1,7 +1,7 @@
 -- Opens Tarantool's log and storage, and changes their options. A start calls `is_open`, `open_log` and `open`, in this
 -- order.
 
-local checkpoints, iproto_sql = ...
+local checkpoints, iproto_sql, unbuilt_indexes = ...
 local fiber = require('fiber')
 local log = require('log')
 
@@ -44,6 +44,7 @@ function box_cfg.open(options)
     -- Tarantool measures the lag with wall clocks. A replica of a master whose clock is behind would never be in sync.
     options.replication_sync_lag = UNLIMITED_S
     configure_newer_versions(options)
+    unbuilt_indexes.skip_in_recovery(options.vinyl_dir)
     box.cfg(options)
     checkpoints.start()
     iproto_sql.install()

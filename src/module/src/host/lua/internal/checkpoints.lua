@@ -1,9 +1,9 @@
 -- Decides when Tarantool makes a checkpoint (a snapshot), so that the WAL that a start replays stays about as small as
 -- the data. A background fiber adjusts the threshold after each checkpoint.
 --
--- A checkpoint that begins during an index build has the index's uncommitted row. Tarantool cannot start from it if the
--- index is on vinyl, or if the build fails and its table is dropped. So automatic checkpoints are suspended for
--- picodata's builds, and one that overlaps any build is followed by another.
+-- A checkpoint that begins during an index build has the index's uncommitted row, which is wrong if the build fails. So
+-- checkpoints wait for picodata's builds. Nothing can hold one back during a build in the applier, or after SIGUSR1: it
+-- is followed by another, and until then `unbuilt_indexes.lua` makes it usable.
 
 local fiber = require('fiber')
 local fio = require('fio')
@@ -82,6 +82,7 @@ end
 
 --- The options that `resume` restores.
 local saved_options = {}
+local resumed = fiber.cond()
 
 --- Keeps Tarantool from beginning checkpoints until `resume`.
 function checkpoints.suspend()
@@ -95,7 +96,17 @@ function checkpoints.resume()
         if box.cfg[name] == SUSPENDED[name] then box.cfg({[name] = value}) end
         saved_options[name] = nil
     end
+    resumed:broadcast()
     limit_wal_size()
+end
+
+--- Makes `box.snapshot` wait for `resume`, for operators as well as for backups and joining instances.
+local function delay_snapshots()
+    local snapshot = box.snapshot
+    rawset(box, 'snapshot', function()
+        while next(saved_options) ~= nil do resumed:wait() end
+        return snapshot()
+    end)
 end
 
 --- Whether the newest checkpoint may have the row of an index that was being built.
@@ -145,6 +156,7 @@ end
 function checkpoints.start()
     own_threshold = box.cfg.checkpoint_wal_threshold
     limit_wal_size()
+    delay_snapshots()
     box.space._index:on_replace(watch_index_build)
     fiber.new(watch_checkpoints):name('pico_checkpoints')
     -- Tarantool before 2.11.7 counts the WAL size from 0 at each start, so restarts would let it grow without limit.

@@ -19,7 +19,7 @@ pub static BOOTSTRAP: Script =
 pub static BOX_CFG: Script = Script {
     name: c"=picodata.internal.box_cfg",
     source: include_str!("box_cfg.lua"),
-    uses: &[&CHECKPOINTS, &IPROTO_SQL],
+    uses: &[&CHECKPOINTS, &IPROTO_SQL, &UNBUILT_INDEXES],
 };
 pub static SNAPSHOT_COPY_SCRIPT: Script =
     Script { name: c"=picodata.internal.copies", source: include_str!("copies.lua"), uses: &[&CHECKPOINTS] };
@@ -37,3 +37,5 @@ pub static CHECKPOINTS: Script =
     Script { name: c"=picodata.internal.checkpoints", source: include_str!("checkpoints.lua"), uses: &[] };
 static IPROTO_SQL: Script =
     Script { name: c"=picodata.internal.iproto_sql", source: include_str!("iproto_sql.lua"), uses: &[] };
+static UNBUILT_INDEXES: Script =
+    Script { name: c"=picodata.internal.unbuilt_indexes", source: include_str!("unbuilt_indexes.lua"), uses: &[] };

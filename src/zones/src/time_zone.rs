@@ -143,6 +143,8 @@ impl TimeZone {
         let offset = match (is_right(before)?, is_right(after)?) {
             (true, false) => before,
             (false, true) => after,
+            // PostgreSQL gives an abbreviation the meaning that it has after the skipped hour.
+            (false, false) if matches!(self, Self::Named(MOSCOW, _)) => after,
             _ => before.min(after),
         };
         Some(local - offset)

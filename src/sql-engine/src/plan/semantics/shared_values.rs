@@ -366,13 +366,12 @@ impl Binder {
         };
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
         let (_, key) = self.add_outer_column(uuid().call(Vec::new()), &mut inputs[..1])?;
-        let with_key = |part: &Expr| depend_on_row_key(part, &key);
         if let [_, lateral] = &mut inputs[..] {
-            *lateral = replace_in_plan(lateral.clone(), &with_key)?;
+            *lateral = with_key_outside_ctes(lateral.clone(), &key)?;
             return with_wider_inputs(node, inputs, visible);
         }
         let mut in_subquery = |part: Expr| match subquery_of(&part).is_some_and(needs_row_key) {
-            true => replace_in_subqueries(part, &with_key).map(Transformed::yes),
+            true => with_key_in_subquery(part, &key),
             false => Ok(Transformed::no(part)),
         };
         with_wider_inputs(
@@ -437,8 +436,12 @@ fn filtered(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
     }
 }
 
+fn has_alias(node: &LogicalPlan, prefix: &str) -> bool {
+    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(prefix))
+}
+
 fn is_materialized(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(materialize::ALWAYS_MATERIALIZED_PREFIX))
+    has_alias(node, materialize::ALWAYS_MATERIALIZED_PREFIX)
 }
 
 /// Whether a plan may return different rows when it is read again.
@@ -467,6 +470,36 @@ fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
     (is_write || part.is_volatile_node()).then(|| Expr::Case(Case::new(None, branch(), None)))
 }
 
+/// Applies `depend_on_row_key` to the calls that `is_volatile_outside_ctes` finds.
+fn with_key_outside_ctes(plan: LogicalPlan, key: &Expr) -> DfResult<LogicalPlan> {
+    let with_key = |part: &Expr| depend_on_row_key(part, key);
+    if runs_before_query(&plan)? {
+        return Ok(plan);
+    }
+    if is_function_body(&plan) {
+        return replace_in_plan(plan, &with_key);
+    }
+    let node = plan.map_children(&mut |input| with_key_outside_ctes(input, key).map(Transformed::yes))?.data;
+    let node = map_keeping_names(node, &mut |expr| {
+        replace_exprs(expr.transform_up(&mut |part| with_key_in_subquery(part, key))?.data, &with_key)
+    })?;
+    node.recompute_schema()
+}
+
+fn with_key_in_subquery(expr: Expr, key: &Expr) -> DfResult<Transformed<Expr>> {
+    let Some(subquery) = subquery_of(&expr) else { return Ok(Transformed::no(expr)) };
+    let plan = with_key_outside_ctes(subquery.subquery.as_ref().clone(), key)?;
+    Ok(Transformed::yes(with_subquery(expr, plan)))
+}
+
+fn runs_before_query(node: &LogicalPlan) -> DfResult<bool> {
+    Ok(has_alias(node, materialize::NAME_PREFIX) && !is_materialized(node) && is_self_contained(node)?)
+}
+
+fn is_function_body(node: &LogicalPlan) -> bool {
+    has_alias(node, CALL_PREFIX)
+}
+
 /// Whether a subquery is volatile and correlated, and still needs a reference to a key of the outer row. Subqueries of
 /// user-defined functions already have one.
 fn needs_row_key(subquery: &Subquery) -> bool {
@@ -480,13 +513,10 @@ fn needs_row_key(subquery: &Subquery) -> bool {
 fn is_volatile_outside_ctes(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply_deep(&mut |node| {
-        if let LogicalPlan::SubqueryAlias(alias) = node {
-            let name = alias.alias.table();
-            if name.starts_with(materialize::NAME_PREFIX) && !is_materialized(node) && is_self_contained(node)? {
-                return Ok(TreeNodeRecursion::Jump);
-            }
-            found |= name.starts_with(CALL_PREFIX) && is_volatile(node);
+        if runs_before_query(node)? {
+            return Ok(TreeNodeRecursion::Jump);
         }
+        found |= is_function_body(node) && is_volatile(node);
         found |= node.expressions().iter().any(Expr::is_volatile);
         Ok(TreeNodeRecursion::Continue)
     })?;

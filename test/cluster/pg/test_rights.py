@@ -124,6 +124,16 @@ def test_a_view_in_public_hides_the_catalog_only_from_its_owner(db, admin, clerk
     keeper.execute("DROP VIEW pg_am")
 
 
+def test_a_table_in_public_takes_no_writes_that_are_meant_for_the_catalog(admin, keeper):
+    keeper.execute("CREATE TABLE pg_settings (setting text)")
+    for write in "INSERT INTO {} VALUES ('a')", "UPDATE {} SET setting = 'b'", "DELETE FROM {}":
+        with pytest.raises(psycopg.errors.FeatureNotSupported):
+            admin.execute(write.format("pg_settings"))
+        assert admin.execute(write.format("public.pg_settings")).rowcount == 1
+    assert keeper.execute("INSERT INTO pg_settings VALUES ('a')").rowcount == 1
+    keeper.execute("DROP TABLE pg_settings")
+
+
 @pytest.mark.parametrize("schema", ["public", "desk"])
 def test_a_function_takes_no_casts_of_other_users(admin, clerk, schema):
     admin.execute("""CREATE OR REPLACE FUNCTION widened(a bigint DEFAULT int8(1)) RETURNS bigint SECURITY DEFINER

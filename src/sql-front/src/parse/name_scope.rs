@@ -441,6 +441,13 @@ impl StatementParser<'_> {
     pub fn resolve_target(&self, written: &ObjectName, alias: Option<Name>) -> Result<(Name, Option<Name>)> {
         let table = self.resolve_name(NameKind::Relation, written)?;
         let bare = written.0.last().and_then(ObjectNamePart::as_ident).map(fold_case);
+        // The triggers of another user's table must not run for a write that is meant for the catalog.
+        if let (Some(names), [_], Some(bare)) = (self.calls.names, &written.0[..], &bare)
+            && names.skips_public_namesake(&bare.text)
+        {
+            let error = Error::new(Code::Unsupported, format!("\"{}\" of pg_catalog cannot be changed", bare.text));
+            return Err(error.with_hint("write its schema if you mean the table in public"));
+        }
         let alias = alias.or(bare.filter(|bare| bare.text != table.text));
         Ok((table, alias))
     }

@@ -34,6 +34,7 @@
 mod body;
 pub mod cache;
 mod ddl;
+mod decimal_scale;
 pub mod definitions;
 pub mod describe;
 pub mod dml;

@@ -96,6 +96,47 @@ def test_a_call_with_an_effect_is_not_repeated(conn):
     assert sorted(number for number, _ in rows) == [1, 2, 3, 4]
 
 
+@pytest.mark.parametrize("factor", ["1e-18", "1.123456789012345678", "20.5", "1e8"])
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ["SELECT a * a, noted(id) FROM factor"],
+        ["SELECT noted(id) * a * a FROM factor"],
+        ["SELECT p FROM (SELECT a * a p, noted(id) n FROM factor) s WHERE n = 1"],
+        ["CREATE TABLE made AS SELECT a * a p, noted(id) FROM factor", "TABLE made"],
+        ["CREATE TABLE made AS SELECT a * a p FROM factor", "SELECT p, noted(1) FROM made"],
+        ["UPDATE factor SET a = 0 FROM (SELECT a * a p FROM factor) s WHERE id = noted(1) RETURNING p"],
+        ["WITH gone AS (DELETE FROM factor RETURNING a * a p) SELECT p, noted(1) FROM gone"],
+    ],
+)
+def test_a_product_is_exact_where_a_query_runs_only_once(cluster, conn, statements, factor):
+    conn.execute("""
+        CREATE TABLE IF NOT EXISTS factor (id INT PRIMARY KEY, a NUMERIC(38,18));
+        CREATE TABLE IF NOT EXISTS note (id INT);
+        CREATE OR REPLACE FUNCTION noted(n INT) RETURNS INT LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO note VALUES (n); RETURN n; END'""")
+    *changes, query = statements
+    for run in conn.execute, cluster[0].sql:
+        conn.execute("DROP TABLE IF EXISTS made; DELETE FROM factor; DELETE FROM note")
+        conn.execute("INSERT INTO factor VALUES (1, %s)", [Decimal(factor)])
+        for change in changes:
+            run(change)
+        assert [row[0] for row in run(query)] == [Context(prec=76).power(Decimal(factor), 2)]
+        assert conn.execute("TABLE note").fetchall() == [(1,)]
+
+
+def test_a_query_that_runs_again_does_not_see_the_writes_of_its_calls(conn):
+    conn.execute("""
+        CREATE TABLE grown AS SELECT g id, g::numeric(38,18) a FROM generate_series(1, 50) g;
+        CREATE FUNCTION grow(n BIGINT) RETURNS BIGINT LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO grown VALUES (-n, 0); RETURN -n; END'""")
+    rows = conn.execute("SELECT id, grow(id), a * a FROM grown").fetchall()
+    assert sorted(rows) == [(n, -n, n * n) for n in range(1, 51)]
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+        conn.execute("SELECT grow((random() * 1e9)::bigint), a * a FROM grown")
+    assert conn.execute("SELECT count(*) FROM grown").fetchone() == (100,)
+
+
 @pytest.mark.parametrize("executor", ["auto", "datafusion"])
 def test_a_sum_of_39_digits_is_printed_whole(conn, executor):
     conn.execute(f"SET picodata.executor = {executor}")

@@ -19,6 +19,7 @@ use crate::plan::server_calls::{
 };
 use crate::plan::unnest::lateral_subquery_of;
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{Join, LogicalPlan};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -186,32 +187,60 @@ impl CallMaker<'_> {
             limit.check_call(&call.expr, call.reached_count(&batches)).map_err(from_datafusion_error)?;
         }
         let first = round.calls.first().ok_or_else(|| Error::internal("a round has no call"))?;
-        let input = if let Some(effect) = first.effect() {
-            if effect == Effect::Notify && first.reached_count(&batches) > 0 {
-                self.caller.inspect(|caller| caller.before_notification());
-            }
-            let paused = self.caller.filter(|_| matches!(effect, Effect::Lock { waits: true, .. }));
-            if let Some(caller) = paused {
-                caller.pause_query().await;
-            }
-            let mut arrays = Vec::with_capacity(batches.len());
-            for batch in &batches {
-                arrays.push(self.running.call_for_rows(effect, first.arguments(batch), first.reached(batch)).await?);
-            }
-            if let Some(caller) = paused {
-                caller.resume_query().await?;
-            }
-            let results = [AddedColumn { field: result_field(effect).with_name(&first.result), arrays }];
-            round.input_with(&batches, &results).map_err(from_datafusion_error)?
-        } else if first.callee().is_some() {
-            let caller = self.caller.ok_or_else(|| Error::internal("this query cannot call functions"))?;
-            let results = call_functions(caller, &round.calls, &batches, &reservation).await?;
+        let input = if first.effect().is_some() || first.callee().is_some() {
+            let results = self.results_of(&round.calls, &batches, &reservation).await?;
             round.input_with(&batches, &results).map_err(from_datafusion_error)?
         } else {
             self.run_subquery(round, first, &batches, limit).await?
         };
         self.running.reservations.push(reservation);
         Ok(input)
+    }
+
+    /// Makes the calls of a round, unless an earlier run of the query has made them.
+    async fn results_of(
+        &mut self,
+        calls: &[Call],
+        batches: &[RecordBatch],
+        memory: &MemoryReservation,
+    ) -> Result<Vec<AddedColumn>> {
+        if let Some(log) = &self.running.call_log
+            && let Some(results) = log.replay(calls, batches).map_err(from_datafusion_error)?
+        {
+            return Ok(results);
+        }
+        let results = match calls.first().and_then(|call| Some((call, call.effect()?))) {
+            Some((call, effect)) => self.call_built_in(call, effect, batches).await.map(|results| vec![results]),
+            None => {
+                let caller = self.caller.ok_or_else(|| Error::internal("this query cannot call functions"))?;
+                call_functions(caller, calls, batches, memory).await
+            }
+        };
+        match (&mut self.running.call_log, &results) {
+            (Some(log), Ok(results)) => log.record(calls, batches, results),
+            // Some of the calls have had their effects.
+            (Some(_), Err(_)) => self.running.products.make_final(),
+            (None, _) => {}
+        }
+        results
+    }
+
+    async fn call_built_in(&self, call: &Call, effect: Effect, batches: &[RecordBatch]) -> Result<AddedColumn> {
+        if effect == Effect::Notify && call.reached_count(batches) > 0 {
+            self.caller.inspect(|caller| caller.before_notification());
+        }
+        let paused = self.caller.filter(|_| matches!(effect, Effect::Lock { waits: true, .. }));
+        if let Some(caller) = paused {
+            caller.pause_query().await;
+        }
+        let mut arrays = Vec::with_capacity(batches.len());
+        for batch in batches {
+            arrays.push(self.running.call_for_rows(effect, call.arguments(batch), call.reached(batch)).await?);
+        }
+        if let Some(caller) = paused {
+            caller.resume_query().await?;
+        }
+        Ok(AddedColumn { field: result_field(effect).with_name(&call.result), arrays })
     }
 
     /// Returns the rows of a round with the result of its subquery.

@@ -3,6 +3,7 @@
 //! `streaming` passes the rows on instead of collecting them, `calls` makes the calls that have effects, and
 //! `light_rows` lets the light executor find the rows of a part.
 
+mod call_log;
 mod calls;
 mod interpreted_calls;
 mod light_rows;
@@ -131,6 +132,8 @@ struct RunningQuery {
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
     calls: calls::MadeCalls,
+    /// Only for a query with effects that may have to run again.
+    call_log: Option<call_log::CallLog>,
     products: ProductScale,
     /// The most memory that one of its parts has reserved on this instance.
     peak_memory_bytes: AtomicUsize,
@@ -413,12 +416,18 @@ impl Engine {
             reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
             calls: calls::MadeCalls::default(),
+            call_log: None,
             peak_memory_bytes: AtomicUsize::new(0),
         }
     }
 
-    /// Forgets all of a run but the scale of its products.
+    /// Forgets all of a run but the scale of its products. A query with effects also keeps their results, and the
+    /// snapshot that does not show them.
     fn restart(&self, running: &mut RunningQuery, input: &QueryInput<'_>) {
+        if running.call_log.is_some() {
+            running.calls = calls::MadeCalls::default();
+            return;
+        }
         let products = running.products.clone();
         *running = self.start(running.site.cluster.clone(), input, running.site.analyze);
         running.products = products;
@@ -468,8 +477,12 @@ impl Engine {
         };
         let mut planned = running.products.first_plan(plan_with)?;
         if running.products.has_next() && plan_calls(&planned.0, |call| has_effect(call) || may_write(call)) {
-            running.products.make_final();
-            planned = plan_with(&running.products)?;
+            running.call_log.get_or_insert_default();
+            running.may_use_light = false;
+            running.share_read_views();
+            if running.products.prefer_exact() {
+                planned = running.products.first_plan(plan_with)?;
+            }
         }
         let (plan, outputs, shared) = planned;
         let plans = shared.iter().map(|part| &part.plan).chain([&plan]);

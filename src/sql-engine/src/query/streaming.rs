@@ -32,8 +32,7 @@ impl Engine {
             let mut running = self.start(cluster, &input, false);
             loop {
                 match self.stream_once(&mut running, &input, rows_max, sink).await {
-                    Ok(Some(rows)) => return Ok(rows),
-                    Ok(None) => running.products.make_final(),
+                    Ok(rows) => return Ok(rows),
                     Err(error) => running.products.fall_back(error)?,
                 }
                 self.restart(&mut running, &input);
@@ -48,8 +47,12 @@ impl Engine {
         input: &QueryInput<'_>,
         rows_max: usize,
         sink: &dyn RowSink,
-    ) -> Result<Option<RowSet>> {
+    ) -> Result<RowSet> {
         let (logical, outputs) = self.logical_plan(running, input).await?;
+        if running.products.has_next() {
+            // The scale that a trial finds must fit the rows that are sent.
+            running.share_read_views();
+        }
         let declared = Arc::clone(logical.schema().inner());
         let logical = self.run_first_parts(running, logical, input.caller).await?;
         let (logical, _domains) = self.decorrelate(running, &logical).await?;
@@ -60,7 +63,9 @@ impl Engine {
             let columns = result_columns(outputs.clone(), &schema).into_iter().collect();
             match self.send_rows(running, plan, &schema, columns, rows_max, sink).await {
                 Err(error) if !sink.has_rows() => options = running.fall_back(error, &logical, options)?,
-                result => return result,
+                Err(error) => return Err(error),
+                Ok(None) => running.products.make_final(),
+                Ok(Some(rows)) => return Ok(rows),
             }
         }
     }

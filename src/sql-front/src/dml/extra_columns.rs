@@ -3,6 +3,7 @@
 //! These values follow the table's in each row. The query of RETURNING gets them as further relations of literals,
 //! which are joined by the row number.
 
+use crate::decimal_scale::NeededDigits;
 use crate::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::expand::{nextval, views};
@@ -94,7 +95,11 @@ impl DmlExecution<'_> {
         if selected.extra_columns().is_empty() {
             return self.compute_returning(returning, rows).await;
         }
-        let supplied = self.with_types(selected.extra_columns(), selected.query.clone()).await?;
+        let mut supplied = self.with_types(selected.extra_columns(), selected.query.clone()).await?;
+        for (from_end, (_, ty)) in supplied.iter_mut().rev().enumerate() {
+            let values = rows.iter().filter_map(|row| row.iter().nth_back(from_end));
+            *ty = values.fold(NeededDigits::default(), NeededDigits::with).adjust(*ty);
+        }
         self.compute_returning(&returning.with_supplied(supplied), rows).await
     }
 

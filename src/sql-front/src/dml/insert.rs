@@ -3,10 +3,11 @@
 use crate::dml::arbiter::Arbiter;
 use crate::dml::returning::Returning;
 use crate::dml::values::{GivenRow, ValuesLayout};
-use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, WritePlan, target_types};
+use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, Retries, WritePlan, target_types};
 use crate::names::NameResolver;
 use crate::params::substitute;
 use crate::program::variable_of_placeholder;
+use crate::queries::RowStream;
 use crate::statement::{Insert, InsertSource, OnConflict};
 use model::{Code, Error, Result, Table, Value};
 use sql_cluster::{RowChange, Schema};
@@ -14,6 +15,7 @@ use sql_syntax::literal;
 use sql_syntax::time_zone::defer_instant_literal;
 use sqlparser::ast::{Expr, Query};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// A resolved INSERT: its table, its target columns and the source of its rows.
 pub(crate) struct ResolvedInsert {
@@ -36,6 +38,32 @@ impl DmlExecution<'_> {
     pub(super) async fn plan_insert(&self, insert: &Insert, deleted: &ChangedKeys) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let inserted = self.resolve_insert(insert, &*schema)?;
+        self.plan_resolved(insert, inserted, schema, deleted).await
+    }
+
+    /// Executes an INSERT into a new table whose query has already run. Returns the number of rows.
+    pub(crate) async fn insert_computed(
+        &self,
+        insert: &Insert,
+        computed: Box<dyn RowStream>,
+        began_writing: &AtomicBool,
+    ) -> Result<u64> {
+        let schema = self.cluster.schema();
+        let mut inserted = self.resolve_insert(insert, &*schema)?;
+        let rows = self.rows_of_widths(computed, 0, &target_types(&inserted.table, 0, &inserted.columns)).await?;
+        inserted.rows = InsertRows::Constant(rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect());
+        let plan = self.plan_resolved(insert, inserted, schema, &ChangedKeys::default()).await?;
+        let written = self.write(plan, began_writing, &|_| Ok(()), &mut Retries::new(0)).await?;
+        written.map(|it| it.count).ok_or_else(|| Error::new(Code::Conflict, "another statement wrote to the new table"))
+    }
+
+    async fn plan_resolved(
+        &self,
+        insert: &Insert,
+        inserted: ResolvedInsert,
+        schema: Arc<dyn Schema>,
+        deleted: &ChangedKeys,
+    ) -> Result<WritePlan> {
         let table = inserted.table;
         let qualifier = insert.alias.as_ref().unwrap_or(&insert.table).text.clone();
         let returning = insert.returning.as_deref();
@@ -86,7 +114,7 @@ impl DmlExecution<'_> {
             InsertRows::Query { query, layout: None } => {
                 // Without a column list, the values of trailing columns may be omitted.
                 let least = if insert.columns.is_some() { columns.len() } else { 0 };
-                let rows = self.rows_of_widths(query, least, &targets).await?;
+                let rows = self.rows_of_widths(self.run_query(query).await?, least, &targets).await?;
                 let given = |(at, value): (usize, Value)| (!insert.default_positions.contains(&at)).then_some(value);
                 rows.into_iter().map(|row| row.into_iter().enumerate().map(given).collect()).collect()
             }

@@ -56,7 +56,7 @@ pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetRow, change_between};
 
 use crate::expand::{nextval, views};
-use crate::queries::{QueryEngine, QueryRequest};
+use crate::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::statement::Statement;
 pub(crate) use crud::change::{coerce_to_column, null_violation};
 use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value};
@@ -203,20 +203,24 @@ impl DmlExecution<'_> {
 
     /// All rows of a query that has a column for each target.
     async fn rows(&self, query: Box<Query>, targets: &TargetTypes) -> Result<Vec<Vec<Value>>> {
-        self.rows_of_widths(query, targets.len(), targets).await
+        self.rows_of_widths(self.run_query(query).await?, targets.len(), targets).await
+    }
+
+    /// Runs a query whose placeholders are substituted, under the limits of a write.
+    pub(crate) async fn run_query(&self, mut query: Box<Query>) -> Result<Box<dyn RowStream>> {
+        let schema = self.cluster.schema();
+        views::expand(&mut query, &*schema)?;
+        nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
+        self.engine.query(self.cluster, self.request(query)).await
     }
 
     /// All rows of a query that has columns for at least `width_min` of the targets.
     async fn rows_of_widths(
         &self,
-        mut query: Box<Query>,
+        mut stream: Box<dyn RowStream>,
         width_min: usize,
         targets: &TargetTypes,
     ) -> Result<Vec<Vec<Value>>> {
-        let schema = self.cluster.schema();
-        views::expand(&mut query, &*schema)?;
-        nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
-        let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
         if !(width_min..=targets.len()).contains(&found) {
             return Err(wrong_width_error(found, targets.len()));

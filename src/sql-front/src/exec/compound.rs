@@ -166,7 +166,7 @@ impl Execution<'_> {
         let mut columns = Vec::with_capacity(stored.len());
         for (at, (column, stored)) in stream.columns().iter().zip(stored).enumerate() {
             let ty = match (stored, planned.get(at).map(|field| field.ty)) {
-                (Some(ty), _) => ty.to_string(),
+                (Some(ty), _) => rows.digits[at].adjust(ty).to_string(),
                 (None, Some(ty)) if ty != Type::UNKNOWN => ty.format(-1),
                 (None, _) => Type::TEXT.to_string(),
             };

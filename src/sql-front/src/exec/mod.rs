@@ -20,6 +20,7 @@ mod search_path;
 mod session_defaults;
 pub mod slots;
 pub(crate) mod submit;
+mod table_as;
 mod table_locks;
 mod temporary;
 #[cfg(test)]

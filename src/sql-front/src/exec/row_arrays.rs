@@ -2,6 +2,7 @@
 //!
 //! Unlike VALUES, whose every cell is an expression to plan, that query has the same size for any number of rows.
 
+use crate::decimal_scale::NeededDigits;
 use crate::params::substitute;
 use crate::parse::template::parse_query_template;
 use model::msgpack::Reader;
@@ -16,13 +17,15 @@ const BYTES_MAX: usize = 32 << 20;
 pub(super) struct RowArrays<'b> {
     /// For each column, the elements of its literal, and the most dimensions that one of its values has.
     columns: Vec<(String, usize)>,
+    /// For each column.
+    pub digits: Vec<NeededDigits>,
     /// The size of the statement's literals so far.
     bytes: &'b mut usize,
 }
 
 impl<'b> RowArrays<'b> {
     pub fn new(width: usize, bytes: &'b mut usize) -> Self {
-        Self { columns: vec![(String::new(), 0); width], bytes }
+        Self { columns: vec![(String::new(), 0); width], digits: vec![NeededDigits::default(); width], bytes }
     }
 
     /// Adds `count` rows, which are encoded as in a `RowSet`.
@@ -34,8 +37,9 @@ impl<'b> RowArrays<'b> {
             if reader.array_len()? != self.columns.len() {
                 return Err(Error::internal("a row of a WITH query has an unexpected number of values"));
             }
-            for (elements, dimensions) in &mut self.columns {
+            for ((elements, dimensions), digits) in self.columns.iter_mut().zip(&mut self.digits) {
                 let value = reader.value()?;
+                *digits = digits.with(&value);
                 let element = element_of(&value);
                 *dimensions = dimensions_of(&value).max(*dimensions);
                 elements.push_str(if elements.is_empty() { "" } else { "," });

@@ -7,25 +7,19 @@ use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
-use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
 use crate::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::expand::{function_tables, nextval, views};
 use crate::names::NameResolver;
-use crate::parse::{parse, parse_in_path};
+use crate::parse::parse;
 use crate::rights;
-use crate::statement::{
-    Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement, TableAlterationDraft,
-};
-use model::namespace::SearchPath;
+use crate::statement::{SchemaAction, SchemaStatement, Statement, TableAlterationDraft};
 use model::schema::BATCH_CHANGES_MAX;
-use model::temporary::is_temporary;
-use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
+use model::{Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
 use sql_cluster::result::{ResultColumn, StatementResult};
 use sql_cluster::{Cluster, Schema};
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
-use sql_syntax::types::{column_type, is_plain_numeric};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -330,66 +324,6 @@ impl Execution<'_> {
         }
         Ok(false)
     }
-
-    /// Creates a table with the query's columns and inserts the query's rows. Drops the table again if the insert
-    /// fails.
-    async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
-        let SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data } = action else {
-            return Err(Error::internal("the action is not CREATE TABLE AS"));
-        };
-        if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
-            return Ok(0);
-        }
-        let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
-        let stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
-        let found = stream
-            .columns()
-            .iter()
-            .map(|column| column.name.as_str())
-            .zip(with_declared_scale(stream.stored_types(), query));
-        let schema = self.cluster.schema();
-        let definition = definition(&qualified_name(name, &*schema), columns, found.collect(), clauses)?;
-        // The types of the columns have their stored names.
-        let parsed = parse_in_path(&definition, &self.executor.limits.text, &*schema, SearchPath::public())?;
-        let Statement::Schema(created) = &parsed.statement else {
-            return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
-        };
-        for action in &created.actions {
-            self.apply_schema_action(action, None, deadline).await?;
-        }
-        if !with_data {
-            return Ok(0);
-        }
-        // The rollback of its session's transaction drops a temporary table.
-        let undo = (!is_temporary(&name.text)).then(|| {
-            UndoOnDrop::new(self.cluster, SchemaChange::DropTable { table: name.text.clone(), cascade: false })
-        });
-        self.cluster
-            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
-        let insert = Statement::Insert(Insert {
-            table: name.clone(),
-            alias: None,
-            columns: None,
-            source: InsertSource::Query(query.clone()),
-            on_conflict: OnConflict::Fail,
-            conflict_target: None,
-            conflict_index: None,
-            overriding: false,
-            conflict_constraint: None,
-            default_positions: Vec::new(),
-            returning: None,
-        });
-        let inserted = self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await;
-        let count = inserted.map(|changed| changed.count);
-        if count.is_err() {
-            let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
-            self.apply_schema_action(&dropped, None, undo_deadline()).await?;
-        }
-        if let Some(undo) = undo {
-            undo.dismiss();
-        }
-        count
-    }
 }
 
 fn may_request_validation(action: &SchemaAction) -> bool {
@@ -444,53 +378,4 @@ pub(super) fn query_of(text: &str) -> Result<Box<Query>> {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("expected a query, found {}", other.kind()))),
     }
-}
-
-/// The text of a CREATE TABLE with the columns of a query.
-///
-/// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
-fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
-    if names.len() > found.len() {
-        let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
-        return Err(Error::new(Code::InvalidStatement, message));
-    }
-    let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {
-        let name = names.get(at).map_or(inner, |name| name.text.as_str());
-        let ty = ty.ok_or_else(|| {
-            let message = format!("the type of \"{name}\" cannot be used for a table column");
-            Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
-        })?;
-        Ok(format!("{} {ty}", quoted_text(name)))
-    };
-    let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
-    Ok(format!("CREATE TABLE {table} ({}) {clauses}", columns.join(", ")))
-}
-
-fn qualified_name(stored: &Name, schema: &dyn Schema) -> String {
-    let (namespace, name) = schema.split_name(&stored.text);
-    format!("{}.{}", quoted_text(namespace), quoted_text(name))
-}
-
-/// Gives the columns that a query casts to NUMERIC at least the scale of a column that is declared so. The cast of a
-/// PostgreSQL client has the scale of its operand, and the column of `0::numeric` would round the rows that follow.
-fn with_declared_scale(mut types: Vec<Option<ColumnType>>, query: &Query) -> Vec<Option<ColumnType>> {
-    fn expr_of(item: &SelectItem) -> Option<&Expr> {
-        match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-            _ => None,
-        }
-    }
-    let SetExpr::Select(select) = &*query.body else { return types };
-    // The positions of the items before the first wildcard and after the last one are known.
-    let leading = (0..types.len()).zip(select.projection.iter().map_while(expr_of));
-    let trailing = (0..types.len()).rev().zip(select.projection.iter().rev().map_while(expr_of));
-    for (at, expr) in leading.chain(trailing) {
-        if let (Expr::Cast { data_type, .. }, Some(ColumnType::Decimal { scale, .. })) = (expr, &mut types[at])
-            && is_plain_numeric(data_type)
-            && let Ok(ColumnType::Decimal { scale: declared, .. }) = column_type(data_type)
-        {
-            *scale = declared.max(*scale);
-        }
-    }
-    types
 }

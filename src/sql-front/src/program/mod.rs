@@ -218,7 +218,7 @@ pub(super) fn compile_immutable_expression(
         check_conversion(written, from.map_or(TypeClass::Null, type_class_of), to)
             .map_err(|error| error.with_hint("CAST it"))?;
     }
-    // What the old rules take for immutable stays so, and computes in UTC.
+    // An expression that is immutable by the old rules stays so, and computes in UTC.
     let reads_zone = |step: &Step| {
         let Step::Sql(sql) = step else { return false };
         [Rules::new(sql.rules()), Rules::old()].into_iter().all(|it| reads_time_zone(sql.text(), sql.inputs(), it))

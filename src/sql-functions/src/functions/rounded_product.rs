@@ -117,12 +117,14 @@ impl ProductScale {
         }
     }
 
-    /// Chooses the scale for a run that cannot be repeated.
+    /// Skips the scale that fails on long fractions, for a query that had better not run again. Returns whether it did.
+    pub fn prefer_exact(&mut self) -> bool {
+        self.current == Scale::Trimmed && self.advance()
+    }
+
+    /// Keeps the current scale, for a run that cannot be repeated.
     pub fn make_final(&mut self) {
         self.untried = &[];
-        if self.current == Scale::Trimmed {
-            self.current = Scale::Rounded;
-        }
     }
 
     /// Returns the function for a product of these types; None for DataFusion's operator.

@@ -51,6 +51,7 @@ pub struct Round {
 }
 
 /// A call, or an expression whose subquery has calls.
+#[derive(Clone)]
 pub struct Call {
     pub expr: Expr,
     /// The name of the result's column.
@@ -275,6 +276,7 @@ impl Extractor<'_> {
 }
 
 /// A column that is stored with the rows of a plan.
+#[derive(Clone)]
 pub struct AddedColumn {
     pub field: Field,
     /// One for each batch.

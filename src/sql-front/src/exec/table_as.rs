@@ -1,0 +1,150 @@
+//! Executes CREATE TABLE AS, as a CREATE TABLE and an INSERT.
+
+use crate::exec::Execution;
+use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
+use crate::expand::views;
+use crate::params::substitute;
+use crate::parse::parse_in_path;
+use crate::statement::{Insert, InsertSource, OnConflict, SchemaAction, Statement};
+use model::namespace::SearchPath;
+use model::temporary::is_temporary;
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange};
+use sql_cluster::Schema;
+use sql_syntax::Name;
+use sql_syntax::parts::quoted_text;
+use sql_syntax::types::{column_type, is_plain_numeric};
+use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use std::time::Instant;
+
+/// From this scale on, a column may be a wide product, whose scale depends on its values (docs/decisions/0072).
+const WIDE_SCALE_MIN: u8 = 24;
+
+impl Execution<'_> {
+    /// Creates a table with the query's columns and inserts the query's rows. Drops the table again if the insert
+    /// fails.
+    pub(super) async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+        let SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data } = action else {
+            return Err(Error::internal("the action is not CREATE TABLE AS"));
+        };
+        if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
+            return Ok(0);
+        }
+        let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
+        let mut stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
+        let insert = insert_of(name, query);
+        let statement = Statement::Insert(insert.clone());
+        let runs_first = *with_data && stream.stored_types().into_iter().flatten().any(is_wide);
+        if runs_first {
+            let mut query = query.clone();
+            substitute(&mut query, self.params);
+            stream = self.dml_execution(&statement).run_query(query).await?;
+        }
+        let found = stream
+            .columns()
+            .iter()
+            .map(|column| column.name.as_str())
+            .zip(with_declared_scale(stream.stored_types(), query));
+        let schema = self.cluster.schema();
+        let definition = definition(&qualified_name(name, &*schema), columns, found.collect(), clauses)?;
+        // The types of the columns have their stored names.
+        let parsed = parse_in_path(&definition, &self.executor.limits.text, &*schema, SearchPath::public())?;
+        let Statement::Schema(created) = &parsed.statement else {
+            return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
+        };
+        for action in &created.actions {
+            self.apply_schema_action(action, None, deadline).await?;
+        }
+        if !with_data {
+            return Ok(0);
+        }
+        // The rollback of its session's transaction drops a temporary table.
+        let undo = (!is_temporary(&name.text)).then(|| {
+            UndoOnDrop::new(self.cluster, SchemaChange::DropTable { table: name.text.clone(), cascade: false })
+        });
+        self.cluster
+            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
+        let (execution, began_writing) = (self.dml_execution(&statement), &self.context.began_writing);
+        let count = match runs_first {
+            true => execution.insert_computed(&insert, stream, began_writing).await,
+            false => execution.run(&statement, began_writing, &|_| Ok(())).await.map(|changed| changed.count),
+        };
+        if count.is_err() {
+            let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
+            self.apply_schema_action(&dropped, None, undo_deadline()).await?;
+        }
+        if let Some(undo) = undo {
+            undo.dismiss();
+        }
+        count
+    }
+}
+
+fn insert_of(name: &Name, query: &Query) -> Insert {
+    Insert {
+        table: name.clone(),
+        alias: None,
+        columns: None,
+        source: InsertSource::Query(Box::new(query.clone())),
+        on_conflict: OnConflict::Fail,
+        conflict_target: None,
+        conflict_index: None,
+        overriding: false,
+        conflict_constraint: None,
+        default_positions: Vec::new(),
+        returning: None,
+    }
+}
+
+fn is_wide(ty: ColumnType) -> bool {
+    matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: WIDE_SCALE_MIN.. })
+}
+
+/// The text of a CREATE TABLE with the columns of a query.
+///
+/// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
+fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
+    if names.len() > found.len() {
+        let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
+        return Err(Error::new(Code::InvalidStatement, message));
+    }
+    let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {
+        let name = names.get(at).map_or(inner, |name| name.text.as_str());
+        let ty = ty.ok_or_else(|| {
+            let message = format!("the type of \"{name}\" cannot be used for a table column");
+            Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
+        })?;
+        Ok(format!("{} {ty}", quoted_text(name)))
+    };
+    let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
+    Ok(format!("CREATE TABLE {table} ({}) {clauses}", columns.join(", ")))
+}
+
+fn qualified_name(stored: &Name, schema: &dyn Schema) -> String {
+    let (namespace, name) = schema.split_name(&stored.text);
+    format!("{}.{}", quoted_text(namespace), quoted_text(name))
+}
+
+/// Gives the columns that a query casts to NUMERIC at least the scale of a column that is declared so. The cast of a
+/// PostgreSQL client has the scale of its operand, and the column of `0::numeric` would round the rows that follow.
+fn with_declared_scale(mut types: Vec<Option<ColumnType>>, query: &Query) -> Vec<Option<ColumnType>> {
+    fn expr_of(item: &SelectItem) -> Option<&Expr> {
+        match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+            _ => None,
+        }
+    }
+    let SetExpr::Select(select) = &*query.body else { return types };
+    // The positions of the items before the first wildcard and after the last one are known.
+    let leading = (0..types.len()).zip(select.projection.iter().map_while(expr_of));
+    let trailing = (0..types.len()).rev().zip(select.projection.iter().rev().map_while(expr_of));
+    for (at, expr) in leading.chain(trailing) {
+        if let (Expr::Cast { data_type, .. }, Some(ColumnType::Decimal { scale, .. })) = (expr, &mut types[at])
+            && is_plain_numeric(data_type)
+            && let Ok(ColumnType::Decimal { scale: declared, .. }) = column_type(data_type)
+        {
+            *scale = declared.max(*scale);
+        }
+    }
+    types
+}

@@ -15,7 +15,7 @@ pub const RUST_MARK: &str = "(?u)";
 /// The internal name of `substring(text FROM pattern)`.
 pub const SUBSTRING: &str = "substring_by_pattern";
 
-/// A search by the `regex` crate cannot be interrupted, so only short patterns are left to it.
+/// A search by DataFusion cannot be interrupted, so only short patterns are left to it.
 const UNMARKED_BYTES_MAX: usize = 100;
 
 fn text_of(expr: &Expr) -> Option<String> {

@@ -168,6 +168,11 @@ OPERATORS = [
     f"{TEXT} ILIKE repeat('%a', 20000) || 'b'",
     f"{TEXT} SIMILAR TO '%' || repeat('a_', 2000) || 'b%'",
     f"{TEXT} ~ (repeat('a.', 2000) || 'b')",
+    # The dialect of IPROTO.
+    f"{TEXT} ~ '(?u)(a.){{20000}}[bc]'",
+    f"regexp_like({TEXT}, '(?u)(a.){{20000}}[bc]', 'i')",
+    f"regexp_replace({TEXT}, '(?u)(a.){{20000}}$', '')",
+    f"regexp_count('é' || {TEXT}, '(?u)(a.){{2000}}\\b')",
     f"btrim({TEXT}, repeat('b', 400000) || 'a')",
     f"levenshtein({TEXT}, {PART})",
     f"({ARRAY}) && ({OTHER_ARRAY})",

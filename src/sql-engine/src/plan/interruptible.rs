@@ -8,7 +8,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use generics::{Plan, Tree};
-use sql_functions::functions::like;
+use sql_functions::functions::{like, matches};
 use sql_functions::limits::value_size::with_size_limit;
 use std::sync::Arc;
 
@@ -62,7 +62,7 @@ pub fn check_costly_operators(plan: LogicalPlan, supports_format_17: bool) -> Df
         Expr::ScalarFunction(call) if OPERATOR_FUNCTIONS.contains(&call.name()) => {
             Some(with_size_limit(&call.func).call(call.args.clone()))
         }
-        expr => like::as_checked_call(expr).filter(|_| supports_format_17),
+        expr => like::as_checked_call(expr).or_else(|| matches::as_checked_call(expr)).filter(|_| supports_format_17),
     };
     let rewritten = plan.transform_up_deep(&mut |node| {
         let names = NamePreserver::new(&node);

@@ -10,11 +10,13 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, binary_expr, lit,
+};
 use model::{Code, Error, sqlstate};
 pub use sql_syntax::patterns::SUBSTRING;
 use sql_syntax::set_functions::MATCHES_ARRAY;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// `~` and `regexp_like` with a marked pattern. They differ in that the operator sees the padding of a CHAR(n).
 pub const OPERATOR: &str = "regex_operator";
@@ -22,13 +24,23 @@ pub const TEST: &str = "regex_test";
 /// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
 pub const FIRST_MATCH_FUNCTION: &str = "first_match";
 
+/// DataFusion may search for a constant pattern of up to this size, with its repetitions written out.
+const SHORT_PATTERN_BYTES: usize = 256;
+
+static TEST_FUNCTION: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    let returns = |args: &ReturnFieldArgs<'_>| {
+        Ok(Field::new("", DataType::Boolean, args.arg_fields.iter().any(|field| field.is_nullable())))
+    };
+    Function::new(TEST, test_types, returns, is_match).udf()
+});
+
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let parts = |_: &ReturnFieldArgs<'_>| Ok(nullable(array_of_texts()));
     let lists = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(array_of_texts(), true)));
     let boolean = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::Boolean));
     vec![
         Function::new(OPERATOR, |types| texts(types, OPERATOR, 3), boolean, is_match).udf(),
-        Function::new(TEST, test_types, boolean, is_match).udf(),
+        TEST_FUNCTION.clone(),
         Function::new("regexp_substr", |types| coerce_prefix(types, &SUBSTR_TYPES, "regexp_substr"), text, substr)
             .udf(),
         Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
@@ -38,6 +50,39 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         Function::new("regexp_instr", instr_types, integer, regexp_instr).udf(),
         Function::new("regexp_split_to_array", |types| texts(types, "regexp_split_to_array", 3), parts, split).udf(),
     ]
+}
+
+/// Returns our call for one of DataFusion's tests for a match, which cannot be interrupted, unless its pattern is short.
+pub fn as_checked_call(expr: &Expr) -> Option<Expr> {
+    let (text, pattern, flags, is_negated) = match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Operator::RegexMatch => (&**left, &**right, "", false),
+            Operator::RegexIMatch => (&**left, &**right, "i", false),
+            Operator::RegexNotMatch => (&**left, &**right, "", true),
+            Operator::RegexNotIMatch => (&**left, &**right, "i", true),
+            _ => return None,
+        },
+        Expr::ScalarFunction(call) if call.name() == "regexp_like" => match &call.args[..] {
+            [text, pattern] => (text, pattern, "", false),
+            [text, pattern, flags] => (text, pattern, flags.as_literal()?.try_as_str()??, false),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    if pattern.as_literal().is_some_and(|value| value.try_as_str().flatten().is_none_or(is_short)) {
+        return None;
+    }
+    // In DataFusion, `.` matches a newline only if the pattern says so.
+    let prefix = if flags.is_empty() { "(?-s)".to_owned() } else { format!("(?-s)(?{flags})") };
+    let call =
+        TEST_FUNCTION.call(vec![text.clone(), binary_expr(lit(prefix), Operator::StringConcat, pattern.clone())]);
+    Some(if is_negated { !call } else { call })
+}
+
+fn is_short(pattern: &str) -> bool {
+    let bounds = pattern.split('{').skip(1).filter_map(|rest| rest.split('}').next());
+    let counts = bounds.filter_map(|it| it.split(',').filter_map(|count| count.trim().parse::<usize>().ok()).max());
+    counts.fold(pattern.len(), |bytes, count| bytes.saturating_mul(count.max(1))) <= SHORT_PATTERN_BYTES
 }
 
 fn array_of_texts() -> DataType {

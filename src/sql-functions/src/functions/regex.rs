@@ -4,6 +4,7 @@
 use crate::errors::to_datafusion_error;
 use crate::functions::matches::{NUMBER, TEXT, coerce_prefix, number_at_least, start_offset};
 use crate::functions::posix::{self, Groups};
+use crate::functions::rust_regex::RustRegex;
 use crate::functions::{Function, each_row, text, wrong_types_error};
 use crate::limits::check_budget;
 use crate::limits::value_size::{LimitedStringBuilder, check_room};
@@ -12,7 +13,6 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use model::{Code, Error, sqlstate};
-use regex::{Regex, RegexBuilder};
 use sql_syntax::patterns::POSIX_MARK;
 use std::cell::Cell;
 use std::collections::hash_map::Entry;
@@ -138,7 +138,7 @@ const GROUP_BYTES_PER_STATE: usize = 32;
 
 enum Engine {
     Posix(posix::Regex),
-    Rust(Regex),
+    Rust(RustRegex),
 }
 
 fn invalid_pattern() -> Error {
@@ -151,22 +151,6 @@ fn compile_posix(pattern: &str, flags: &str) -> model::Result<posix::Regex> {
         pattern,
         options.ok_or_else(|| invalid_pattern().with_sqlstate(sqlstate::INVALID_PARAMETER_VALUE))?,
     )
-}
-
-fn compile_rust(pattern: &str, flags: &str) -> Option<Regex> {
-    let mut builder = RegexBuilder::new(pattern);
-    builder.dot_matches_new_line(true);
-    for flag in flags.chars().filter(|flag| *flag != 'g') {
-        match flag {
-            'c' | 'i' => builder.case_insensitive(flag == 'i'),
-            'm' | 'n' | 's' => builder.multi_line(flag != 's').dot_matches_new_line(flag == 's'),
-            'x' => builder.ignore_whitespace(true),
-            'R' => builder.crlf(true),
-            'U' => builder.swap_greed(true),
-            _ => return None,
-        };
-    }
-    builder.build().ok()
 }
 
 /// A regular expression with its flags, and whether all its matches are replaced.
@@ -205,16 +189,16 @@ impl Pattern {
         check_budget()?;
         check_room(pattern.len().saturating_mul(PARSED_BYTES_PER_BYTE))?;
         let engine = match pattern.strip_prefix(POSIX_MARK) {
-            // What only the `regex` crate reads, such as `\p{L}`, has always worked on the PostgreSQL port too.
+            // The `regex` crate's own syntax, such as `\p{L}`, has always worked on the PostgreSQL port too.
             Some(pattern) => compile_posix(pattern, flags)
                 .map(Engine::Posix)
-                .or_else(|error| compile_rust(pattern, flags).map(Engine::Rust).ok_or(error)),
+                .or_else(|error| RustRegex::new(pattern, flags).map(Engine::Rust).ok_or(error)),
             // Only `regexp_like` has these flags, and it gets here only with a mark.
             None if flags.contains(['R', 'U']) => Err(invalid_pattern()),
-            None => compile_rust(pattern, flags).map(Engine::Rust).ok_or_else(invalid_pattern),
+            None => RustRegex::new(pattern, flags).map(Engine::Rust).ok_or_else(invalid_pattern),
         };
         if let Ok(Engine::Rust(regex)) = &engine {
-            check_room(pattern.len().saturating_mul(regex.captures_len() * GROUP_BYTES_PER_STATE))?;
+            check_room(pattern.len().saturating_mul(regex.group_count() * GROUP_BYTES_PER_STATE))?;
         }
         Ok(Self { engine: engine.map_err(to_datafusion_error)?, is_global: flags.contains('g') })
     }
@@ -223,7 +207,7 @@ impl Pattern {
     pub fn is_match(&self, text: &str) -> model::Result<bool> {
         match &self.engine {
             Engine::Posix(regex) => regex.search(text, &charge_steps)?.is_match(),
-            Engine::Rust(regex) => check_budget_after(text.len()).map(|()| regex.is_match(text)),
+            Engine::Rust(regex) => regex.is_match(text, &check_budget_after),
         }
     }
 
@@ -237,10 +221,7 @@ impl Pattern {
                     Some(search) => search.find(from),
                     None => search.insert(regex.search(text, &charge_steps)?).find(from),
                 },
-                Engine::Rust(regex) => {
-                    check_budget_after(text.len() - from)?;
-                    Ok(regex.captures_at(text, from).map(|all| all.iter().map(|it| Some(it?.range())).collect()))
-                }
+                Engine::Rust(regex) => regex.find(text, from, &check_budget_after),
             }
         };
         std::iter::from_fn(move || {

@@ -60,7 +60,7 @@ impl Positions {
     }
 }
 
-/// What constraints need to know of the character beside a position.
+/// The kind of the character beside a position, for constraints.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Neighbour {
     None,

@@ -33,7 +33,9 @@ use crate::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
 use crate::resolve::{Output, resolve};
-use crate::rewrite::{interpreted, is_rewritten_aggregate, rewrite_query, shared_queries, untyped, volatile};
+use crate::rewrite::{
+    interpreted, is_rewritten_aggregate, long_chains, rewrite_query, shared_queries, untyped, volatile,
+};
 use crate::run::provider::CatalogContext;
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
@@ -152,7 +154,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     ]
 }
 
-/// What a plan is made for.
+/// The use of a plan.
 #[derive(Clone, Copy)]
 pub enum Purpose<'a> {
     /// One execution, with these values of the placeholders.
@@ -261,7 +263,8 @@ impl Session {
             })?;
             untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
-            let build = |query: Query, shared: &[SharedSubplan]| {
+            let build = |mut query: Query, shared: &[SharedSubplan]| {
+                long_chains::add_checkpoints(&mut query)?;
                 let (names, statement) = (CatalogContext { shared, ..names.clone() }, Statement::Query(query.into()));
                 generics::logical_plan(&names, parser_options(), statement, fields.clone())
                     .map_err(from_datafusion_error)

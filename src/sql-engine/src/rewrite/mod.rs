@@ -32,6 +32,7 @@ pub mod interpreted;
 mod interval;
 mod jsonb;
 mod lateral;
+pub mod long_chains;
 mod named_casts;
 mod newlines;
 mod numeric_casts;

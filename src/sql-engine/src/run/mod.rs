@@ -21,4 +21,5 @@ pub mod site;
 pub mod spill;
 pub mod split_batches;
 pub mod system;
+mod window_rows;
 pub mod yields;

@@ -2,7 +2,7 @@
 //!
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`. The input of `unnest` is split too: see
-//! `long_arrays`. A window over whole partitions accounts for nothing, so its input is counted here.
+//! `long_arrays`. The same node counts the input and the output of a window: see `window_rows`.
 
 use crate::plan::physical::inputs::with_children;
 use crate::plan::workarounds::hide_properties::HidePropertiesExec;
@@ -12,12 +12,11 @@ use crate::run::lookups::CollectKeysExec;
 use crate::run::scan::ScanExec;
 use crate::run::shuffle::ShuffleReadExec;
 use crate::run::site::query_pool;
-use crate::run::spill::batches::data_bytes;
-use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
+use crate::run::window_rows::WindowRows;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::utils::memory::RecordBatchMemoryCounter;
-use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -31,7 +30,6 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::StreamExt;
 use futures::stream::iter;
@@ -44,8 +42,6 @@ use std::sync::Arc;
 
 /// Constants up to this size are ignored, even if each row of a batch gets its own copy.
 const SHORT_BYTES: usize = 1 << 10;
-/// The size of a string in a column, apart from its text.
-const VIEW_BYTES: usize = 16;
 
 /// Inserts a `SplitBatchesExec` below each local node that needs one.
 pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
@@ -59,10 +55,10 @@ pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn Exec
                 vec![Arc::new(SplitBatchesExec { input, reader: Reader::Unnest { expanded } })],
             );
         }
-        if let Some(window) = node.downcast_ref::<WindowAggExec>() {
-            let width = |field: &FieldRef| field.data_type().primitive_width().unwrap_or(VIEW_BYTES);
-            let reader = Reader::Window { row_bytes: node.schema().fields().iter().map(width).sum() };
-            return with_children(&node, vec![Arc::new(SplitBatchesExec { input: window.input().clone(), reader })]);
+        if let (Some(rows), [input]) = (WindowRows::of(&node), &node.children()[..]) {
+            let below = SplitBatchesExec { input: Arc::clone(input), reader: Reader::Window(rows.clone()) };
+            let input = with_children(&node, vec![Arc::new(below)])?;
+            return Ok(Arc::new(SplitBatchesExec { input, reader: Reader::AfterWindow(rows) }));
         }
         if !copies_values(&*node) {
             return Ok(node);
@@ -173,11 +169,15 @@ pub struct SplitBatchesExec {
 #[derive(Clone, Debug)]
 enum Reader {
     /// It copies each row, and adds this many bytes of constants.
-    Copying { constants: usize },
+    Copying {
+        constants: usize,
+    },
     /// It expands these columns.
-    Unnest { expanded: Arc<[usize]> },
-    /// It keeps all rows, and then builds one batch with this many bytes for each.
-    Window { row_bytes: usize },
+    Unnest {
+        expanded: Arc<[usize]>,
+    },
+    Window(Arc<WindowRows>),
+    AfterWindow(Arc<WindowRows>),
 }
 
 impl SplitBatchesExec {
@@ -219,11 +219,16 @@ impl ExecutionPlan for SplitBatchesExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let reader = self.reader.clone();
-        if let Reader::Window { row_bytes } = reader {
-            let bytes_max = query_pool(&context)?.bytes_max().max(POLL_BYTES_MIN);
-            return Ok(limit_window_input(self.input.execute(partition, context)?, row_bytes, bytes_max));
-        }
+        let reader = match self.reader.clone() {
+            Reader::Window(rows) => {
+                let bytes_max = query_pool(&context)?.bytes_max().max(POLL_BYTES_MIN);
+                return Ok(rows.limit_input(partition, self.input.execute(partition, context)?, bytes_max));
+            }
+            Reader::AfterWindow(rows) => {
+                return Ok(rows.count_output(partition, self.input.execute(partition, context)?));
+            }
+            other => other,
+        };
         let parts = self.input.execute(partition, context)?.flat_map(move |batch| match (batch, reader.clone()) {
             (Ok(batch), Reader::Unnest { expanded }) => iter(long_arrays::split_for_unnest(batch, expanded)).boxed(),
             (Ok(batch), Reader::Copying { constants }) => iter(split_batch(batch, constants).map(Ok)).boxed(),
@@ -232,28 +237,6 @@ impl ExecutionPlan for SplitBatchesExec {
         let parts = parts.map(|part| check_budget().and(part));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts)))
     }
-}
-
-/// The rows are not reserved in the pool, where the sort below the window may still count them.
-fn limit_window_input(
-    input: SendableRecordBatchStream,
-    row_bytes: usize,
-    bytes_max: usize,
-) -> SendableRecordBatchStream {
-    let (schema, mut buffers) = (input.schema(), RecordBatchMemoryCounter::new());
-    let (mut buffer_bytes, mut value_bytes, mut rows) = (0, 0, 0);
-    let counted = input.map(move |batch| {
-        let batch = batch?;
-        // Buffers may have other rows too, and values may be shared, so each sum is an upper bound.
-        buffer_bytes += buffers.count_batch(&batch);
-        value_bytes += data_bytes(&batch);
-        rows += batch.num_rows();
-        if usize::min(buffer_bytes, value_bytes) + rows * row_bytes > bytes_max {
-            return Err(DataFusionError::ResourcesExhausted("a window function keeps too many rows".into()));
-        }
-        Ok(batch)
-    });
-    Box::pin(RecordBatchStreamAdapter::new(schema, counted))
 }
 
 /// Splits a batch into slices that are small enough to copy.

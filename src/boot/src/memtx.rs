@@ -115,7 +115,7 @@ pub struct ClassStats {
     tuples: i64,
 }
 
-/// What the rows of a memtx space take beside their data.
+/// The memory that the rows of a memtx space take beside their data.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct SpaceStats {
     /// The number of indexed fields whose offsets each tuple stores.

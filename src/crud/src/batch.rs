@@ -195,6 +195,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.atomically(|batch| batch.changes(layout, Reader::new(changes)))
     }
 
+    /// Like `apply_changes`, and always undoes them.
+    pub fn try_changes(mut self, layout: &Layout, changes: &[u8]) -> Result<u64> {
+        self.in_transaction = true;
+        let savepoint = self.store.savepoint()?;
+        let result = self.changes(layout, Reader::new(changes));
+        self.store.rollback_to(savepoint).and(result)
+    }
+
     fn yields(&self, table: TableId) -> bool {
         self.tables.layout(table).is_some_and(|layout| layout.table.engine == Engine::Vinyl)
     }

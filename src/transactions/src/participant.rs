@@ -234,7 +234,7 @@ pub enum Horizon {
     Snapshot(Timestamp),
 }
 
-/// What a read does about commits whose rows could not be written.
+/// A read's treatment of commits whose rows could not be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StuckCommits {
     Await,

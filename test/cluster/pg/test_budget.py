@@ -147,6 +147,18 @@ def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slo
     assert value(db, "SELECT count(*) FROM generate_series(1, 3)") == 3
 
 
+def beside_reads(instance, db, write, *args):
+    """Returns the result of a write, which must not hold the main thread for half of its time."""
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        written, moments_s = pool.submit(write, *args), [instance.tx_cpu_s()]
+        while not written.done():
+            assert value(db, "SELECT s FROM t WHERE a = 1") == "a"
+            moments_s.append(instance.tx_cpu_s())
+    result = written.result()
+    assert max(b - a for a, b in itertools.pairwise(moments_s)) < (moments_s[-1] - moments_s[0]) / 2
+    return result
+
+
 def test_costly_checks_let_other_requests_run(instance, db):
     db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
     db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 250000)))")
@@ -156,12 +168,41 @@ def test_costly_checks_let_other_requests_run(instance, db):
         huge_inputs.repeated("INSERT INTO costly VALUES (0, 'abcde')«, (-#, 'abcde')»", 79),
         huge_inputs.repeated("INSERT INTO filled (id) VALUES (0)«, (#)»", 79),
     ]
-    with pg.connect(instance) as writer, concurrent.futures.ThreadPoolExecutor(1) as pool:
+    with pg.connect(instance) as writer:
         for write in writes:
-            written, moments_s = pool.submit(writer.execute, write), [instance.tx_cpu_s()]
-            while not written.done():
-                assert value(db, "SELECT s FROM t WHERE a = 1") == "a"
-                moments_s.append(instance.tx_cpu_s())
-            assert written.result().rowcount == 80
-            assert max(b - a for a, b in itertools.pairwise(moments_s)) < (moments_s[-1] - moments_s[0]) / 2
+            assert beside_reads(instance, db, writer.execute, write).rowcount == 80
     assert value(db, "SELECT count(*) FROM costly WHERE s = 'abcdef'") == 80
+
+
+def test_costly_checks_of_a_global_table_let_other_requests_run(instance, db):
+    db.execute("""CREATE TABLE everywhere (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) > s))
+        DISTRIBUTED GLOBALLY""")
+    beside_reads(instance, db, instance.call, "crud.insert_many", "everywhere", [[n, "00000"] for n in range(120)])
+    with pg.connect(instance) as writer:
+        assert beside_reads(instance, db, writer.execute, "UPDATE everywhere SET s = '00001'").rowcount == 120
+    with pytest.raises(psycopg.errors.CheckViolation):
+        db.execute(
+            "INSERT INTO everywhere SELECT g, CASE g WHEN -1 THEN 'z' ELSE '00001' END FROM generate_series(-80, -1) g"
+        )
+    assert value(db, "SELECT count(*) FROM everywhere WHERE s = '00001'") == 120
+
+
+def test_costly_checks_in_a_procedure_let_other_requests_run(instance, db):
+    db.execute("CREATE TABLE stored (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
+    db.execute(
+        huge_inputs.repeated(
+            "CREATE PROCEDURE store() AS $$ BEGIN« INSERT INTO stored VALUES (#, 'abcde');» END $$", 80
+        )
+    )
+    beside_reads(instance, db, instance.sql, "CALL store()")
+    assert value(db, "SELECT count(*) FROM stored") == 80
+
+
+@pytest.mark.parametrize("call", ["lag(s, {}) OVER ()", "lead(s, {}) OVER ()", "count(s) OVER (ROWS {} PRECEDING)"])
+def test_a_moving_frame_counts_toward_the_memory_limit(instance, db, call):
+    rows = "SELECT repeat('a', 1000 + g % 2) s FROM generate_series(1, 600000) g"
+    query = f"SELECT count(x) FROM (SELECT {call} x FROM ({rows}) r) w"
+    with bounded_memory(instance, call):
+        assert value(db, query.format(10)) == (600_000 if "count" in call else 599_990)
+        with pytest.raises(psycopg.errors.ProgramLimitExceeded):
+            db.execute(query.format(500_000))

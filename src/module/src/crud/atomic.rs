@@ -160,7 +160,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     }
     binding::check_not_bound("picodata.atomic")?;
     await_lease()?;
-    let ended = storage::get()?.run_steps(|steps| run_noting_blocker(steps, body));
+    let ended = storage::get()?.run_steps(storage::BoxStore::default(), |steps| run_noting_blocker(steps, body));
     ended.map_err(|error| match txn::has_yielded(&error) {
         true => Error::new(Code::InvalidStatement, "the function of picodata.atomic yielded and was rolled back")
             .with_hint(HINT),

@@ -284,7 +284,11 @@ fn stage_rows(
 fn write_global(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
     let elements = rows.spans.iter().map(|(place, _)| &rows.bytes[place.clone()]);
     if rows.verb != OpKind::Upsert {
-        return global::write_rows(&route.layout, rows.verb, elements, deadline).map(|_| Vec::new());
+        let changes = global::encode_rows(rows.verb, elements);
+        if crate::storage::global::is_slow_to_check(&route.layout, &changes)? {
+            return write_in_transactions(route, rows, deadline);
+        }
+        return global::write(&route.layout.table, changes, deadline).map(|_| Vec::new());
     }
     if rows.mode == OnRowError::Atomic {
         let message = format!("upserts of the global table \"{}\" cannot be atomic", route.layout.table.name);

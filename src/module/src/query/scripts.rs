@@ -233,7 +233,7 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let script = script_of(&procedure)?;
     let input = script.read_input(&mut reader)?;
     let mut out = Vec::new();
-    storage::get()?.run_steps(|steps| {
+    storage::get()?.run_steps(storage::BoxStore::for_routers(), |steps| {
         out = script.run(&input, &mut MasterSite { steps, first: None })?.into_map();
         Ok(())
     })?;

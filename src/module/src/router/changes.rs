@@ -75,7 +75,9 @@ impl Router {
         if may_commit && route.tier.is_none() {
             let mut list = Vec::new();
             write_list(encoded.iter(), &mut list);
-            return global::write(table, list, deadline).map(|count| count - rekeyed as u64);
+            if !crate::storage::global::is_slow_to_check(&route.layout, &list)? {
+                return global::write(table, list, deadline).map(|count| count - rekeyed as u64);
+            }
         }
         if may_commit && !logical_clock::cluster_has_transactions() && (rekeyed == 0 || has_one_owner(&route, &encoded))
         {

@@ -126,6 +126,11 @@ pub fn write_rows<'a>(
     rows: impl ExactSizeIterator<Item = &'a [u8]>,
     deadline: Deadline,
 ) -> Result<u64> {
+    write(&layout.table, encode_rows(verb, rows), deadline)
+}
+
+/// Encodes stored tuples as the changes of `write`.
+pub fn encode_rows<'a>(verb: OpKind, rows: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, rows.len());
     for row in rows {
@@ -133,7 +138,7 @@ pub fn write_rows<'a>(
         changes.push(verb as u8);
         changes.extend_from_slice(row);
     }
-    write(&layout.table, changes, deadline)
+    changes
 }
 
 /// Applies an empty update to the rows with these keys, which fills in their missing columns.

@@ -93,11 +93,15 @@ impl Storage {
     /// Runs operations that depend on each other's results as one transaction.
     ///
     /// Errors: as `Batch::run_steps`.
-    pub fn run_steps(&'static self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>) -> Result<()> {
+    pub fn run_steps(
+        &'static self,
+        store: BoxStore,
+        run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>,
+    ) -> Result<()> {
         self.check_lease();
         let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
-        let result = Batch::new(BoxStore::default(), &*tables, &self.guard).run_steps(run);
+        let result = Batch::new(store, &*tables, &self.guard).run_steps(run);
         self.operation_ended.notify_all();
         result
     }

@@ -2,12 +2,15 @@
 //! instance has the same rows. Applying an entry does not yield.
 
 use super::{BoxStore, Storage, TableSet};
-use crate::host::{IteratorKind, Space, Transaction, Tuple, logical_clock};
+use crate::host::{IteratorKind, Space, TimeSlice, Transaction, Tuple, logical_clock};
 use crud::batch::{Batch, Store, pad_stored_row};
 use crud::update::{self, check_tuple};
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
-use model::{Result, TableId, Timestamp};
+use model::{Code, Result, TableId, Timestamp};
+
+/// How long the constraints of one entry may keep each instance from all other work.
+const CHECKS_MS_MAX: u64 = 250;
 
 /// Applies one entry's changes inside the caller's transaction, all or none. `changes` is what `crud::wire` writes for
 /// `OpKind::Changes`. Returns how many rows changed; the same on every instance.
@@ -16,6 +19,19 @@ use model::{Result, TableId, Timestamp};
 pub fn write(storage: &'static Storage, layout: &Layout, changes: &[u8]) -> Result<u64> {
     let tables = TableSet::default();
     Batch::new(BoxStore::default(), &tables, &storage.guard).apply_changes(layout, changes)
+}
+
+/// Tries changes, to find out whether `write` would take too long to check their rows. A transaction then has to write
+/// them: it yields between rows, and its entry is not checked again.
+pub fn is_slow_to_check(layout: &Layout, changes: &[u8]) -> Result<bool> {
+    if !layout.has_constraints() || Reader::new(changes).array_len()? <= 1 {
+        return Ok(false);
+    }
+    let (transaction, tables) = (Transaction::begin()?, TableSet::default());
+    let batch = Batch::new(BoxStore::within(TimeSlice::of_ms(CHECKS_MS_MAX)), &tables, &super::get()?.guard);
+    let tried = logical_clock::with_stamp(Timestamp::default(), || batch.try_changes(layout, changes));
+    transaction.commit()?;
+    Ok(tried.is_err_and(|error| error.code == Code::RowLocked))
 }
 
 /// Appends the stored row with this key to `out`; returns whether it exists.

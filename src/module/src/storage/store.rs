@@ -182,7 +182,12 @@ impl Store for BoxStore {
 impl BoxStore {
     /// Returns a store for the operations of routers.
     pub fn for_routers() -> Self {
-        Self { slice: logical_clock::cluster_has_transactions().then(TimeSlice::default), ..Self::default() }
+        Self::within(TimeSlice::default())
+    }
+
+    /// Returns a store that refuses rows with constraints once the slice is over, if a transaction could write them.
+    pub fn within(slice: TimeSlice) -> Self {
+        Self { slice: logical_clock::cluster_has_transactions().then_some(slice), ..Self::default() }
     }
 
     /// Returns a store for the rows and records of a commit, whose memory is not charged row by row.

@@ -34,7 +34,7 @@ impl DateOrder {
     }
 }
 
-/// What the meaning of a date may depend on. A text that needs a missing part is refused.
+/// The settings that the meaning of a date may depend on. A text that needs a missing part is refused.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DateContext {
     pub zone: TimeZone,

@@ -6,16 +6,26 @@ use model::{Code, Error, Result};
 
 /// Reading the thread's CPU time is a system call, so it is done only this often.
 const READING_INTERVAL_NS: u64 = 2_000_000;
-const SLICE_NS: u64 = 40_000_000;
+const DEFAULT_MS: u64 = 40;
 
 /// Measures CPU time, so that a busy machine does not shorten the slice.
-#[derive(Default)]
 pub struct TimeSlice {
+    length_ms: u64,
     next_reading_ns: Option<u64>,
     began_cpu_ns: Option<u64>,
 }
 
+impl Default for TimeSlice {
+    fn default() -> Self {
+        Self::of_ms(DEFAULT_MS)
+    }
+}
+
 impl TimeSlice {
+    pub fn of_ms(length_ms: u64) -> Self {
+        Self { length_ms, next_reading_ns: None, began_cpu_ns: None }
+    }
+
     /// Whether the slice is used up. It begins with the first call.
     pub fn is_over(&mut self) -> bool {
         let now_ns = precise_ns();
@@ -24,7 +34,7 @@ impl TimeSlice {
             return false;
         }
         let cpu_ns = thread_cpu_ns();
-        let is_over = cpu_ns - *self.began_cpu_ns.get_or_insert(cpu_ns) >= SLICE_NS;
+        let is_over = cpu_ns - *self.began_cpu_ns.get_or_insert(cpu_ns) >= self.length_ms * 1_000_000;
         if !is_over {
             *next_reading_ns = now_ns + READING_INTERVAL_NS;
         }
@@ -39,7 +49,7 @@ impl TimeSlice {
             return Ok(());
         }
         fiber::sleep_zero();
-        *self = Self::default();
+        *self = Self::of_ms(self.length_ms);
         if deadline.has_passed() {
             return Err(Error::new(Code::Timeout, "the request timed out while its rows were checked"));
         }

@@ -10,7 +10,7 @@ use crate::router::{self, global};
 use crate::storage::transactions::definitions::{check_held_table, to_held_table};
 use crate::storage::{self, transactions::messages, transactions::recovery};
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
-use catalog::op::FORMAT_14;
+use catalog::op::{FORMAT_14, FORMAT_WITH_OPERATIONS};
 use catalog::{Op, State};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
@@ -164,7 +164,10 @@ impl TableChanges {
 
     /// Encodes the changes for `storage::global::write`. All old rows are deleted first, because values of a unique
     /// index may change places.
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, state: &State) -> Vec<u8> {
+        // The rows have passed the constraints of this version of the table, and applying an entry cannot yield.
+        let is_checked = self.layout.has_constraints() && state.format >= FORMAT_WITH_OPERATIONS;
+        let verb = if is_checked { OpKind::Restore } else { OpKind::Insert };
         let changed = || self.rows.values().filter(|(_, row)| row.old != row.new);
         let deleted = || changed().filter(|(_, row)| row.old.is_some());
         let inserted = || changed().filter_map(|(_, row)| row.new.as_ref());
@@ -174,7 +177,7 @@ impl TableChanges {
             // The key is followed by neither expected values nor update operations.
             changes.extend([&[0x94, OpKind::Delete as u8][..], key, &[0x90, 0xc0]].concat());
         }
-        inserted().for_each(|tuple| changes.extend([&[0x92, OpKind::Insert as u8][..], tuple].concat()));
+        inserted().for_each(|tuple| changes.extend([&[0x92, verb as u8][..], tuple].concat()));
         changes
     }
 }
@@ -268,7 +271,12 @@ impl StatementScope {
                     (changes.layout.table.version, state.global_commits.last_write(*table));
                 await_entry(last_write, deadline)?;
                 changes.check()?;
-                writes.push(GlobalTableWrite { table: *table, table_version, last_write, changes: changes.encode() });
+                writes.push(GlobalTableWrite {
+                    table: *table,
+                    table_version,
+                    last_write,
+                    changes: changes.encode(&state),
+                });
             }
             match node.propose(Op::CommitGlobalRows { writes, prepared }, deadline) {
                 Ok(result) => return Ok(result.index),

@@ -359,6 +359,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 
     /// Registers a write to the bucket in the first field of a tuple or key.
     fn begin_write(&mut self, layout: &Layout, row: RowRef<'_>) -> Result<()> {
+        if layout.has_constraints() {
+            self.store.before_row_checks()?;
+        }
         if !layout.is_sharded() {
             return Ok(());
         }

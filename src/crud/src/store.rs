@@ -36,6 +36,12 @@ pub trait Store {
     fn has_snapshot(&self, _: &Layout) -> bool {
         false
     }
+
+    /// Called before a write whose constraints may take long. It may yield, or refuse the write.
+    fn before_row_checks(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// Appends the tuple with this primary key, if there is one; returns whether there is one.
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool>;
     /// Like `get`, for a row that is about to be changed: a transaction locks it and gets its newest version.

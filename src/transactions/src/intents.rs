@@ -380,10 +380,11 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         Ok(())
     }
 
-    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
-        if is_write && layout.has_constraints() {
-            self.committed.before_row_checks().map_err(|error| self.fail(error))?;
-        }
+    fn before_row_checks(&mut self) -> Result<()> {
+        self.committed.before_row_checks().map_err(|error| self.fail(error))
+    }
+
+    fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
         Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
     }
 

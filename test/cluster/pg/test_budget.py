@@ -149,10 +149,13 @@ def test_an_administrator_cancels_the_statement_that_has_the_only_thread_and_slo
 
 def beside_reads(instance, db, write, *args):
     """Returns the result of a write, which must not hold the main thread for half of its time."""
+    read = "SELECT s FROM t WHERE a = 1"
+    # Its plan must be cached, because the write may have the only worker.
+    db.execute(read)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         written, moments_s = pool.submit(write, *args), [instance.tx_cpu_s()]
         while not written.done():
-            assert value(db, "SELECT s FROM t WHERE a = 1") == "a"
+            assert value(db, read) == "a"
             moments_s.append(instance.tx_cpu_s())
     result = written.result()
     assert max(b - a for a, b in itertools.pairwise(moments_s)) < (moments_s[-1] - moments_s[0]) / 2
@@ -189,20 +192,17 @@ def test_costly_checks_of_a_global_table_let_other_requests_run(instance, db):
 
 def test_costly_checks_in_a_procedure_let_other_requests_run(instance, db):
     db.execute("CREATE TABLE stored (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
-    db.execute(
-        huge_inputs.repeated(
-            "CREATE PROCEDURE store() AS $$ BEGIN« INSERT INTO stored VALUES (#, 'abcde');» END $$", 80
-        )
-    )
+    inserts = huge_inputs.repeated("« INSERT INTO stored VALUES (#, 'abcde');»", 80)
+    db.execute(f"CREATE PROCEDURE store() LANGUAGE plpgsql AS $$ BEGIN{inserts} END $$")
     beside_reads(instance, db, instance.sql, "CALL store()")
     assert value(db, "SELECT count(*) FROM stored") == 80
 
 
-@pytest.mark.parametrize("call", ["lag(s, {}) OVER ()", "lead(s, {}) OVER ()", "count(s) OVER (ROWS {} PRECEDING)"])
+@pytest.mark.parametrize("call", ["lag(g, {}) OVER ()", "lead(g, {}) OVER ()", "count(g) OVER (ROWS {} PRECEDING)"])
 def test_a_moving_frame_counts_toward_the_memory_limit(instance, db, call):
-    rows = "SELECT repeat('a', 1000 + g % 2) s FROM generate_series(1, 600000) g"
-    query = f"SELECT count(x) FROM (SELECT {call} x FROM ({rows}) r) w"
+    rows = "SELECT g«, g | # c#» FROM generate_series(1, 700000) g"
+    query = huge_inputs.repeated(f"SELECT count(x)«, max(c#)» FROM (SELECT {call} x, * FROM ({rows}) r) w", 60)
     with bounded_memory(instance, call):
-        assert value(db, query.format(10)) == (600_000 if "count" in call else 599_990)
+        assert value(db, query.format(10)) == (700_000 if "count" in call else 699_990)
         with pytest.raises(psycopg.errors.ProgramLimitExceeded):
-            db.execute(query.format(500_000))
+            db.execute(query.format(600_000))

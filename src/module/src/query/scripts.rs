@@ -7,7 +7,7 @@
 use super::SqlRuntime;
 use super::schema::{self, CatalogSchema};
 use crate::bridge;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, TimeSlice};
 use crate::router;
 use crate::router::coordinator::{ReadLocks, StatementScope};
 use crate::router::execute::RemoteFunction;
@@ -44,7 +44,14 @@ pub fn run(
         let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
         statement.open(deadline)?;
         let script = script_of(&procedure)?;
-        let mut site = TransactionSite { statement, script, deadline, unchecked: None, operations: 0 };
+        let mut site = TransactionSite {
+            statement,
+            script,
+            deadline,
+            unchecked: None,
+            operations: 0,
+            slice: TimeSlice::default(),
+        };
         script.run(input, &mut site).and_then(|result| statement.check_constraints(deadline).map(|()| result))
     };
     let result = match (!statement.is_open()).then(|| run_at_rows(routine, definitions, input, deadline)) {
@@ -67,6 +74,7 @@ struct TransactionSite<'s> {
     /// The table of the inserts whose constraints are not checked yet. The rows of one INSERT may refer to each other.
     unchecked: Option<TableId>,
     operations: usize,
+    slice: TimeSlice,
 }
 
 impl ScriptStorage for TransactionSite<'_> {
@@ -91,7 +99,7 @@ impl ScriptStorage for TransactionSite<'_> {
         if self.operations.is_multiple_of(OPERATIONS_PER_YIELD) {
             crate::host::fiber::sleep_zero();
         }
-        Ok(())
+        self.slice.yield_if_over(self.deadline)
     }
 
     fn yields(&self) -> bool {

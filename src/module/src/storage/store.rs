@@ -105,6 +105,14 @@ impl Store for BoxStore {
         }
     }
 
+    fn before_row_checks(&mut self) -> Result<()> {
+        if self.slice.as_mut().is_some_and(TimeSlice::is_over) {
+            // With this code, the router sends the operation again as a transaction, which can yield.
+            return Err(Error::new(Code::RowLocked, "the rows take too long to check without locks"));
+        }
+        Ok(())
+    }
+
     #[inline]
     fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
         self.constrained = None;
@@ -112,10 +120,6 @@ impl Store for BoxStore {
             self.constrained =
                 super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();
             self.constrained.as_ref().ok_or_else(|| constraints::needs_transaction_error(&layout.table.name))?;
-        }
-        if is_write && layout.has_constraints() && self.slice.as_mut().is_some_and(TimeSlice::is_over) {
-            // With this code, the router sends the operation again as a transaction, which can yield.
-            return Err(Error::new(Code::RowLocked, "the rows take too long to check without locks"));
         }
         self.stuck_row = None;
         if let Err(locked) = locks::check_access(layout, row, is_write) {

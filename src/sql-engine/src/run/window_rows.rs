@@ -23,11 +23,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The size of a string in a column, apart from its text.
 const VIEW_BYTES: usize = 16;
+/// A window with a moving frame copies its rows for each batch, and the allocator cannot reuse the smaller old blocks.
+const MOVING_COPIES: usize = 4;
 
 /// Shared by the input and the output of a window.
 #[derive(Debug)]
 pub struct WindowRows {
-    /// The size of a row in the one batch that the window builds of all its rows.
+    /// The size of a row in the batches that the window builds of all its rows.
     row_bytes: usize,
     look_back: usize,
     /// For each partition of the plan.
@@ -43,7 +45,9 @@ impl WindowRows {
         };
         let width = |field: &FieldRef| field.data_type().primitive_width().unwrap_or(VIEW_BYTES);
         let returned = (0..node.output_partitioning().partition_count()).map(|_| AtomicUsize::new(0)).collect();
-        Some(Arc::new(Self { row_bytes: node.schema().fields().iter().map(width).sum(), look_back, returned }))
+        let copies = if node.is::<WindowAggExec>() { 1 } else { MOVING_COPIES };
+        let row_bytes = copies * node.schema().fields().iter().map(width).sum::<usize>();
+        Some(Arc::new(Self { row_bytes, look_back, returned }))
     }
 
     pub fn count_output(

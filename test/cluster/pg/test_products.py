@@ -127,14 +127,28 @@ def test_a_product_is_exact_where_a_query_runs_only_once(cluster, conn, statemen
 
 def test_a_query_that_runs_again_does_not_see_the_writes_of_its_calls(conn):
     conn.execute("""
-        CREATE TABLE grown AS SELECT g id, g::numeric(38,18) a FROM generate_series(1, 50) g;
+        CREATE TABLE grown AS SELECT g id, (g * 1e7)::numeric(38,18) a FROM generate_series(1, 50) g;
         CREATE FUNCTION grow(n BIGINT) RETURNS BIGINT LANGUAGE plpgsql
             AS 'BEGIN INSERT INTO grown VALUES (-n, 0); RETURN -n; END'""")
     rows = conn.execute("SELECT id, grow(id), a * a FROM grown").fetchall()
-    assert sorted(rows) == [(n, -n, n * n) for n in range(1, 51)]
-    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
-        conn.execute("SELECT grow((random() * 1e9)::bigint), a * a FROM grown")
-    assert conn.execute("SELECT count(*) FROM grown").fetchone() == (100,)
+    assert sorted(rows) == [(n, -n, n * n * 10**14) for n in range(1, 51)]
+    assert conn.execute("DELETE FROM grown WHERE id < 0").rowcount == 50
+    rows = conn.execute("SELECT grow(id), a * a FROM grown ORDER BY random() LIMIT 9").fetchall()
+    added = conn.execute("SELECT id FROM grown WHERE id < 0 ORDER BY id").fetchall()
+    assert len(rows) == 9 and sorted(rows) == [(n, n * n * 10**14) for (n,) in added]
+
+
+def test_a_query_that_runs_again_keeps_its_settings_and_earlier_products(conn):
+    conn.execute("""SET my.step = 'old'; CREATE FUNCTION advance() RETURNS INT LANGUAGE plpgsql
+        AS $$ BEGIN PERFORM set_config('my.step', 'new', false); RETURN 1; END $$""")
+    query = f"""SELECT current_setting('my.step'), p, advance() * p * p * 1e12
+        FROM (SELECT {NET} AS p FROM line WHERE id = 0) s"""
+    assert conn.execute(query).fetchall() == [("old", 450, 450**2 * 10**12)]
+
+
+def test_a_table_of_small_products_has_room_for_large_ones(conn):
+    conn.execute(f"CREATE TABLE small AS SELECT {NET} AS p, pg_try_advisory_xact_lock(1) FROM line WHERE id = 3")
+    assert conn.execute("UPDATE small SET p = p + 1e9 RETURNING p").fetchall() == [(10**9,)]
 
 
 @pytest.mark.parametrize("executor", ["auto", "datafusion"])

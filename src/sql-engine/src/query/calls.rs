@@ -188,7 +188,7 @@ impl CallMaker<'_> {
         }
         let first = round.calls.first().ok_or_else(|| Error::internal("a round has no call"))?;
         let input = if first.effect().is_some() || first.callee().is_some() {
-            let results = self.results_of(&round.calls, &batches, &reservation).await?;
+            let results = self.results_of(round, &batches, &reservation).await?;
             round.input_with(&batches, &results).map_err(from_datafusion_error)?
         } else {
             self.run_subquery(round, first, &batches, limit).await?
@@ -200,24 +200,22 @@ impl CallMaker<'_> {
     /// Makes the calls of a round, unless an earlier run of the query has made them.
     async fn results_of(
         &mut self,
-        calls: &[Call],
+        round: &Round,
         batches: &[RecordBatch],
         memory: &MemoryReservation,
     ) -> Result<Vec<AddedColumn>> {
-        if let Some(log) = &self.running.call_log
-            && let Some(results) = log.replay(calls, batches).map_err(from_datafusion_error)?
-        {
-            return Ok(results);
+        if let Some(results) = self.running.rerun.as_ref().and_then(|rerun| rerun.results.get(&round.name)) {
+            return Ok(results.clone());
         }
-        let results = match calls.first().and_then(|call| Some((call, call.effect()?))) {
+        let results = match round.calls.first().and_then(|call| Some((call, call.effect()?))) {
             Some((call, effect)) => self.call_built_in(call, effect, batches).await.map(|results| vec![results]),
             None => {
                 let caller = self.caller.ok_or_else(|| Error::internal("this query cannot call functions"))?;
-                call_functions(caller, calls, batches, memory).await
+                call_functions(caller, &round.calls, batches, memory).await
             }
         };
-        match (&mut self.running.call_log, &results) {
-            (Some(log), Ok(results)) => log.record(calls, batches, results),
+        match (&mut self.running.rerun, &results) {
+            (Some(rerun), Ok(results)) => _ = rerun.results.insert(round.name.clone(), results.clone()),
             // Some of the calls have had their effects.
             (Some(_), Err(_)) => self.running.products.make_final(),
             (None, _) => {}
@@ -282,7 +280,7 @@ impl CallMaker<'_> {
 
     async fn collect(&self, plan: &LogicalPlan) -> Result<CollectedRows> {
         self.running.share_read_views();
-        Ok(self.engine.execute(self.running, plan, usize::MAX).await?.0)
+        self.engine.execute_part(self.running, plan, usize::MAX).await
     }
 
     fn new_name(&mut self) -> String {

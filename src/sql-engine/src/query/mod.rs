@@ -3,10 +3,10 @@
 //! `streaming` passes the rows on instead of collecting them, `calls` makes the calls that have effects, and
 //! `light_rows` lets the light executor find the rows of a part.
 
-mod call_log;
 mod calls;
 mod interpreted_calls;
 mod light_rows;
+mod rerun;
 mod sequence_calls;
 mod server_calls;
 mod short_subplans;
@@ -133,7 +133,7 @@ struct RunningQuery {
     has_subquery_values: AtomicBool,
     calls: calls::MadeCalls,
     /// Only for a query with effects that may have to run again.
-    call_log: Option<call_log::CallLog>,
+    rerun: Option<rerun::Rerun>,
     products: ProductScale,
     /// The most memory that one of its parts has reserved on this instance.
     peak_memory_bytes: AtomicUsize,
@@ -416,7 +416,7 @@ impl Engine {
             reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
             calls: calls::MadeCalls::default(),
-            call_log: None,
+            rerun: None,
             peak_memory_bytes: AtomicUsize::new(0),
         }
     }
@@ -424,7 +424,7 @@ impl Engine {
     /// Forgets all of a run but the scale of its products. A query with effects also keeps their results, and the
     /// snapshot that does not show them.
     fn restart(&self, running: &mut RunningQuery, input: &QueryInput<'_>) {
-        if running.call_log.is_some() {
+        if running.rerun.is_some() {
             running.calls = calls::MadeCalls::default();
             return;
         }
@@ -475,16 +475,16 @@ impl Engine {
         let plan_with = |products: &ProductScale| {
             self.session.logical_plan(&running.site.schema, &input.query, Purpose::Statement(&input.params), products)
         };
-        let mut planned = running.products.first_plan(plan_with)?;
-        if running.products.has_next() && plan_calls(&planned.0, |call| has_effect(call) || may_write(call)) {
-            running.call_log.get_or_insert_default();
+        let (plan, outputs, shared) = match &mut running.rerun {
+            Some(rerun) => rerun.next_plan()?,
+            None => running.products.first_plan(plan_with)?,
+        };
+        let has_effects = || plan_calls(&plan, |call| has_effect(call) || may_write(call));
+        if running.rerun.is_none() && running.products.has_next() && has_effects() {
+            running.rerun = Some(rerun::Rerun::new(running.products.clone(), plan_with));
             running.may_use_light = false;
             running.share_read_views();
-            if running.products.prefer_exact() {
-                planned = running.products.first_plan(plan_with)?;
-            }
         }
-        let (plan, outputs, shared) = planned;
         let plans = shared.iter().map(|part| &part.plan).chain([&plan]);
         running.tables = provider::tables_of(plans).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.table_ids())?;
@@ -499,7 +499,7 @@ impl Engine {
             let inner = materialize::replace_with_scans(part.plan.clone(), &computed).map_err(from_datafusion_error)?;
             let inner = self.materialize_shared_subplans(running, inner, None).await?;
             let inner = self.inline_scalar_subqueries(running, inner).await?;
-            let (rows, _) = self.execute(running, &inner, usize::MAX).await?;
+            let rows = self.execute_part(running, &inner, usize::MAX).await?;
             computed.push(part.with_rows(&rows.batches).map_err(from_datafusion_error)?);
             running.reservations.push(rows.reservation);
         }
@@ -531,7 +531,7 @@ impl Engine {
             running.share_read_views();
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
             let inner = self.make_server_calls(running, inner, caller).await?;
-            let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
+            let CollectedRows { batches, reservation: held } = self.execute_part(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
             plan = part
                 .with_rows(&batches)
@@ -575,7 +575,7 @@ impl Engine {
 
     /// Runs a scalar subquery and returns its value, or NULL if it has no row.
     async fn run_scalar_subquery(&self, running: &RunningQuery, plan: &LogicalPlan) -> Result<ScalarValue> {
-        let (CollectedRows { batches, .. }, _) = self.execute(running, plan, running.limits.rows_max).await?;
+        let CollectedRows { batches, .. } = self.execute_part(running, plan, running.limits.rows_max).await?;
         let mut rows = batches.iter().filter(|batch| batch.num_rows() > 0);
         let (first, second) = (rows.next(), rows.next());
         if second.is_some() || first.is_some_and(|batch| batch.num_rows() > 1) {

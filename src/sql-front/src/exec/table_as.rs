@@ -34,7 +34,8 @@ impl Execution<'_> {
         let mut stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
         let insert = insert_of(name, query);
         let statement = Statement::Insert(insert.clone());
-        let runs_first = *with_data && stream.stored_types().into_iter().flatten().any(is_wide);
+        let is_filled = *with_data && !self.cluster.schema().has_relation(&name.text);
+        let runs_first = is_filled && stream.stored_types().into_iter().flatten().any(is_wide);
         if runs_first {
             let mut query = query.clone();
             substitute(&mut query, self.params);

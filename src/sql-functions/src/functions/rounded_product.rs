@@ -8,6 +8,7 @@ use crate::errors::to_datafusion_error;
 use crate::functions::arithmetic::{as_decimal, rounded_quotient};
 use crate::functions::{Function, nullable, wrong_types_error};
 use datafusion::arrow::array::{ArrayRef, AsArray, Decimal128Array};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, i256};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -117,11 +118,6 @@ impl ProductScale {
         }
     }
 
-    /// Skips the scale that fails on long fractions, for a query that had better not run again. Returns whether it did.
-    pub fn prefer_exact(&mut self) -> bool {
-        self.current == Scale::Trimmed && self.advance()
-    }
-
     /// Keeps the current scale, for a run that cannot be repeated.
     pub fn make_final(&mut self) {
         self.untried = &[];
@@ -191,6 +187,18 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs, rounded_min: u128) -> DfRes
     let products =
         left.iter().zip(right).map(|(a, b)| a.zip(b).map(|(a, b)| product(a, b, unit, rounded_min)).transpose());
     Ok(Arc::new(products.collect::<DfResult<Decimal128Array>>()?.with_precision_and_scale(*precision, *scale)?))
+}
+
+/// Gives values the type that they have with another scale of products, and rounds them as a product would.
+pub fn rescale(values: &ArrayRef, ty: &DataType) -> DfResult<ArrayRef> {
+    let (Some(decimals), DataType::Decimal128(precision, scale)) = (values.as_primitive_opt::<Decimal128Type>(), ty)
+    else {
+        return Ok(cast_with_options(values, ty, &CastOptions { safe: false, ..CastOptions::default() })?);
+    };
+    let power = |digits: i8| 10_i128.pow(u32::try_from(digits).unwrap_or(0));
+    let (factor, unit) = (power(scale - decimals.scale()), i256::from_i128(power(decimals.scale() - scale)));
+    let rescaled: Decimal128Array = decimals.try_unary(|value| product(value, factor, unit, ROUNDED_MIN))?;
+    Ok(Arc::new(rescaled.with_precision_and_scale(*precision, *scale)?))
 }
 
 /// Returns `left * right / unit`, rounded half away from zero.

@@ -51,7 +51,6 @@ pub struct Round {
 }
 
 /// A call, or an expression whose subquery has calls.
-#[derive(Clone)]
 pub struct Call {
     pub expr: Expr,
     /// The name of the result's column.

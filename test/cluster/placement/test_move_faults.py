@@ -166,7 +166,8 @@ def test_an_expel_completes_although_one_destination_is_down(factory):
     # Depending on timing, more than one move was on its way to the dead instance.
     status = db.status()
     (down,) = (one["replicaset"] for one in status["instances"] if one["name"] == dead.name)
-    assert {(move["phase"], move["to"]) for move in status["moves"]} == {("aborted", down)}
+    # The expel does not wait for those from other replicasets.
+    wait_until(lambda: {(it["phase"], it["to"]) for it in db.status()["moves"]} == {("aborted", down)}, "their aborts")
 
     # Its master has been offline for about the maximum wait, so requests for its rows fail early.
     assert "no member in sync has been online" in expect_error("TIMEOUT", db.sql, "SELECT count(*) FROM t")

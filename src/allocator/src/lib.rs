@@ -44,18 +44,19 @@ fn class_of(layout: Layout) -> Option<(usize, Layout)> {
 }
 
 /// mimalloc, with its blocks counted for the budgets of statements. The cache is small, so it need not count.
+/// Inlined counting would make each use of the cache save more registers.
 struct Counted;
 
 // SAFETY: each method passes its arguments and its result on unchanged.
 unsafe impl GlobalAlloc for Counted {
-    #[inline]
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         budget::count_allocation(layout.size().cast_signed());
         // SAFETY: see the implementation's comment.
         unsafe { MiMalloc.alloc(layout) }
     }
 
-    #[inline]
+    #[inline(never)]
     unsafe fn dealloc(&self, freed: *mut u8, layout: Layout) {
         budget::count_allocation(-layout.size().cast_signed());
         // SAFETY: see the implementation's comment.

@@ -16,6 +16,8 @@ const BLOCK_BYTES: i64 = 16 << 20;
 /// A slab holds at least this many tuples, unless that would exceed a block.
 const TUPLES_PER_SLAB: i64 = 100;
 const SLAB_HEADER_BYTES: i64 = 112;
+/// Up to this size, each multiple of 8 is a class.
+const EVEN_CLASS_BYTES_MAX: i64 = 264;
 const CLASS_BYTES_MAX: i64 = (1 << 20) - 8;
 /// An entry of a tree takes 16 bytes, in blocks that are about three quarters full.
 pub const INDEX_ENTRY_BYTES: i64 = 22;
@@ -69,7 +71,7 @@ impl Allocator {
             std::iter::successors(Some(16), after).collect()
         }
         static SEPARATE: LazyLock<Vec<i64>> = LazyLock::new(|| {
-            list(|class| if class < 264 { class + 8 } else { ((class as f32 * 1.05) as i64 + 7) & !7 })
+            list(|class| if class < EVEN_CLASS_BYTES_MAX { class + 8 } else { ((class as f32 * 1.05) as i64 + 7) & !7 })
         });
         static GROUPED: LazyLock<Vec<i64>> =
             LazyLock::new(|| list(|class| class + ((1_i64 << (class - 8).ilog2()) / 16).max(8)));
@@ -82,7 +84,11 @@ impl Allocator {
     /// The size class of a tuple with `bytes` of data, which stores the offsets of this many fields.
     pub fn class_of(self, bytes: usize, offsets: i64) -> i64 {
         let header_bytes = if self == Self::Grouped && bytes <= 255 { 10 } else { 14 };
-        let (classes, size) = (self.classes(), header_bytes + 4 * offsets + bytes as i64);
+        let size = header_bytes + 4 * offsets + bytes as i64;
+        if size <= EVEN_CLASS_BYTES_MAX {
+            return (size + 7) & !7;
+        }
+        let classes = self.classes();
         classes.get(classes.partition_point(|class| *class < size)).copied().unwrap_or(CLASS_BYTES_MAX)
     }
 }

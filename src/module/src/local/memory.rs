@@ -137,9 +137,13 @@ pub fn charge(demand: &Demand, priority: Priority) -> Result<()> {
 
 /// Like `charge`, for one new row. A row on vinyl always fits.
 pub fn charge_row(space: TableId, bytes: usize, priority: Priority) -> Result<()> {
-    let Some(mut stats) = space_stats(space)? else { return Ok(()) };
-    let (class, index_bytes) = (class_of(&stats, bytes), stats.add_row());
-    SPACES.with_borrow_mut(|spaces| spaces.insert(space, Some(stats)));
+    let add_row = |stats: &mut SpaceStats| (class_of(stats, bytes), stats.add_row());
+    let add_to_cached = || SPACES.with_borrow_mut(|spaces| spaces.get_mut(&space)?.as_mut().map(add_row));
+    let added = match add_to_cached() {
+        None => space_stats(space)?.and_then(|_| add_to_cached()),
+        added => added,
+    };
+    let Some((class, index_bytes)) = added else { return Ok(()) };
     if with_forecast(|forecast| forecast.charge([(class, 1)], index_bytes, priority))? {
         return Ok(());
     }

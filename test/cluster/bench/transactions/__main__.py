@@ -12,6 +12,7 @@ import time
 import traceback
 
 from bench.operations import machine
+from bench.transactions.cpu_times import cpu_times
 from bench.transactions.instructions import instructions
 from bench.transactions.parts import bulk, commit, constraints, hot_row, tpcb, tpcb_builds, tpcc
 from bench.transactions.servers import Servers
@@ -23,6 +24,7 @@ PARTS = {
     part.__name__: part
     for part in (
         instructions,
+        cpu_times,
         tpcb,
         tpcb_builds,
         hot_row,
@@ -44,7 +46,7 @@ def parse_arguments():
     parser.add_argument("--seconds", type=float, help="duration of a turn of TPC-B; other turns are in proportion")
     parser.add_argument("--turns", type=int)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build", help="the folder with picodata.so")
-    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, for instructions, tpcb_builds and bulk")
+    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, for the parts that compare builds")
     parser.add_argument("--perf", type=pathlib.Path, metavar="FOLDER", help="record a further turn of each load there")
     args = parser.parse_args()
     if args.seconds is None:

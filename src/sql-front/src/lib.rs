@@ -20,6 +20,7 @@
 //! | `point` | plans for statements on one or a few keys |
 //! | `locking` | the steps of SELECT ... FOR UPDATE |
 //! | `row_identity` | finds a row again after a statement has waited for it |
+//! | `decimal_scale` | finds the scale for decimals that one query passes to another |
 //! | `expand` | replaces the names of views, functions, variables and sequences |
 //! | `submission` | recognises the INSERT of a task |
 //! | `triggered` | finds the triggers that a statement can fire |

@@ -76,6 +76,7 @@ def test_random_queries_with_a_choice_of_plans_return_the_same_results_everywher
 
 
 @pytest.mark.long_timers
+@pytest.mark.timeout(1800)
 @short_and_long("schemas", 1, 150)
 def test_random_expressions_have_the_same_values_in_indexes_and_reloaded_definitions(factory, capsys, schemas):
     instance = pg.start(factory.cluster(2), tls=False).wait_balanced()[0]

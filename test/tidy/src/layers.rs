@@ -61,6 +61,7 @@ const LAYERS: [Layers; 5] = [
             "point",
             "locking",
             "row_identity",
+            "decimal_scale",
             "expand",
             "submission",
             "triggered",

@@ -90,3 +90,19 @@ def test_a_view_that_appends_a_string_to_bytes_equals_its_definition(addresses):
         connection.execute("CREATE VIEW longer AS SELECT b || 'y' AS b FROM bytes")
         (definition,) = connection.execute("SELECT pg_get_viewdef('longer')").fetchone()
         assert connection.execute(definition).fetchall() == connection.execute("TABLE longer").fetchall()
+
+
+@pytest.mark.parametrize(
+    ("ty", "bound"), [("date", "-3"), *((ty, "03:00:00") for ty in ("time", "timestamp", "timestamptz"))]
+)
+def test_a_literal_beside_a_difference_has_the_type_of_the_difference(addresses, ty, bound):
+    printed = []
+    for address in addresses.values():
+        with psycopg.connect(address, autocommit=True) as connection:
+            connection.execute(f"CREATE TABLE span (a {ty}, b {ty}, CONSTRAINT brief CHECK (b - a < '{bound}'))")
+            query = "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'brief'"
+            (definition,) = connection.execute(query).fetchone()
+            connection.execute(f"ALTER TABLE span ADD {definition}")
+            connection.execute("DROP TABLE span")
+            printed.append(definition)
+    assert printed[0] == printed[1]

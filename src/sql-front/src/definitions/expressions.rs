@@ -193,6 +193,7 @@ impl Printer<'_> {
                 (concatenated_type(own, other), Precedence::Atom, Precedence::Atom)
             }
             Precedence::Comparison => (Type::BOOL, Precedence::Atom, Precedence::Atom),
+            Precedence::Sum if sign == "-" => (difference_type(own, other), Precedence::Sum, Precedence::Product),
             Precedence::Sum => (wider(own, other), Precedence::Sum, Precedence::Product),
             _ => (wider(own, other), Precedence::Product, Precedence::Atom),
         };
@@ -281,6 +282,16 @@ fn wider(first: Type, second: Type) -> Type {
         Some((first, second)) => NUMBERS[first.max(second)],
         None if first == second => first,
         None => Type::UNSPECIFIED,
+    }
+}
+
+/// The result of `-`.
+fn difference_type(left: Type, right: Type) -> Type {
+    match wider(left, right) {
+        Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => Type::INTERVAL,
+        Type::DATE => Type::INT4,
+        Type::INET => Type::INT8,
+        other => other,
     }
 }
 

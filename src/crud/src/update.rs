@@ -255,3 +255,26 @@ pub fn check_tuple(layout: &Layout, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
     }
     Ok(Some(out))
 }
+
+/// Returns the operations that turn one tuple into another, which is at least as long.
+///
+/// Errors: `Argument` for broken bytes, or a shorter tuple.
+pub fn assignments_between(old: &[u8], new: &[u8]) -> Result<Vec<u8>> {
+    let (mut old, mut new, mut changed) = (Reader::new(old), Reader::new(new), Vec::new());
+    let old_len = old.array_len()?;
+    for at in 0..new.array_len()?.max(old_len) {
+        let value = new.raw()?;
+        if at >= old_len || old.raw()? != value {
+            changed.push((at, value));
+        }
+    }
+    let mut operations = Vec::new();
+    msgpack::write_array_len(&mut operations, changed.len());
+    for (at, value) in changed {
+        msgpack::write_array_len(&mut operations, 3);
+        msgpack::write_str(&mut operations, "=");
+        msgpack::write_uint(&mut operations, at as u64 + FIRST_FIELD_NUMBER as u64);
+        operations.extend_from_slice(value);
+    }
+    Ok(operations)
+}

@@ -27,11 +27,21 @@ pub fn is_slow_to_check(layout: &Layout, changes: &[u8]) -> Result<bool> {
     if !layout.has_constraints() || Reader::new(changes).array_len()? <= 1 {
         return Ok(false);
     }
-    let (transaction, tables) = (Transaction::begin()?, TableSet::default());
-    let batch = Batch::new(BoxStore::within(TimeSlice::of_ms(CHECKS_MS_MAX)), &tables, &super::get()?.guard);
-    let tried = logical_clock::with_stamp(Timestamp::default(), || batch.try_changes(layout, changes));
-    transaction.commit()?;
+    let tried = try_write(BoxStore::within(TimeSlice::of_ms(CHECKS_MS_MAX)), layout, changes)?;
     Ok(tried.is_err_and(|error| error.code == Code::RowLocked))
+}
+
+/// Whether `write` would accept changes now.
+pub fn can_write(layout: &Layout, changes: &[u8]) -> bool {
+    matches!(try_write(BoxStore::default(), layout, changes), Ok(Ok(_)))
+}
+
+/// Returns what `write` would, and changes nothing.
+fn try_write(store: BoxStore, layout: &Layout, changes: &[u8]) -> Result<Result<u64>> {
+    let (transaction, tables) = (Transaction::begin()?, TableSet::default());
+    let batch = Batch::new(store, &tables, &super::get()?.guard);
+    let tried = logical_clock::with_stamp(Timestamp::default(), || batch.try_changes(layout, changes));
+    transaction.commit().map(|()| tried)
 }
 
 /// Appends the stored row with this key to `out`; returns whether it exists.

@@ -10,7 +10,7 @@ use crate::router::{self, global};
 use crate::storage::transactions::definitions::{check_held_table, to_held_table};
 use crate::storage::{self, transactions::messages, transactions::recovery};
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
-use catalog::op::{FORMAT_14, FORMAT_WITH_OPERATIONS};
+use catalog::op::{FORMAT_14, FORMAT_WITH_OPERATIONS, FORMAT_WITH_POSTGRES};
 use catalog::{Op, State};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
@@ -30,6 +30,8 @@ use transactions::protocol::{ChangedRow, Request, Work};
 const FINISH_MS: u64 = 60_000;
 const FINISH_PAUSE_MS: u64 = 200;
 const ABANDONED_AFTER_ENTRIES: u64 = 1_000;
+/// Above this size, a shorter entry is worth trying the changes once more.
+const WHOLE_ROWS_BYTES_MAX: usize = 16 << 10;
 /// The state of a copy while it is being changed. No log has this prefix.
 const UNKNOWN_COPY: LogPrefix = LogPrefix { len: usize::MAX, last_serial: 0 };
 
@@ -162,22 +164,35 @@ impl TableChanges {
         storage::global::check_replacements(table.id, rows)
     }
 
-    /// Encodes the changes for `storage::global::write`. All old rows are deleted first, because values of a unique
-    /// index may change places.
+    /// Encodes the changes for `storage::global::write`. Large rows get only their changed fields, where that works.
     fn encode(&self, state: &State) -> Vec<u8> {
+        let whole = self.encode_with(state, |_, _| None);
+        if whole.len() <= WHOLE_ROWS_BYTES_MAX || state.format < FORMAT_WITH_POSTGRES {
+            return whole;
+        }
+        let fields = self.encode_with(state, |old, new| crud::update::assignments_between(old, new).ok());
+        if fields.len() < whole.len() && storage::global::can_write(&self.layout, &fields) { fields } else { whole }
+    }
+
+    /// The rows that get no assignments are all deleted first, because values of a unique index may change places.
+    fn encode_with(&self, state: &State, assignments: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
         // The rows have passed the constraints of this version of the table, and applying an entry cannot yield.
         let is_checked = self.layout.has_constraints() && state.format >= FORMAT_WITH_OPERATIONS;
         let verb = if is_checked { OpKind::Restore } else { OpKind::Insert };
-        let changed = || self.rows.values().filter(|(_, row)| row.old != row.new);
-        let deleted = || changed().filter(|(_, row)| row.old.is_some());
-        let inserted = || changed().filter_map(|(_, row)| row.new.as_ref());
-        let mut changes = Vec::new();
-        write_array_len(&mut changes, deleted().count() + inserted().count());
-        for (key, _) in deleted() {
+        let (mut deleted, mut updated, mut inserted) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, row) in self.rows.values().filter(|(_, row)| row.old != row.new) {
+            let (old, new) = (row.old.as_ref(), row.new.as_ref());
+            if let Some(operations) = old.zip(new).and_then(|(old, new)| assignments(old, new)) {
+                updated.push([&[0x93, OpKind::Restore as u8][..], key, &operations].concat());
+                continue;
+            }
             // The key is followed by neither expected values nor update operations.
-            changes.extend([&[0x94, OpKind::Delete as u8][..], key, &[0x90, 0xc0]].concat());
+            deleted.extend(old.map(|_| [&[0x94, OpKind::Delete as u8][..], key, &[0x90, 0xc0]].concat()));
+            inserted.extend(new.map(|tuple| [&[0x92, verb as u8][..], tuple].concat()));
         }
-        inserted().for_each(|tuple| changes.extend([&[0x92, verb as u8][..], tuple].concat()));
+        let mut changes = Vec::new();
+        write_array_len(&mut changes, deleted.len() + updated.len() + inserted.len());
+        changes.extend([deleted, updated, inserted].into_iter().flatten().flatten());
         changes
     }
 }

@@ -27,6 +27,8 @@ pub struct QueryRequest<'a> {
     pub stop: StopFlag,
     /// The executor that the caller has asked for.
     pub executor: ExecutorChoice,
+    /// Whether wide products get their exact scale if they fit it, even where a smaller one would drop only zeros.
+    pub prefers_exact_products: bool,
     /// Runs the interpreted functions that the query calls.
     pub caller: &'a dyn FunctionCaller,
 }

@@ -73,6 +73,7 @@ impl EngineWithLimits {
             limits,
             stop: request.stop,
             may_use_light,
+            prefers_exact_products: request.prefers_exact_products,
             caller: Some(caller),
         }
     }

@@ -190,6 +190,19 @@ def test_costly_checks_of_a_global_table_let_other_requests_run(instance, db):
     assert value(db, "SELECT count(*) FROM everywhere WHERE s = '00001'") == 120
 
 
+def test_costly_checks_do_not_limit_the_size_of_updated_global_rows(db):
+    db.execute("CREATE TABLE bulky (id INT PRIMARY KEY, n INT UNIQUE, s TEXT) DISTRIBUTED GLOBALLY")
+    for key in range(60):
+        db.execute("INSERT INTO bulky VALUES (%s, %s, repeat('x', 40000))", [key, key])
+    db.execute("ALTER TABLE bulky ADD a INT DEFAULT 7, ADD b INT, ADD CHECK (md5(repeat(s, 100)) <> n::text)")
+    assert db.execute("UPDATE bulky SET n = n + 100").rowcount == 60
+    with db.transaction():
+        for key, n in (0, -1), (1, 100), (0, 101):
+            db.execute("UPDATE bulky SET n = %s WHERE id = %s", [n, key])
+    rows = db.execute("SELECT n, length(s), a, b FROM bulky ORDER BY id").fetchall()
+    assert rows == [(n, 40000, 7, None) for n in [101, 100, *range(102, 160)]]
+
+
 def test_costly_checks_in_a_procedure_let_other_requests_run(instance, db):
     db.execute("CREATE TABLE stored (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
     inserts = huge_inputs.repeated("« INSERT INTO stored VALUES (#, 'abcde');»", 80)
@@ -206,3 +219,8 @@ def test_a_moving_frame_counts_toward_the_memory_limit(instance, db, call):
         assert value(db, query.format(10)) == (700_000 if "count" in call else 699_990)
         with pytest.raises(psycopg.errors.ProgramLimitExceeded):
             db.execute(query.format(600_000))
+
+
+def test_computed_flags_of_a_pattern_apply_over_iproto(instance):
+    query = "SELECT regexp_like('A', 'a', f) FROM (VALUES (1, ''), (2, 'i'), (3, 'ui')) t (n, f) ORDER BY n"
+    assert instance.sql(query) == [[False], [True], [True]]

@@ -157,3 +157,22 @@ def test_a_sum_of_39_digits_is_printed_whole(conn, executor):
     sums = "SELECT a + a AS s FROM (SELECT (id + 61.85)::numeric(38,36) FROM line WHERE id = 0) t (a)"
     forms = "s::text, '' || s, concat(s), format('%s', s), to_json(s)::text, array_to_string(ARRAY[s], '')"
     assert set(conn.execute(f"SELECT {forms} FROM ({sums}) r").fetchone()) == {"123.7" + "0" * 35}
+
+
+@pytest.mark.parametrize("data", ["DATA", "NO DATA"])
+def test_a_table_of_products_keeps_all_digits_of_later_ones(conn, data):
+    square, factor = "SELECT a * a p FROM (SELECT {}::numeric(38,18)) t (a)", Decimal("1.123456789012345678")
+    conn.execute("DROP TABLE IF EXISTS square")
+    conn.execute(f"CREATE TABLE square AS {square.format(1)} WITH {data}")
+    conn.execute(f"INSERT INTO square {square.format(factor)}")
+    assert conn.execute("SELECT max(p) FROM square").fetchone() == (Context(prec=76).power(factor, 2),)
+
+
+@pytest.mark.parametrize("call", ["", "AND nextval('turn') > 0"])
+def test_a_quotient_equals_itself_in_a_query_that_runs_again(conn, call):
+    conn.execute("CREATE SEQUENCE IF NOT EXISTS turn; DROP TABLE IF EXISTS m")
+    conn.execute("CREATE TABLE m (id INT PRIMARY KEY, a NUMERIC(38,18))")
+    conn.execute("INSERT INTO m VALUES (1, 1.5), (2, 2.0000000000001)")
+    first = f"SELECT a * a / 7 FROM m WHERE id = 1 {call}"
+    deleted = conn.execute(f"DELETE FROM m WHERE a * a / 7 <> ({first}) AND nextval('turn') > 0 RETURNING id")
+    assert deleted.fetchall() == [(2,)]

@@ -215,7 +215,7 @@ impl CallMaker<'_> {
             }
         };
         match (&mut self.running.rerun, &results) {
-            (Some(rerun), Ok(results)) => _ = rerun.results.insert(round.name.clone(), results.clone()),
+            (Some(rerun), Ok(results)) => rerun.record_calls(round.name.clone(), results.clone()),
             // Some of the calls have had their effects.
             (Some(_), Err(_)) => self.running.products.make_final(),
             (None, _) => {}

@@ -88,6 +88,8 @@ pub struct QueryInput<'a> {
     pub stop: StopFlag,
     /// Whether the light executor may find some of the rows.
     pub may_use_light: bool,
+    /// Whether wide products get their exact scale if they fit it, even where a smaller one would drop only zeros.
+    pub prefers_exact_products: bool,
     /// Runs the interpreted functions that the query calls.
     pub caller: Option<&'a dyn FunctionCaller>,
 }
@@ -404,8 +406,12 @@ impl Engine {
             rows_read: Arc::default(),
             stop: input.stop.child(),
         };
+        let mut products = ProductScale::first(&*site.schema);
+        if input.prefers_exact_products {
+            products.prefer_exact();
+        }
         RunningQuery {
-            products: ProductScale::first(&*site.schema),
+            products,
             site: Arc::new(site),
             limits,
             tables: Vec::new(),

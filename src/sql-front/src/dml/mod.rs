@@ -189,7 +189,7 @@ impl DmlExecution<'_> {
         if table.is_global() { self.cluster.catch_up(self.deadline).await } else { Ok(()) }
     }
 
-    fn request(&self, query: Box<Query>) -> QueryRequest<'_> {
+    pub(crate) fn request(&self, query: Box<Query>) -> QueryRequest<'_> {
         QueryRequest {
             query,
             rows_max: self.limits.rows_max,
@@ -197,6 +197,7 @@ impl DmlExecution<'_> {
             deadline: self.deadline,
             stop: self.stop.clone(),
             executor: self.executor,
+            prefers_exact_products: false,
             caller: self.caller,
         }
     }
@@ -207,7 +208,7 @@ impl DmlExecution<'_> {
     }
 
     /// Runs a query whose placeholders are substituted, under the limits of a write.
-    pub(crate) async fn run_query(&self, mut query: Box<Query>) -> Result<Box<dyn RowStream>> {
+    async fn run_query(&self, mut query: Box<Query>) -> Result<Box<dyn RowStream>> {
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema)?;
         nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;

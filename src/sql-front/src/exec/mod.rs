@@ -417,6 +417,7 @@ impl Execution<'_> {
             deadline: self.deadline,
             stop: self.context.stop.clone(),
             executor: self.context.executor,
+            prefers_exact_products: false,
             caller: self,
         }
     }

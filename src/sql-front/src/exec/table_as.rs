@@ -3,8 +3,8 @@
 use crate::exec::Execution;
 use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
 use crate::expand::views;
-use crate::params::substitute;
 use crate::parse::parse_in_path;
+use crate::queries::QueryRequest;
 use crate::statement::{Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use model::namespace::SearchPath;
 use model::temporary::is_temporary;
@@ -14,7 +14,8 @@ use sql_cluster::Schema;
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
 use sql_syntax::types::{column_type, is_plain_numeric};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use sql_syntax::walk::{self, ReadingVisitor};
+use sqlparser::ast::{BinaryOperator, Expr, Query, SelectItem, SetExpr};
 use std::time::Instant;
 
 /// From this scale on, a column may be a wide product, whose scale depends on its values (docs/decisions/0072).
@@ -31,15 +32,19 @@ impl Execution<'_> {
             return Ok(0);
         }
         let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
-        let mut stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
+        // A quotient is rounded already, and its exact product would leave two digits before the point.
+        let prefers_exact_products = !has_division(&probe)?;
+        let request = QueryRequest { prefers_exact_products, ..self.query_request(probe) };
+        let mut stream = self.executor.engine.query(self.cluster, request).await?;
         let insert = insert_of(name, query);
         let statement = Statement::Insert(insert.clone());
         let is_filled = *with_data && !self.cluster.schema().has_relation(&name.text);
         let runs_first = is_filled && stream.stored_types().into_iter().flatten().any(is_wide);
+        let source = self.dml_execution(&statement);
         if runs_first {
-            let mut query = query.clone();
-            substitute(&mut query, self.params);
-            stream = self.dml_execution(&statement).run_query(query).await?;
+            let request = source.request(self.bind_query(query).await?);
+            stream =
+                self.executor.engine.query(self.cluster, QueryRequest { prefers_exact_products, ..request }).await?;
         }
         let found = stream
             .columns()
@@ -95,6 +100,18 @@ fn insert_of(name: &Name, query: &Query) -> Insert {
         default_positions: Vec::new(),
         returning: None,
     }
+}
+
+fn has_division(query: &Query) -> Result<bool> {
+    struct Search(bool);
+    impl ReadingVisitor for Search {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.0 |= matches!(expr, Expr::BinaryOp { op: BinaryOperator::Divide, .. });
+            Ok(())
+        }
+    }
+    let mut search = Search(false);
+    walk::read(query, &mut search).map(|()| search.0)
 }
 
 fn is_wide(ty: ColumnType) -> bool {

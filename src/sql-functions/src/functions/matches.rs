@@ -10,6 +10,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::error::Result as DfResult;
+use datafusion::functions::expr_fn::replace;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, binary_expr, lit,
 };
@@ -64,6 +65,12 @@ pub fn as_checked_call(expr: &Expr) -> Option<Expr> {
         },
         Expr::ScalarFunction(call) if call.name() == "regexp_like" => match &call.args[..] {
             [text, pattern] => (text, pattern, "", false),
+            [text, pattern, flags] if flags.as_literal().is_none() => {
+                // The flag `u` is the default. It keeps the group valid if there is no other.
+                let parts = [replace(flags.clone(), lit("u"), lit("")), lit(")"), pattern.clone()].into_iter();
+                let marked = parts.fold(lit("(?-s)(?u"), |all, part| binary_expr(all, Operator::StringConcat, part));
+                return Some(TEST_FUNCTION.call(vec![text.clone(), marked]));
+            }
             [text, pattern, flags] => (text, pattern, flags.as_literal()?.try_as_str()??, false),
             _ => return None,
         },

@@ -7,7 +7,7 @@
 use crate::errors::to_datafusion_error;
 use crate::functions::arithmetic::{as_decimal, rounded_quotient};
 use crate::functions::{Function, nullable, wrong_types_error};
-use datafusion::arrow::array::{ArrayRef, AsArray, Decimal128Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, ListArray};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, i256};
 use datafusion::common::DFSchema;
@@ -85,6 +85,13 @@ impl ProductScale {
                 (true, true) => (Scale::Trimmed, &[Scale::Checked, Scale::Rounded, Scale::Coarse]),
             };
         Self { current, untried, is_used: Arc::default() }
+    }
+
+    /// Skips the scale that only drops zeros.
+    pub fn prefer_exact(&mut self) {
+        if self.current == Scale::Trimmed {
+            (self.current, self.untried) = (self.untried[0], &self.untried[1..]);
+        }
     }
 
     /// Whether another scale is left that would change the plan.
@@ -191,6 +198,10 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs, rounded_min: u128) -> DfRes
 
 /// Gives values the type that they have with another scale of products, and rounds them as a product would.
 pub fn rescale(values: &ArrayRef, ty: &DataType) -> DfResult<ArrayRef> {
+    if let (Some(lists), DataType::List(element)) = (values.as_list_opt::<i32>(), ty) {
+        let (offsets, elements) = (lists.offsets().clone(), rescale(lists.values(), element.data_type())?);
+        return Ok(Arc::new(ListArray::try_new(Arc::clone(element), offsets, elements, lists.nulls().cloned())?));
+    }
     let (Some(decimals), DataType::Decimal128(precision, scale)) = (values.as_primitive_opt::<Decimal128Type>(), ty)
     else {
         return Ok(cast_with_options(values, ty, &CastOptions { safe: false, ..CastOptions::default() })?);
@@ -229,6 +240,15 @@ mod tests {
         assert_eq!(of(38, 30, 10, 0), Some((30, 0)));
         assert_eq!(of(38, 20, 38, 16), Some((24, 12)));
         assert_eq!(of(38, 38, 38, 38), Some((38, 38)));
+    }
+
+    #[test]
+    fn a_tiny_element_of_an_array_is_not_rounded_to_zero() {
+        let array_of = |value| -> ArrayRef {
+            Arc::new(ListArray::from_iter_primitive::<Decimal128Type, _, _>([Some([Some(value)])]))
+        };
+        let whole = DataType::new_list(DataType::Decimal128(38, 0), true);
+        assert_eq!([1, 10_i128.pow(10)].map(|value| rescale(&array_of(value), &whole).is_ok()), [false, true]);
     }
 
     #[test]

@@ -101,6 +101,7 @@ pub fn input(sql: &str) -> QueryInput<'static> {
         limits: limits(),
         stop: StopFlag::default(),
         may_use_light: false,
+        prefers_exact_products: false,
         caller: None,
     }
 }

@@ -3,7 +3,8 @@
 --
 -- A checkpoint that begins during an index build has the index's uncommitted row, which is wrong if the build fails. So
 -- checkpoints wait for picodata's builds. Nothing can hold one back during a build in the applier, or after SIGUSR1: it
--- is followed by another, and until then `unbuilt_indexes.lua` makes it usable.
+-- is followed by another, and until then `unbuilt_indexes.lua` makes it usable for vinyl. Memtx recovers such an index
+-- in spite of its duplicates, and the master then drops it.
 
 local fiber = require('fiber')
 local fio = require('fio')

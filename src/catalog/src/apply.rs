@@ -70,13 +70,19 @@ pub enum Change {
     Restore,
     /// The restore of the cluster was cancelled, which has removed all tables.
     RestoreCancelled,
+    /// The table locks of open transactions.
+    Locks,
+    /// A draft, but no committed definition.
+    Draft,
+    /// Any definitions and privileges, by the commit of a draft.
+    DraftCommitted,
 }
 
 impl Change {
     /// Whether the change increments the catalog version. Global rows and sequence leases do not, so that they do not
     /// invalidate plans based on the catalog.
     fn bumps_version(&self) -> bool {
-        !matches!(self, Change::GlobalRows(_) | Change::Leased(_) | Change::TransactionOutcomes)
+        !matches!(self, Change::GlobalRows(_) | Change::Leased(_) | Change::TransactionOutcomes | Change::Locks)
     }
 }
 
@@ -94,7 +100,12 @@ impl State {
             return Outcome::Refused(Error::internal(message));
         }
         self.index = index;
-        match self.check_guard(entry).and_then(|()| self.apply_op(index, &entry.op)) {
+        let before = self.transactions.drafts().next().map(|_| (self.schema.arc(), self.access.arc()));
+        match self
+            .check_guard(entry)
+            .and_then(|()| self.check_table_locks(entry))
+            .and_then(|()| self.apply_op(index, &entry.op))
+        {
             Ok(mut changes) => {
                 if let CasGuard::Migration { role, .. } = &entry.guard {
                     self.record_migration_step(role, &entry.op);
@@ -104,6 +115,11 @@ impl State {
                     self.version += 1;
                     self.reconcile_roles();
                     self.reconcile_restores();
+                    let is_redefined = changes.iter().any(|it| !matches!(it, Change::Draft | Change::Locks))
+                        && before.is_some_and(|it| {
+                            !Arc::ptr_eq(&it.0, &self.schema.arc()) || !Arc::ptr_eq(&it.1, &self.access.arc())
+                        });
+                    changes.extend(self.reconcile_transactions(is_redefined, self.version));
                 }
                 Outcome::Applied { version: self.version, changes }
             }
@@ -175,6 +191,7 @@ impl State {
             Op::CommitGlobalRows { writes, prepared } => self.commit_global_rows(index, writes, *prepared),
             Op::AbortTransaction { id } => self.abort_transaction(index, *id),
             Op::ForgetTransaction { id } => self.forget_transaction(*id),
+            Op::Transaction(op) => self.apply_transaction_op(op, version),
             Op::Restore(step) => self.apply_restore_op(step),
         }
     }
@@ -215,6 +232,7 @@ impl State {
         match &entry.guard {
             CasGuard::Migration { role, ticket } => self.check_migration_guard(role, *ticket, &entry.op),
             CasGuard::None => Ok(()),
+            CasGuard::LockHolder(id) => self.transactions.require(*id).map(drop),
             CasGuard::Catalog(version) if *version == self.version => Ok(()),
             CasGuard::Catalog(version) => {
                 Err(conflict(format!("the catalog is at version {}, not {version}", self.version)))

@@ -64,6 +64,7 @@ impl fmt::Display for Op {
             Op::AbortTransaction { id } => write!(f, "abort transaction {id}"),
             Op::ForgetTransaction { id } => write!(f, "transaction {id} is applied"),
             Op::Restore(step) => step.fmt(f),
+            Op::Transaction(op) => op.fmt(f),
         }
     }
 }

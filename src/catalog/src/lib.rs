@@ -18,6 +18,7 @@ mod shared;
 pub mod state;
 pub mod system;
 pub mod topology;
+pub mod transactions;
 
 pub use access::{Access, Identity};
 pub use apply::{Change, Outcome};

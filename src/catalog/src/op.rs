@@ -9,6 +9,7 @@ use crate::schema::SchemaChangeId;
 use crate::schema::sequences::SequencePosition;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
+use crate::transactions::{Action, TransactionOp};
 use model::TransactionId;
 use model::access::ADMIN;
 use model::{
@@ -50,6 +51,8 @@ pub const FORMAT_WITH_TLS: Format = Format(15);
 pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
 /// Cluster format version 17. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_17: Format = Format(17);
+/// The first format with table locks, and with schema changes in transactions.
+pub const FORMAT_WITH_DRAFTS: Format = Format(18);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -229,6 +232,7 @@ pub enum Op {
         position: SequencePosition,
         by: RoleId,
     },
+    Transaction(TransactionOp),
 }
 
 fn admin() -> RoleId {
@@ -252,6 +256,9 @@ impl Op {
         }
         if let Op::Restore(step) = self {
             return step.is_administrative();
+        }
+        if let Op::Transaction(op) = self {
+            return !matches!(op.action, Action::Lock { .. } | Action::Adopt { .. });
         }
         if let Op::Placement(step) = self {
             return step.is_operator_request() || matches!(step, PlacementOp::Transfer { .. });
@@ -283,6 +290,7 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::Transaction(_) => FORMAT_WITH_DRAFTS,
             Op::SequenceSet { .. } => FORMAT_WITH_POSTGRES,
             Op::Restore(RestoreOp::Cancel { .. }) => FORMAT_12,
             Op::Restore(_) => FORMAT_WITH_OPERATIONS,
@@ -351,6 +359,8 @@ pub enum CasGuard {
     /// The entry is a step of a role's migration, and `ticket`, its fencing token, is still current: see
     /// `programs::migration`.
     Migration { role: String, ticket: u64 },
+    /// The transaction still has its table locks, and they do not block the entry. Since format 18.
+    LockHolder(TransactionId),
 }
 
 /// An operation with its guard: one entry of the log.

@@ -47,6 +47,8 @@ pub struct State {
     pub global_commits: Shared<crate::global_commits::GlobalCommits>,
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     pub restores: Shared<crate::restore::Restores>,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub transactions: Shared<crate::transactions::OpenTransactions>,
 }
 
 fn has_no_global_commits(commits: &Shared<crate::global_commits::GlobalCommits>) -> bool {
@@ -86,7 +88,12 @@ impl State {
         Ok(state)
     }
 
-    /// A fingerprint of everything but the log index, the positions of sequences and the commits of global rows: equal
+    /// The committed state alone, without locks and drafts.
+    pub fn without_transactions(&self) -> Self {
+        Self { transactions: Shared::default(), ..self.clone() }
+    }
+
+    /// A fingerprint of everything but the log index, the positions of sequences and what concerns transactions: equal
     /// on instances at the same version.
     ///
     /// Errors: as `to_bytes`.
@@ -94,7 +101,8 @@ impl State {
         let sequences = Shared::new(self.sequences.without_next_values());
         let programs = Shared::new(self.programs.without_files());
         let (global_commits, restores) = (Shared::default(), Shared::new(self.restores.without_uploaded_catalog()));
-        let comparable = Self { index: 0, sequences, programs, global_commits, restores, ..self.clone() };
+        let comparable =
+            Self { index: 0, sequences, programs, global_commits, restores, ..self.without_transactions() };
         Ok(xxh3_64(&comparable.to_bytes()?))
     }
 

@@ -73,7 +73,9 @@ impl Overlay {
 
     /// Switches to a later definition of the table, which must accept the same tuples.
     pub fn set_layout(&mut self, layout: Arc<Layout>) {
-        self.indexes.retain(|built| layout.table.indexes.iter().any(|index| index.id == built.id));
+        // The id of an index that was rolled back is used again.
+        let kept = layout.table.indexes.iter().filter(|index| self.layout.table.indexes.contains(index));
+        self.indexes.retain(|built| kept.clone().any(|index| index.id == built.id));
         self.layout = layout;
     }
 

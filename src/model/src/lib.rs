@@ -48,6 +48,7 @@ pub mod sequence_change;
 pub mod session_defaults;
 pub mod sqlstate;
 pub mod table;
+pub mod table_lock;
 pub mod temporal;
 pub mod temporary;
 pub mod text;

@@ -97,6 +97,7 @@ pub const OUT_OF_MEMORY: &str = "53200";
 pub const TOO_MANY_CONNECTIONS: &str = "53300";
 pub const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 pub const STATEMENT_TOO_COMPLEX: &str = "54001";
+pub const OBJECT_IN_USE: &str = "55006";
 pub const OBJECT_NOT_IN_PREREQUISITE_STATE: &str = "55000";
 pub const CANT_CHANGE_RUNTIME_PARAM: &str = "55P02";
 pub const LOCK_NOT_AVAILABLE: &str = "55P03";

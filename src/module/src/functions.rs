@@ -130,6 +130,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (query::running::LIST_RPC, query::running::serve_peer_list),
     (query::running::CANCEL_RPC, query::running::serve_peer_cancel),
     (query::activity::cluster::ACTIVITY_RPC, query::activity::cluster::serve),
+    (router::coordinator::table_locks::TABLE_LOCKS_RPC, router::coordinator::table_locks::serve),
     (query::advisory::ADVISORY_RPC, query::advisory::serve),
     (crate::notifications::NOTIFICATIONS_RPC, crate::notifications::serve),
     (query::statistics::LIST_RPC, query::statistics::serve_peer_list),

@@ -158,6 +158,17 @@ impl CallScope {
         }
     }
 
+    /// Like `run`, for LOCK TABLE. A snapshot that the transaction takes afterwards has all that the lock waited for.
+    pub fn run_without_snapshot<T>(
+        &self,
+        session: &Session,
+        deadline: Deadline,
+        work: impl FnOnce(&StatementScope) -> Result<T>,
+    ) -> Result<T> {
+        let Self::Client(it) = self else { return self.run(session, deadline, work) };
+        it.call(session, deadline, |statement| it.check_not_aborted().and_then(|()| work(statement)))
+    }
+
     /// Executes a control statement.
     pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
         let message = "a procedure that is called within a transaction cannot control that transaction";

@@ -14,6 +14,9 @@ pub trait SessionBackend: Send + Sync {
     /// A number that changes whenever the description of a statement may have changed.
     fn schema_version(&self) -> u64;
 
+    /// Whether the cluster's format has schema changes in transactions.
+    fn supports_transactional_ddl(&self) -> bool;
+
     /// Infers the types of a statement's parameters and result. `given` has the types that the client has chosen.
     fn describe(
         &self,

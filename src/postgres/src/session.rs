@@ -12,6 +12,7 @@ use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
 use crate::temporary::TemporarySchema;
 use crate::variables::{Command, Outcome, Variables};
+use model::TransactionId;
 use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
 use model::{Code, Error, Result};
 use std::net::SocketAddr;
@@ -44,6 +45,8 @@ pub struct ClientSession {
     pub sequence_values: SequenceValues,
     pub temporary: TemporarySchema,
     notices: Mutex<NoticeQueue>,
+    /// The transaction whose uncommitted schema changes the session sees.
+    draft: Mutex<Option<TransactionId>>,
     /// Whether a routine has changed rows, which the text of its statement does not show.
     has_routine_written: AtomicBool,
     copy_source: Mutex<Option<Box<dyn CopySource>>>,
@@ -118,12 +121,17 @@ impl ClientSession {
             listener: Listener::default(),
             objects: SessionObjects::default(),
             table_locks: TableLocks::default(),
+            draft: Mutex::default(),
             sequence_values: SequenceValues::default(),
             notices: Mutex::default(),
             has_routine_written: AtomicBool::new(false),
             copy_source: Mutex::default(),
             variables,
         }
+    }
+
+    pub fn draft(&self) -> MutexGuard<'_, Option<TransactionId>> {
+        self.draft.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The run-time parameters. Do not call `notify` or `execute` while holding them.

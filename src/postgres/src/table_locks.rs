@@ -1,7 +1,7 @@
-//! The tables that a transaction has named in `LOCK TABLE ... IN ACCESS SHARE MODE`.
+//! Stands in for table locks until a cluster has been upgraded to format 18.
 //!
-//! That mode promises that the transaction sees no ALTER, DROP or TRUNCATE of them. PostgreSQL keeps the promise by
-//! making such a change wait. Here schema changes never wait for transactions, so the transaction fails instead.
+//! LOCK TABLE promises that the transaction sees no ALTER, DROP or TRUNCATE of a table. Earlier releases do not make
+//! such a change wait, so the transaction fails instead.
 
 use model::{Code, Error, Result, Table, TableId};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Changing the catalog: definitions, users and privileges, tiers and placement rules.
 
 use async_trait::async_trait;
-use model::{AccessChange, PlacementChange, Result, SchemaChange};
+use model::{AccessChange, PlacementChange, RequiredRights, Result, SchemaChange};
 use std::time::Instant;
 
 /// Changes the catalog as one user.
@@ -12,6 +12,17 @@ pub trait CatalogWriter: Send + Sync {
 
     /// Changes users, roles or privileges as the caller; returns when every instance has applied the change.
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()>;
+
+    /// Takes the weak locks on the tables that a statement's privileges refer to. Returns whether it had to wait, after
+    /// which the names may mean other tables.
+    async fn lock_used_tables(&self, _: &[RequiredRights], _is_query: bool, _deadline: Instant) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Whether changes of the schema and of privileges become part of the statement's transaction.
+    fn has_transactional_ddl(&self) -> bool {
+        false
+    }
 
     /// Changes tiers or rules as the caller. Returns warnings, or the plan of a dry run.
     async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>>;

@@ -301,6 +301,21 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         self.dialect().unwrap_or_default().time_zone
     }
 
+    /// Whether the cluster's format has table locks.
+    fn supports_table_locks(&self) -> bool {
+        true
+    }
+
+    /// Whether it has uncommitted changes of the caller's transaction, which other instances do not plan with.
+    fn has_draft(&self) -> bool {
+        false
+    }
+
+    /// Like `version`, but tells a draft from the committed catalog.
+    fn cache_version(&self) -> u64 {
+        if self.has_draft() { self.definitions_version() } else { self.version() }
+    }
+
     /// Rewrites a PostgreSQL client's text of a date or a time, so that an assignment to the type can read it.
     ///
     /// Errors: `WrongType`, `ValueOutOfRange`.

@@ -2,6 +2,8 @@
 //! advisory locks, and those of interpreted functions.
 
 use async_trait::async_trait;
+use model::TableId;
+use model::table_lock::TableLockMode;
 use model::{ColumnType, Result, Value};
 use postgres::notifications::ChannelAction;
 
@@ -41,6 +43,7 @@ pub struct AdvisoryLock {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerCall {
     Lock { lock: AdvisoryLock, is_for_transaction: bool, waits: bool },
+    LockTable { table: TableId, mode: TableLockMode, waits: bool },
     Unlock(AdvisoryLock),
     UnlockAll,
     Cancel { pid: i32 },

@@ -67,11 +67,8 @@ impl PrivilegeCollector<'_> {
             }
             Statement::Maintenance(_) | Statement::SetConstraints(_) => Ok(()),
             Statement::Channel(_) => Ok(()),
-            Statement::LockTables { tables, has_one_holder, .. } => {
-                let rights = if *has_one_holder { Rights::UPDATE } else { Rights::SELECT };
-                tables.iter().for_each(|name| self.add(table(name), rights));
-                Ok(())
-            }
+            // Any of several privileges will do, so the execution checks them.
+            Statement::LockTables { .. } => Ok(()),
             Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
                 for name in overloads::admitted_procedures(call, self.schema) {

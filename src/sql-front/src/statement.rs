@@ -15,6 +15,7 @@ use model::index::{IndexMethod, KeyOptions};
 use model::namespace::NamespaceChange;
 use model::routine::RoutineKind;
 use model::sequence_change::{IdentityChange, SequenceChange};
+use model::table_lock::TableLockMode;
 use model::temporary::OnCommit;
 use model::trigger::TriggerChange;
 use model::types::TypeSpelling;
@@ -47,10 +48,9 @@ pub enum Statement {
     Copy(CopyFrom),
     Schema(SchemaStatement),
     Maintenance(Maintenance),
-    /// LOCK TABLE in the mode ACCESS SHARE, or in SHARE UPDATE EXCLUSIVE, which has only one holder at a time.
     LockTables {
         tables: Vec<Name>,
-        has_one_holder: bool,
+        mode: TableLockMode,
         waits: bool,
     },
     SetConstraints(SetConstraints),

@@ -33,6 +33,10 @@ pub trait CommittedRows {
     fn before_row_checks(&self) -> Result<()> {
         Ok(())
     }
+    /// Errors: `BucketLocked` while another transaction has locked the table against writes.
+    fn check_table_writable(&self, _: &Layout) -> Result<()> {
+        Ok(())
+    }
     /// Called after a lock is taken. Waits for writes outside transactions that began before it.
     fn on_lock(&self, name: &[u8]) -> Result<()>;
     /// Whether the transaction may write a bucket that is closed for a move.
@@ -384,7 +388,10 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
         self.committed.before_row_checks().map_err(|error| self.fail(error))
     }
 
-    fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        if is_write {
+            self.committed.check_table_writable(layout)?;
+        }
         Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
     }
 

@@ -6,6 +6,7 @@ import psycopg
 import pytest
 
 from harness import pg, recordings
+from pg.waits import Background
 
 PASSWORD = "the Passw0rd of a reader"
 SCRIPT = f"""
@@ -126,8 +127,7 @@ def test_definitions_name_the_schema_only_if_the_search_path_lacks_it(ours, thei
 
 
 @pytest.mark.parametrize("change", ["ALTER TABLE locked ADD v INT", "TRUNCATE locked", "DROP TABLE locked"])
-@pytest.mark.parametrize("following", ["SELECT 1", "COMMIT"])
-def test_a_change_of_a_locked_table_fails_the_transaction(sample, ours, change, following):
+def test_a_change_of_a_locked_table_waits(sample, ours, change):
     with pg.connect(sample[0]) as other:
         other.execute("CREATE TABLE locked (id INT PRIMARY KEY)")
         try:
@@ -136,12 +136,10 @@ def test_a_change_of_a_locked_table_fails_the_transaction(sample, ours, change, 
             other.execute("INSERT INTO locked VALUES (1)")
             other.execute("CREATE TABLE unrelated (id INT PRIMARY KEY)")
             assert ours.execute("SELECT id FROM locked").fetchall() == [(1,)]
-            other.execute(change)
-            with pytest.raises(psycopg.errors.SerializationFailure, match="after LOCK TABLE"):
-                ours.execute(following)
-            ours.execute("ROLLBACK")
-            with ours.transaction():
-                assert [ours.execute("SELECT 1").fetchone() for _ in range(2)] == [(1,), (1,)]
+            waiting = Background(other, change, ours, "relation")
+            assert ours.execute("TABLE locked").fetchall() == [(1,)]
+            ours.execute("COMMIT")
+            waiting.result()
         finally:
             other.execute("DROP TABLE IF EXISTS locked, unrelated")
 
@@ -174,8 +172,8 @@ def test_a_default_reads_the_clock_and_not_the_time_of_the_transaction(ours):
     "text, sqlstate",
     [
         ("LOCK customers IN ACCESS SHARE MODE", "25P01"),
-        ("BEGIN; LOCK customers", "0A000"),
-        ("BEGIN; LOCK customers IN SHARE MODE", "0A000"),
+        ("BEGIN; LOCK customers", "42501"),
+        ("BEGIN; LOCK customers IN SHARE MODE", "42501"),
         ("BEGIN; LOCK orders IN ACCESS SHARE MODE NOWAIT", "42501"),
         ("BEGIN; LOCK customers IN SHARE UPDATE EXCLUSIVE MODE", "42501"),
         ("BEGIN; LOCK nothing IN ACCESS SHARE MODE", "42P01"),

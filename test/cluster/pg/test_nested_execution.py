@@ -129,8 +129,8 @@ def test_a_schema_change_in_a_block_commits_first_and_keeps_savepoints(conn, oth
     assert ids(other) == [1, 2, 5]
     conn.execute("ALTER TABLE items DROP CONSTRAINT not_negative")
     conn.execute("SET picodata.autocommit_before_ddl = off; BEGIN")
-    assert sqlstate_of(conn, block) == "25001"
-    conn.execute("ROLLBACK")
+    conn.execute(f"SELECT add(6); {block}; ROLLBACK; INSERT INTO items VALUES (4, -1)")
+    assert ids(other) == [1, 2, 4, 5]
 
 
 def test_the_transaction_of_a_handle_goes_on_after_a_schema_change_in_a_block(conn, db):

@@ -159,8 +159,8 @@ def test_a_conflict_asks_for_no_retry_once_a_schema_change_has_committed_writes(
     assert (raised.value.sqlstate, keys(other)) == (sqlstate, [1, 2, 3, *kept])
 
 
-def test_a_setting_refuses_a_schema_change_in_a_transaction(both, other):
-    client, create = both.ours, "CREATE TABLE refused (id INT PRIMARY KEY)"
+def test_a_setting_refuses_a_change_of_a_global_table_in_a_transaction(both, other):
+    client, create = both.ours, "CREATE TABLE refused (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY"
     client.query("SET picodata.autocommit_before_ddl = off")
     assert summaries(client.query(f"BEGIN; {insert(4)}; {create}"))[-2:] == ["E ERROR 25001", "Z E"]
     client.query("COMMIT")

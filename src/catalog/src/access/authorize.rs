@@ -110,6 +110,25 @@ impl State {
         Ok(authorization.permits)
     }
 
+    /// The tables that privileges refer to, also through views and functions. Nothing is checked.
+    pub fn used_tables(&self, needs: &[RequiredRights]) -> Vec<(&Table, Rights)> {
+        let (mut tables, mut seen, mut inner) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut visit = |need: &RequiredRights, inner: &mut Vec<RequiredRights>| {
+            if let PrivilegeTarget::Table(name) = &need.on
+                && let Some(table) = self.schema.tables.get(name)
+            {
+                tables.push((&**table, need.rights));
+            } else if let Some(object) = self.object(&need.on).ok().filter(|object| seen.insert(object.clone())) {
+                inner.extend(self.inner_needs(&object).0);
+            }
+        };
+        needs.iter().for_each(|need| visit(need, &mut inner));
+        while let Some(need) = inner.pop() {
+            visit(&need, &mut inner);
+        }
+        tables
+    }
+
     /// The schema in which the object of a privilege is looked up.
     fn schema_to_use<'n>(&self, need: &'n RequiredRights) -> Option<&'n str> {
         match &need.on {

@@ -99,7 +99,7 @@ pub struct Access {
     pub roles: BTreeMap<RoleId, Shared<Role>>,
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
-    id_last: RoleId,
+    pub(crate) id_last: RoleId,
     /// The initial privileges (CONNECT and TEMPORARY on the database, USAGE on the schema) that were revoked from
     /// PUBLIC. From format 7 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]

@@ -243,6 +243,7 @@ impl State {
         let is_refused = match op {
             Op::Programs(change) => !matches!(change, ProgramChange::SetLabels { .. }),
             Op::ChangePlacement { change, .. } => matches!(change, model::PlacementChange::Relocate { .. }),
+            Op::Transaction(op) => matches!(op.action, crate::transactions::Action::Stage(_)),
             op => matches!(op, Op::SchemaPrepare { .. } | Op::ChangeAccess { .. } | Op::SequenceSet { .. }),
         };
         self.restores.unfinished_cluster().filter(|_| is_refused).map_or(Ok(()), |it| Err(it.unfinished_error()))

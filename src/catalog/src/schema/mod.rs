@@ -191,6 +191,22 @@ impl Schema {
         candidates.into_iter().find(free).ok_or_else(too_many_indexes)
     }
 
+    /// Gives an id to the change that the log entry `index` prepares.
+    pub(crate) fn next_change_id(&mut self, index: u64) -> SchemaChangeId {
+        self.id_last += 1;
+        self.prepared.insert(index, self.id_last);
+        while self.prepared.len() > FINISHED_MAX {
+            self.prepared.pop_first();
+        }
+        self.id_last
+    }
+
+    /// Takes the pending change, and the record of the finished ones, from another schema.
+    pub(crate) fn copy_history_from(&mut self, other: &Schema) {
+        (self.pending, self.id_last) = (other.pending.clone(), other.id_last);
+        (self.finished, self.prepared) = (other.finished.clone(), other.prepared.clone());
+    }
+
     fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
         self.pending = None;
         self.finished.insert(id, reason);
@@ -274,18 +290,10 @@ impl State {
         if let SchemaChange::Truncate { .. } = change {
             self.schema.check_truncatable(table, |_| true)?;
         }
-        let timeout_ms = match timeout_ms {
-            0 => self.settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1000,
-            given => given.min(TIMEOUT_MS_MAX),
-        };
+        let timeout_ms = self.schema_timeout_ms(timeout_ms);
         let schema = self.schema.make_mut();
-        schema.id_last += 1;
         schema.version = version;
-        let id = schema.id_last;
-        schema.prepared.insert(index, id);
-        while schema.prepared.len() > FINISHED_MAX {
-            schema.prepared.pop_first();
-        }
+        let id = schema.next_change_id(index);
         let is_instant = staging.as_ref().map_or_else(|| change.is_catalog_only(), |staging| staging.is_instant);
         match &staging {
             Some(staging) => schema.apply_interim_definitions(staging),
@@ -303,6 +311,13 @@ impl State {
             changes.extend(self.abort_moves(|_| true, version));
         }
         Ok(changes)
+    }
+
+    pub(crate) fn schema_timeout_ms(&self, requested_ms: u64) -> u64 {
+        match requested_ms {
+            0 => self.settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1000,
+            given => given.min(TIMEOUT_MS_MAX),
+        }
     }
 
     /// Applies the effects that a change has while it is pending.
@@ -508,6 +523,10 @@ impl State {
 
     pub(crate) fn schema_commit(&mut self, id: SchemaChangeId, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
+        if let Some((transaction, step)) = pending.staging.as_ref().and_then(|batch| batch.step.as_ref()) {
+            let appended = self.append_step(*transaction, step).inspect(|_| self.schema.make_mut().finish(id, None));
+            return appended.or_else(|error| self.schema_abort(id, &error.to_string(), version));
+        }
         let parts = match &pending.staging {
             None => vec![self.apply_committed_change(pending, version)],
             Some(staging) => match self.commit_batch(&pending, staging, version) {
@@ -635,8 +654,12 @@ impl State {
         let pending = self.require_pending(id)?.clone();
         let reason: String = reason.chars().take(1000).collect();
         let schema = self.schema.make_mut();
-        schema.version = version;
+        let is_step = schema.pending_step().is_some();
         schema.finish(id, Some(reason.clone()));
+        if is_step {
+            return Ok(vec![Change::Draft]);
+        }
+        schema.version = version;
         if let Some(staging) = &pending.staging {
             schema.abort_batch(staging, version);
         }

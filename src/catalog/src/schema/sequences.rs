@@ -139,14 +139,14 @@ impl Sequences {
 impl State {
     /// Leases `count` numbers starting at `from` to the proposer, if `from` is still the next one.
     pub(crate) fn sequence_lease(&mut self, id: SequenceId, from: i64, count: u32) -> Changes {
-        let running = self.sequences.running.get(&id).ok_or_else(dropped_error)?;
+        let running = self.running_sequence(id).ok_or_else(dropped_error)?;
         if running.next != Some(from) {
             return Err(conflict(format!("number {from} of sequence {id} is not the next one")));
         }
         let (taken, next) = running.sequence.available_values(from, count);
         let last = i128::from(from) + (i128::from(taken) - 1) * i128::from(running.sequence.increment);
         let last = i64::try_from(last).ok().filter(|_| taken > 0 && self.format >= FORMAT_WITH_POSTGRES);
-        if let Some(running) = self.sequences.make_mut().running.get_mut(&id) {
+        if let Some(running) = self.running_sequence_mut(id) {
             running.next = next;
             running.position = last.map(|last| SequencePosition { last, is_called: true }).or(running.position);
         }
@@ -155,16 +155,17 @@ impl State {
 
     /// Applies `setval`. Errors: `AccessDenied`; `ValueOutOfRange` beyond the limits of the sequence.
     pub(crate) fn sequence_set(&mut self, id: SequenceId, position: SequencePosition, by: RoleId) -> Changes {
-        let found = self.sequences.name_of(id).zip(self.sequences.running.get(&id));
+        let view = self.view_with_sequence(id);
+        let found = view.sequences.name_of(id).zip(view.sequences.running.get(&id));
         let (name, SequenceState { sequence, .. }) = found.ok_or_else(dropped_error)?;
         let needed = RequiredRights { on: PrivilegeTarget::Sequence(name.to_owned()), rights: Rights::UPDATE };
-        self.check_privileges(&self.caller_identity(by)?, &[needed])?;
+        view.check_privileges(&view.caller_identity(by)?, &[needed])?;
         if !sequence.contains(position.last) {
             let (value, min, max) = (position.last, sequence.min, sequence.max);
             let message = format!("{value} is outside the limits of sequence \"{name}\", {min} to {max}");
             return Err(Error::new(Code::ValueOutOfRange, message));
         }
-        if let Some(running) = self.sequences.make_mut().running.get_mut(&id) {
+        if let Some(running) = self.running_sequence_mut(id) {
             running.set_position(position);
         }
         Ok(vec![Change::Leased(id)])

@@ -29,11 +29,14 @@ pub struct PendingTableWork {
     /// The table whose place this one takes at the commit, with a new primary key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<TableId>,
+    /// For a step of a draft, the definition with which the existing rows are checked or copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_as: Option<Table>,
 }
 
 impl PendingTableWork {
     pub(crate) fn new(table: Table) -> Self {
-        Self { table, rows: ExistingRowsAction::None, adds_unique: false, replaces: None }
+        Self { table, rows: ExistingRowsAction::None, adds_unique: false, replaces: None, read_as: None }
     }
 
     pub(crate) fn add_index(&mut self, index: Index) {
@@ -86,8 +89,10 @@ impl Schema {
 
 impl State {
     /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
+    /// Nor do the copies move that a draft has made.
     pub fn schema_change_blocks_moves(&self) -> bool {
         let reads_buckets = |work: &PendingTableWork| work.rows != ExistingRowsAction::None && !work.table.is_global();
         self.format >= FORMAT_WITH_DDL_BATCHES && self.schema.pending_table_work().iter().any(reads_buckets)
+            || self.transactions.drafts().any(|(_, draft)| draft.has_copied_rows())
     }
 }

@@ -14,7 +14,11 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
     let unready = wait_reasons(view, pending);
-    if let Some(waits_for) = unready.first().filter(|_| view.pending_ms >= pending.timeout_ms) {
+    let have_masters =
+        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
+    // The step of a draft ends with its statement, so it may take as long as the masters work on it.
+    let may_time_out = !have_masters || view.state.schema.pending_step().is_none();
+    if let Some(waits_for) = unready.first().filter(|_| may_time_out && view.pending_ms >= pending.timeout_ms) {
         let reason = format!("it was not done after {} ms: {waits_for}", pending.timeout_ms);
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
@@ -25,8 +29,6 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     let replicas = behind(view, pending, |i| i.is_online() && !is_exempt(view, &i.replicaset));
     // Contact replicas only when every replicaset has a master. Otherwise a replica could report success, be promoted,
     // and count as done although no master has validated the rows.
-    let have_masters =
-        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
     if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }

@@ -17,23 +17,31 @@ pub const ACCESS_APPLIED_RPC: &str = "picodata.peer.access_applied";
 /// `Unknown` when the change is committed but the deadline passed before all instances had it.
 pub fn propose_and_wait(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
-    node::names::check_access_change(&change)?;
+    check(&change, &node.state())?;
     let is_about_logins = change.affects_logins();
-    if is_about_logins {
-        logins::check_user_limit(&change, &node.state())?;
-    }
     if node.state().is_incomplete_revoke(by, &change) {
         propose::await_format(node, FORMAT_7, deadline)?;
     }
     let answer = node.propose(Op::ChangeAccess { change, by }, deadline)?;
     failpoint::trigger("access.proposed");
+    await_applied(node, answer.index, is_about_logins, deadline)
+}
+
+/// Makes the checks of a change that the catalog leaves to its proposer.
+pub fn check(change: &AccessChange, state: &catalog::State) -> Result<()> {
+    node::names::check_access_change(change)?;
+    if change.affects_logins() { logins::check_user_limit(change, state) } else { Ok(()) }
+}
+
+/// Waits until every instance that may authorize requests has applied a log entry.
+pub fn await_applied(node: &'static Node, index: u64, is_about_logins: bool, deadline: Deadline) -> Result<()> {
     let everywhere = ClusterWait {
         rpc: if is_about_logins { ACCESS_APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
         what: "the change of privileges",
         includes: latest::may_still_authorize_requests,
         local: if is_about_logins { applied_with_logins } else { wait_applied },
     };
-    schema_change::wait_everywhere(node, &everywhere, answer.index, deadline)
+    schema_change::wait_everywhere(node, &everywhere, index, deadline)
 }
 
 /// Waits until this instance has applied a log entry, and Tarantool's users match the catalog.

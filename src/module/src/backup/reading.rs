@@ -68,7 +68,7 @@ fn begin(statement: &StatementScope, options: &Options<'_>, deadline: Deadline) 
     let only = options.integer("table", 0..=TableId::MAX.into())?;
     let with_rows = options.flag("digests_only")? != Some(true);
     let scans = statement.open_backup_scans(only, with_rows, deadline)?;
-    let mut state = Arc::clone(&scans.state);
+    let mut state = Arc::new(scans.state.without_transactions());
     if state.schema.namespaces.temporary().next().is_some() {
         state = Arc::new(bridge::run(deadline, async move { state.without_temporary_schemas() })?);
     }

@@ -25,27 +25,27 @@ use std::rc::Rc;
 const REPORTED_ROWS_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Insert, RowForm::Tuple))
+    serve(call, 2, rights_for(OpKind::Insert), |call, scope| write_many(call, scope, OpKind::Insert, RowForm::Tuple))
 }
 
 pub fn insert_object_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Insert, RowForm::Object))
+    serve(call, 2, rights_for(OpKind::Insert), |call, scope| write_many(call, scope, OpKind::Insert, RowForm::Object))
 }
 
 pub fn replace_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Replace, RowForm::Tuple))
+    serve(call, 2, rights_for(OpKind::Replace), |call, scope| write_many(call, scope, OpKind::Replace, RowForm::Tuple))
 }
 
 pub fn replace_object_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Replace, RowForm::Object))
+    serve(call, 2, rights_for(OpKind::Replace), |call, scope| write_many(call, scope, OpKind::Replace, RowForm::Object))
 }
 
 pub fn upsert_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Upsert, RowForm::Tuple))
+    serve(call, 2, rights_for(OpKind::Upsert), |call, scope| write_many(call, scope, OpKind::Upsert, RowForm::Tuple))
 }
 
 pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_many(call, scope, OpKind::Upsert, RowForm::Object))
+    serve(call, 2, rights_for(OpKind::Upsert), |call, scope| write_many(call, scope, OpKind::Upsert, RowForm::Object))
 }
 
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.

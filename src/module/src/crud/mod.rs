@@ -14,6 +14,7 @@ use crate::access;
 use crate::host::{Call, Deadline, Session};
 use crate::interactive;
 use crate::router::coordinator::StatementScope;
+use crate::router::coordinator::table_locks::implicit_locks;
 use crate::router::{self, RoutingSnapshot, TableRoute};
 use ::crud::request::{Args, Options, Projection, TIMEOUT_DEFAULT_MS};
 use ::crud::wire::OpKind;
@@ -35,10 +36,11 @@ fn table_of(session: &Session, args: &mut Args<'_>, needed: Rights) -> Result<Rc
 }
 
 /// Runs a handler in the transaction of its call, if it has one. `options_at` is the position of the options among the
-/// arguments.
+/// arguments, and `rights` determine the locks on its table.
 fn serve(
     call: &mut Call<'_>,
     options_at: usize,
+    rights: Rights,
     handler: impl Fn(&mut Call<'_>, Option<&StatementScope>) -> Result<()>,
 ) -> Result<()> {
     let options =
@@ -47,7 +49,16 @@ fn serve(
     let options = options.map_err(|error| interactive::fail_call(call.session(), &call.copy_args(), error))?;
     let (handle, timeout_ms) = options.unwrap_or((None, TIMEOUT_DEFAULT_MS));
     let Some(transaction) = interactive::find(call.session(), handle)? else {
-        return retry_on_schema_change(call, |call| handler(call, None));
+        // Masters refuse the writes of `picodata.atomic`, which cannot wait.
+        if !router::get()?.routes().has_table_locks || atomic::is_running() {
+            return retry_on_schema_change(call, |call| handler(call, None));
+        }
+        let timeout_ms = Args::new(call.name(), call.args())?.options_at(options_at)?.timeout_ms();
+        let (args, deadline) = (call.copy_args(), Deadline::after_ms(timeout_ms));
+        StatementScope::run_alone(call.session().user(), None, deadline, |it| {
+            lock_table(call, &args, rights, it, deadline)
+        })?;
+        return call.with_args(&args, |call| retry_on_schema_change(call, |call| handler(call, None)));
     };
     if atomic::is_running() {
         return Err(Error::new(
@@ -55,10 +66,29 @@ fn serve(
             "another transaction cannot be used within picodata.atomic or a task",
         ));
     }
-    let args = call.copy_args();
-    transaction.run(call.session(), Deadline::after_ms(timeout_ms), |statement| {
+    let (args, deadline) = (call.copy_args(), Deadline::after_ms(timeout_ms));
+    transaction.run(call.session(), deadline, |statement| {
+        lock_table(call, &args, rights, statement, deadline)?;
         call.with_args(&args, |call| handler(call, Some(statement)))
     })
+}
+
+/// Takes the weak locks on the table that the first argument names. The name may mean another one after a wait.
+fn lock_table(
+    call: &Call<'_>,
+    args: &[u8],
+    rights: Rights,
+    statement: &StatementScope,
+    deadline: Deadline,
+) -> Result<()> {
+    loop {
+        let route = table_of(call.session(), &mut Args::new(call.name(), args)?, rights)?;
+        if statement.try_lock_table(&route.layout.table, rights, false) {
+            return Ok(());
+        }
+        implicit_locks(&route.layout.table, rights, false)
+            .try_for_each(|(target, mode)| statement.take_weak_lock(target, mode, deadline))?;
+    }
 }
 
 /// Runs a handler, and again if a schema change made its request outdated. The arguments are copied for that only where

@@ -24,27 +24,27 @@ use std::sync::Arc;
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_row(call, scope, OpKind::Insert, RowForm::Tuple))
+    serve(call, 2, rights_for(OpKind::Insert), |call, scope| write_row(call, scope, OpKind::Insert, RowForm::Tuple))
 }
 
 pub fn insert_object(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_row(call, scope, OpKind::Insert, RowForm::Object))
+    serve(call, 2, rights_for(OpKind::Insert), |call, scope| write_row(call, scope, OpKind::Insert, RowForm::Object))
 }
 
 pub fn replace(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_row(call, scope, OpKind::Replace, RowForm::Tuple))
+    serve(call, 2, rights_for(OpKind::Replace), |call, scope| write_row(call, scope, OpKind::Replace, RowForm::Tuple))
 }
 
 pub fn replace_object(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| write_row(call, scope, OpKind::Replace, RowForm::Object))
+    serve(call, 2, rights_for(OpKind::Replace), |call, scope| write_row(call, scope, OpKind::Replace, RowForm::Object))
 }
 
 pub fn upsert(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 3, |call, scope| upsert_row(call, scope, RowForm::Tuple))
+    serve(call, 3, rights_for(OpKind::Upsert), |call, scope| upsert_row(call, scope, RowForm::Tuple))
 }
 
 pub fn upsert_object(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 3, |call, scope| upsert_row(call, scope, RowForm::Object))
+    serve(call, 3, rights_for(OpKind::Upsert), |call, scope| upsert_row(call, scope, RowForm::Object))
 }
 
 /// An operation that is ready to send, and the form of its result.
@@ -139,7 +139,7 @@ fn append_key(prepared: &mut PreparedOperation<'_>, key: &[u8]) -> Result<Option
 
 /// `get(table, key[, opts])`
 pub fn get(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| {
+    serve(call, 2, Rights::SELECT, |call, scope| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let key = args.required("the key")?;
@@ -186,7 +186,7 @@ fn lock_row(statement: &StatementScope, route: &TableRoute, key: &[u8], deadline
 
 /// `delete(table, key[, opts])`
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| {
+    serve(call, 2, rights_for(OpKind::Delete), |call, scope| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, rights_for(OpKind::Delete))?;
         let key = args.required("the key")?;
@@ -206,7 +206,7 @@ pub fn delete(call: &mut Call<'_>) -> Result<()> {
 
 /// `update(table, key, operations[, opts])`
 pub fn update(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 3, |call, scope| {
+    serve(call, 3, rights_for(OpKind::Update), |call, scope| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, rights_for(OpKind::Update))?;
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);

@@ -60,7 +60,7 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> 
 
 /// `select(table, conditions[, opts])`
 pub fn select(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| {
+    serve(call, 2, Rights::SELECT, |call, scope| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
@@ -93,7 +93,7 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
 
 /// `count(table[, conditions[, opts]])`
 pub fn count(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| {
+    serve(call, 2, Rights::SELECT, |call, scope| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
@@ -110,7 +110,7 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
 
 /// `len(table[, opts])`
 pub fn len(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 1, |call, scope| {
+    serve(call, 1, Rights::SELECT, |call, scope| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
@@ -131,12 +131,12 @@ fn reply_count(call: &mut Call<'_>, count: u64) -> Result<()> {
 
 /// `min(table[, index[, opts]])`
 pub fn min(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| min_or_max(call, scope, Extreme::Min))
+    serve(call, 2, Rights::SELECT, |call, scope| min_or_max(call, scope, Extreme::Min))
 }
 
 /// `max(table[, index[, opts]])`
 pub fn max(call: &mut Call<'_>) -> Result<()> {
-    serve(call, 2, |call, scope| min_or_max(call, scope, Extreme::Max))
+    serve(call, 2, Rights::SELECT, |call, scope| min_or_max(call, scope, Extreme::Max))
 }
 
 fn min_or_max(call: &mut Call<'_>, scope: Option<&StatementScope>, extreme: Extreme) -> Result<()> {

@@ -29,12 +29,17 @@ const FIBERS_MAX: usize = 32;
 /// Errors: the catalog's rejections; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
 /// when the deadline passed after that.
 pub fn propose_and_wait(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
-    for part in change.parts() {
+    check(&change, &node::get()?.state())?;
+    carry_out(change, by, deadline)
+}
+
+/// Makes the checks of a change that the catalog leaves to its proposer.
+pub fn check(change: &SchemaChange, state: &catalog::State) -> Result<()> {
+    change.parts().iter().try_for_each(|part| {
         check_engine(part)?;
         catalog::system::check_names(part)?;
-        node::names::check_schema_change(part, &node::get()?.state())?;
-    }
-    carry_out(change, by, deadline)
+        node::names::check_schema_change(part, state)
+    })
 }
 
 /// Like `propose_and_wait`, but creates one of picodata's system tables.
@@ -98,6 +103,24 @@ pub fn await_spaces(node: &'static Node, deadline: Deadline) -> Result<()> {
     wait_everywhere(node, &all, node.state().index, deadline)
 }
 
+/// Waits until every online instance has this one's catalog.
+///
+/// Errors: `Unknown`.
+pub fn await_catalog(node: &'static Node, deadline: Deadline) -> Result<()> {
+    let all = ClusterWait {
+        rpc: CATCH_UP_RPC,
+        what: "the schema change",
+        includes: Instance::is_online,
+        local: wait_applied,
+    };
+    wait_everywhere(node, &all, node.state().index, deadline)
+}
+
+/// Like `await_spaces`, but only like `await_catalog` while the masters may be busy with another change.
+pub fn await_definitions(node: &'static Node, deadline: Deadline) -> Result<()> {
+    if node.state().schema.pending.is_some() { await_catalog(node, deadline) } else { await_spaces(node, deadline) }
+}
+
 /// Rejects global tables on vinyl: their rows are written in one transaction with the Raft log, and a Tarantool
 /// transaction cannot span two engines. The check is not in the catalog, which must apply older logs unchanged.
 fn check_engine(change: &SchemaChange) -> Result<()> {
@@ -116,7 +139,7 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
         match try_prepare(node, change.clone(), by, deadline) {
             Ok(prepared) => return Ok(prepared),
             // Another change is in progress; its own timeout limits the wait.
-            Err(error) if error.code == Code::Conflict => {
+            Err(error) if error.code == Code::Conflict && error != catalog::transactions::lost_error() => {
                 node.wait_for(deadline, "another schema change to end", |state| {
                     state.schema.pending.is_none().then_some(())
                 })?;
@@ -251,7 +274,7 @@ pub fn wait_applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
 /// Like `wait_applied`; a master must also have updated its spaces.
 pub fn wait_reconciled(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     wait_applied(node, index, deadline)?;
-    let last = node.state().schema.last_finished_change_id();
+    let last = node.state().spaces_version();
     let has_followed = || (node.master_term().is_none() || node.status.reconciled.get().1 >= last).then_some(());
     node.storage_changed.wait_until(deadline, "the spaces of this master", has_followed)
 }

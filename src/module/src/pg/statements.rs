@@ -12,6 +12,7 @@ use crate::query::activity::Registration;
 use crate::query::channel::{Part, ResultChannel, ResultReader, result_channel};
 use crate::query::temporary;
 use crate::query::{self, advisory, schema};
+use crate::router::coordinator::catalog_record;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::msgpack::{write_array_len, write_str};
@@ -87,7 +88,11 @@ impl InstanceSession {
 
 impl SessionBackend for InstanceSession {
     fn schema_version(&self) -> u64 {
-        schema::current().map_or(0, |schema| schema.state.schema.version)
+        schema::of_client(Some(&self.registration.client)).map_or(0, |schema| schema.state.schema.version)
+    }
+
+    fn supports_transactional_ddl(&self) -> bool {
+        schema::current().is_some_and(|schema| schema.supports_table_locks())
     }
 
     fn describe(
@@ -170,12 +175,17 @@ impl SessionBackend for InstanceSession {
 
     fn keep_transaction_locks(&self) -> BoxFuture<'static, Result<bool>> {
         let client = Arc::clone(&self.registration.client);
-        on_fiber(move || Ok(advisory::keep_transaction_locks(&client))).boxed()
+        let transaction = self.shared.state().transaction;
+        on_fiber(move || {
+            Ok(advisory::keep_transaction_locks(&client) | transaction.is_some_and(catalog_record::keep_table_locks))
+        })
+        .boxed()
     }
 
     fn release_kept_locks(&self) -> BoxFuture<'static, Result<()>> {
         let client = Arc::clone(&self.registration.client);
         let release = move || {
+            catalog_record::release_kept(client.identity.pid);
             advisory::release_kept_transaction_locks(&client);
             Ok(())
         };
@@ -199,6 +209,8 @@ impl SessionBackend for InstanceSession {
 impl Drop for InstanceSession {
     fn drop(&mut self) {
         self.shared.state().is_closed = true;
+        let pid = self.registration.client.identity.pid;
+        inbox::post(move || catalog_record::release_kept_soon(pid));
         self.shared.abandon_transaction();
     }
 }
@@ -288,7 +300,7 @@ impl Shared {
     }
 }
 
-/// Keeps the promise of LOCK TABLE. The first statement of a transaction forgets the locks of the one before.
+/// Checks the emulated table locks. The first statement of a transaction forgets those of the one before.
 ///
 /// Errors: `Conflict`.
 fn check_table_locks(session: &Session, scope: TransactionScope) -> Result<()> {

@@ -12,7 +12,7 @@ use postgres::values::{Style, write_value};
 
 /// Moves the violated key of an error into its DETAIL. Runs on a fiber, and may yield.
 pub fn with_key_as_detail(error: Error, session: &Session, style: &Style) -> Error {
-    let error = with_schema_of_table(error);
+    let error = with_schema_of_table(error, session);
     let key = error.details.as_ref().and_then(|details| details.key.as_ref());
     match key.and_then(|key| detail(key, session, style)) {
         Some(detail) => error.with_detail(detail),
@@ -21,9 +21,9 @@ pub fn with_key_as_detail(error: Error, session: &Session, style: &Style) -> Err
 }
 
 /// Splits the stored name of the error's table, which clients expect in two fields.
-fn with_schema_of_table(mut error: Error) -> Error {
+fn with_schema_of_table(mut error: Error, session: &Session) -> Error {
     if let Some(details) = error.details.as_mut().filter(|details| details.schema.is_none())
-        && let Some((current, stored)) = schema::current().zip(details.table.take())
+        && let Some((current, stored)) = schema::of_client(session.client_session()).zip(details.table.take())
     {
         let (schema, table) = current.state.schema.namespaces.split_name(&stored);
         (details.schema, details.table) = (Some(schema.to_owned()), Some(table.to_owned()));
@@ -33,7 +33,7 @@ fn with_schema_of_table(mut error: Error) -> Error {
 
 /// Returns the text of the DETAIL; None if there is nothing to say, or if a table has been dropped meanwhile.
 fn detail(key: &ViolatedKey, session: &Session, style: &Style) -> Option<String> {
-    let current = schema::current()?;
+    let current = schema::of_client(session.client_session())?;
     let schema = &current.state.schema;
     let table = schema.table_by_id(key.table)?;
     let shown = access::check(session, table, Rights::SELECT).ok().and_then(|()| key_text(key, table, style));

@@ -8,7 +8,7 @@ use super::schema::{self, CatalogSchema};
 use crate::access::Caller;
 use crate::access::temporary;
 use catalog::access::{AuthorizedTables, Identity};
-use model::{Code, Error, RequiredRights, Result, Rights, TableId};
+use model::{Code, Error, RequiredRights, Result, Rights, TableId, TransactionId};
 use postgres::session::ClientSession;
 use sql::cluster::{BodyOptions, PathOverrides, RequiredPrivilegesFn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +19,8 @@ pub struct StatementAuthorization {
     user: Option<Caller>,
     /// The session of a PostgreSQL client, which determines the system tables that the statement sees.
     client: Option<Arc<ClientSession>>,
+    /// The transaction of a fragment, whose schema changes it sees.
+    transaction: Option<TransactionId>,
     /// The number of triggers within which the statement runs.
     trigger_depth: usize,
     path_overrides: PathOverrides,
@@ -31,22 +33,17 @@ struct Admitted {
     permits: AuthorizedTables,
 }
 
-fn current() -> Result<Arc<CatalogSchema>> {
-    schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
-}
-
 /// An administrator has all rights, but a view or a SECURITY DEFINER function still reads with those of its owner.
 /// It cannot use the temporary objects of other sessions either.
 ///
 /// Errors: `AccessDenied`, `Unsupported`. Other errors in the statement are left to its execution.
-fn check_owners(needs: RequiredPrivilegesFn<'_>, client: Option<&ClientSession>) -> Result<()> {
-    let Some(schema) = schema::current() else { return Ok(()) };
+fn check_owners(schema: &CatalogSchema, needs: RequiredPrivilegesFn<'_>, client: Option<&ClientSession>) -> Result<()> {
     let state = &schema.state;
     let has_temporary = state.schema.namespaces.temporary().next().is_some();
     if state.schema.views.is_empty() && state.schema.routines.is_empty() && !has_temporary {
         return Ok(());
     }
-    let needs = needs(&*schema).unwrap_or_default();
+    let needs = needs(schema).unwrap_or_default();
     temporary::check_needs(client, &needs)?;
     for need in needs {
         match state.authorize(&Identity::admin(), &[need]) {
@@ -61,6 +58,15 @@ impl StatementAuthorization {
     /// Creates the state for a statement of a user; None stands for a caller that may do everything.
     pub fn of(user: Option<Caller>) -> Self {
         Self { user, ..Self::default() }
+    }
+
+    pub fn of_fragment(transaction: Option<TransactionId>) -> Self {
+        Self { transaction, ..Self::default() }
+    }
+
+    fn newest(&self) -> Result<Arc<CatalogSchema>> {
+        let newest = schema::of_transaction(|| self.transaction.or_else(|| *self.client.as_ref()?.draft()));
+        newest.ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
     }
 
     pub fn with_client(self, client: Option<Arc<ClientSession>>) -> Self {
@@ -103,7 +109,7 @@ impl StatementAuthorization {
         if let Some(admitted) = &*self.admitted() {
             return Arc::clone(&admitted.schema);
         }
-        let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
+        let schema = self.newest().unwrap_or_else(|_| Arc::new(CatalogSchema::empty()));
         match (self.restricted(), self.client.as_ref()) {
             (None, None) if self.trigger_depth == 0 && self.path_overrides.setting.is_none() => schema,
             _ => self.visible(&schema),
@@ -120,9 +126,11 @@ impl StatementAuthorization {
     ///
     /// Errors: those of `needs` and of `Caller::authorize`.
     pub fn authorize(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
-        let Some(user) = self.restricted() else { return check_owners(needs, self.client.as_deref()) };
+        let Some(user) = self.restricted() else {
+            return self.newest().map_or(Ok(()), |schema| check_owners(&schema, needs, self.client.as_deref()));
+        };
         *self.admitted() = None;
-        let schema = self.visible(&*current()?);
+        let schema = self.visible(&*self.newest()?);
         let needs = needs(&*schema)?;
         temporary::check_needs(self.client.as_deref(), &needs)?;
         let permits = user.authorize(&schema.state, &needs)?;
@@ -175,6 +183,6 @@ impl StatementAuthorization {
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(&self, role: &str) -> Result<Self> {
-        Ok(Self::of(Caller::acting_as(&current()?.state, role)?).with_client(self.client.clone()))
+        Ok(Self::of(Caller::acting_as(&self.newest()?.state, role)?).with_client(self.client.clone()))
     }
 }

@@ -122,8 +122,9 @@ impl ProcedureCall {
             state.check_privileges(&state.caller_identity(id_of(role.as_deref())?)?, needs)?;
         }
         let uuids = (0..script.uuid_count()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();
-        let take =
-            |(_, sequence): &(usize, _)| sequences::next_values(sequence, 1, None, Deadline::after(TIMEOUT_DEFAULT));
+        let take = |(_, sequence): &(usize, _)| {
+            sequences::next_values(sequence, 1, None, None, Deadline::after(TIMEOUT_DEFAULT))
+        };
         let numbers = script.sequences.iter().map(take).collect::<Result<Vec<_>>>()?.concat();
         let user = state.access.name_of(by).to_owned();
         Ok(Self::Script(procedure, ScriptInput { arguments, user, now_us: clock::wall_us(), uuids, numbers }))

@@ -9,6 +9,7 @@ use super::recheck::KeptSnapshot;
 use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema, search_path};
 use crate::access;
 use crate::host::{Deadline, Session};
+use model::Rights;
 use model::{Code, Error, ExecutorChoice, Result};
 use sql::front::cache::TEXT_BYTES_MAX;
 use sql::front::locking::{Claim, LockingText, Step, may_have_locks};
@@ -49,7 +50,10 @@ pub fn execute(
     }
     let rewritten = rewrite(sql, session, text, deadline)?;
     let Some(query) = &*rewritten else { return Ok(None) };
-    if query.targets.iter().any(|target| access::check(session, &target.table, target.rights()).is_err()) {
+    if query.targets.iter().any(|target| {
+        access::check(session, &target.table, target.rights()).is_err()
+            || !statement.try_lock_table(&target.table, Rights::UPDATE, true)
+    }) {
         return Ok(None);
     }
     let Some(params) = query.split_params(params) else { return Ok(None) };

@@ -65,6 +65,12 @@ pub fn run_in_transaction(
     role: RoleId,
     deadline: Deadline,
 ) -> Result<Vec<u8>> {
+    if caller.transaction.has_draft() {
+        let message = "a Lua procedure cannot be called in a transaction that has changed the schema";
+        return Err(
+            Error::new(Code::Unsupported, message).with_hint("commit first: Lua sees only committed definitions")
+        );
+    }
     if schema::current().is_none_or(|schema| schema.state.schema.version != definitions) {
         return Err(Error::new(Code::SchemaChanged, "the schema has changed since the call was authorized"));
     }

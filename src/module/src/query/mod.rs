@@ -239,6 +239,9 @@ fn dispatch(
             };
             run_alone(session, deadline, run).map_err(explain)
         }
+        (Some(transaction), None) if control::is_table_lock(text.raw) => {
+            transaction.run_without_snapshot(session, deadline, run)
+        }
         (Some(transaction), None) => transaction.run(session, deadline, run),
     }
 }
@@ -271,6 +274,7 @@ fn run_statement(
 ) -> Result<StatementResult> {
     let Execution { sql, session, statement, deadline, tally } = execution;
     activity::attach(session, statement, text.raw)?;
+    session.client_session().map_or(Ok(()), |client| statement.join_session(client, deadline))?;
     // A locking query runs as several texts, which have no locking clause.
     let whole_text = text.raw;
     let on_threads = |text: &str, params: &[u8], channel: Channel<'_>| {
@@ -282,6 +286,10 @@ fn run_statement(
         tally.rows_read.update(|sum| sum + rows_read.load(Ordering::Relaxed));
         result
     };
+    // The plans of the tx thread are shared, and so have only committed definitions.
+    if statement.transaction.has_draft() {
+        return on_threads(text.raw, params, channel);
+    }
     let run = |text: StatementText<'_>, params: &[u8], channel: Channel<'_>| {
         let result = run_on_fiber(execution, text, params)?;
         result.map_or_else(|| on_threads(text.raw, params, channel), Ok)
@@ -387,6 +395,9 @@ fn run_as_point(execution: Execution<'_>, text: &str, params: &[u8]) -> Result<O
     match &*plan {
         Some(plan) if plan.is_valid_in_zone(zone) => {
             access::check(session, &plan.layout.table, point::required_rights(plan))?;
+            if !statement.try_lock_table(&plan.layout.table, point::required_rights(plan), false) {
+                return Ok(None);
+            }
             match point::execute(plan, &snapshot, params, statement, deadline) {
                 // Nothing is committed, so the worker threads can compile the statement for the new schema.
                 Err(error) if error.code == Code::SchemaChanged => statement.undo_call(deadline).map(|()| None),

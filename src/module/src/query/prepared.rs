@@ -154,6 +154,9 @@ impl Invocation<'_> {
             Err(error) if error.code == Code::SchemaChanged => return Err(refused(error)),
             Err(reason) => return Ok(Attempt::Declined(reason)),
         };
+        if !self.try_lock_tables(&prepared) {
+            return Ok(Attempt::Contended);
+        }
         let is_replicated = prepared.target().is_none_or(|table| table.durability == Durability::Replicated);
         if prepared.tables().any(|table| table.is_global()) {
             router::global::await_acknowledged_writes().map_err(refused)?;
@@ -195,6 +198,13 @@ impl Invocation<'_> {
             }
             result => result,
         }
+    }
+
+    fn try_lock_tables(&self, prepared: &Prepared) -> bool {
+        let on_tables = prepared.needs.iter().filter(|need| matches!(need.on, model::PrivilegeTarget::Table(_)));
+        let rights = on_tables.fold(Rights::NONE, |all, need| all.with(need.rights));
+        prepared.target().is_none_or(|table| self.statement.try_lock_table(table, rights, false))
+            && prepared.tables().all(|table| self.statement.try_lock_table(table, Rights::SELECT, true))
     }
 
     fn run(&self, prepared: &Prepared, host: &StatementHost<'_>) -> Result<Attempt, AttemptFailure> {

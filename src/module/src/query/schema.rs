@@ -17,7 +17,7 @@ use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::user_type::UserType;
 use model::{
     AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, RoleId, Routine,
-    SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName, View,
+    SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName, TransactionId, View,
 };
 use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
@@ -26,8 +26,8 @@ use postgres::variables::{TypedVariables, split_names};
 use sql::bridge::planning_engine;
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
-use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// A version of the catalog, seen from this instance.
 #[derive(Clone, Debug)]
@@ -43,6 +43,8 @@ pub struct CatalogSchema {
     path_overrides: PathOverrides,
     /// See `Schema::has_catalog_namesakes`. Each statement asks, so it is computed once.
     pub has_catalog_namesakes: bool,
+    /// The same version as the transactions with drafts see it, for those that have asked.
+    views: Arc<Mutex<BTreeMap<TransactionId, Arc<CatalogSchema>>>>,
 }
 
 impl CatalogSchema {
@@ -57,6 +59,7 @@ impl CatalogSchema {
             client: None,
             trigger_depth: 0,
             path_overrides: PathOverrides::default(),
+            views: Arc::default(),
         }
     }
 
@@ -123,6 +126,7 @@ pub fn publish(state: &Arc<State>, me: &InstanceName) {
         client: None,
         trigger_depth: 0,
         path_overrides: PathOverrides::default(),
+        views: Arc::default(),
     };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
 }
@@ -148,7 +152,31 @@ pub fn current() -> Option<Arc<CatalogSchema>> {
     CURRENT.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
+/// Like `current`, with the uncommitted schema changes of a transaction.
+pub fn of_transaction(id: impl FnOnce() -> Option<TransactionId>) -> Option<Arc<CatalogSchema>> {
+    let schema = current()?;
+    let all = &schema.state.transactions;
+    let Some(id) = all.drafts().next().and_then(|_| id()).filter(|id| all.draft_of(*id).is_some()) else {
+        return Some(schema);
+    };
+    let view = || Arc::new(CatalogSchema { views: Arc::default(), ..schema.with_state(schema.state.view(id)) });
+    Some(Arc::clone(schema.views.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_insert_with(view)))
+}
+
+/// Like `current`, as a session sees it.
+pub fn of_client(client: Option<&Arc<ClientSession>>) -> Option<Arc<CatalogSchema>> {
+    of_transaction(|| *client?.draft())
+}
+
 impl Schema for CatalogSchema {
+    fn has_draft(&self) -> bool {
+        catalog::transactions::is_draft_version(self.state.schema.version)
+    }
+
+    fn supports_table_locks(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
+    }
+
     fn version(&self) -> u64 {
         self.state.version
     }
@@ -297,7 +325,11 @@ impl Schema for CatalogSchema {
                 // Catch up first: another instance may have used values of a lease that is not applied here yet.
                 let node = node::get()?;
                 node.catch_up(Deadline::NEVER)?;
-                sequences::rows(&node.state(), &by, &name)
+                sequences::rows(
+                    &of_client(client.as_ref()).map_or_else(|| node.state(), |it| Arc::clone(&it.state)),
+                    &by,
+                    &name,
+                )
             }));
         }
         if name == system::QUERIES.name {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Returns what the names of a session depend on besides the definitions; None if they depend on nothing else.
 pub fn path_key(session: &Session) -> Option<String> {
-    let schema = schema::current()?;
+    let schema = schema::of_client(session.client_session())?;
     let Some(client) = session.client_session() else {
         return schema.has_catalog_namesakes.then(|| format!("{},{},", schema.state.access.version, session.user()));
     };

@@ -160,7 +160,7 @@ impl Host for StatementHost<'_> {
     }
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
-        sequences::next_values(sequence, count, self.client, self.options.write_deadline)
+        sequences::next_values(sequence, count, Some(self.statement), self.client, self.options.write_deadline)
     }
 
     fn random(&self) -> Result<[u8; 16]> {

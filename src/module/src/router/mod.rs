@@ -70,6 +70,7 @@ impl TierRoute {
 }
 
 /// A table's layout and the tiers that store its rows.
+#[derive(Clone)]
 pub struct TableRoute {
     pub layout: Arc<Layout>,
     /// The bucket routes of the table's own tier; None for a global table.
@@ -114,6 +115,7 @@ pub struct RoutingSnapshot {
     /// Whether a write is likely to meet a new definition: a schema change is pending, or writes may take several steps
     /// because of constraints.
     pub may_change_definitions: bool,
+    pub has_table_locks: bool,
     /// The catalog version at which rows last changed their tier (`Placement::switched`).
     pub switched: u64,
     /// The catalog version at which rows last changed their replicaset, by a move of buckets or between tiers.
@@ -212,7 +214,9 @@ impl RoutingSnapshot {
             version: state.version,
             schema_version: state.schema.version,
             may_change_definitions: state.schema.pending.is_some()
+                || !state.transactions.locks.is_empty()
                 || state.schema.tables.values().any(|table| !table.constraints.is_empty()),
+            has_table_locks: !state.transactions.locks.is_empty(),
             switched: state.placement.switched,
             moved: state.placement.version.max(state.placement.switched),
             tiers,
@@ -238,8 +242,11 @@ impl RoutingSnapshot {
             let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers, is_checked_by_masters });
             if layout.table.is_internal() {
                 snapshot.tasks = Some(Rc::clone(&route));
-            } else {
+            } else if !tables.is_drafted(table.id) {
                 snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::clone(&route));
+            } else if let Some(layout) = tables.committed(table.id) {
+                let committed = TableRoute { layout: Arc::clone(layout), ..TableRoute::clone(&route) };
+                snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::new(committed));
             }
             snapshot.by_id.insert(layout.table.id, route);
         }

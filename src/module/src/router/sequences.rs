@@ -9,6 +9,7 @@
 //!
 //! Only the Raft leader leases the values of an ordered sequence, or of one with CACHE 1: see `ordered_sequences`.
 
+use super::coordinator::StatementScope;
 use super::ordered_sequences;
 use crate::access::latest;
 use crate::host::{Deadline, Event};
@@ -16,6 +17,7 @@ use crate::node::schema_change::{self, ClusterWait};
 use crate::node::{self, Node};
 use catalog::op::FORMAT_17;
 use catalog::{Op, SequencePosition};
+use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Error, Result, RoleId, Sequence, SequenceId};
 use postgres::session::ClientSession;
 use sql::cluster::sequence_exhausted;
@@ -67,12 +69,20 @@ fn leases() -> Result<&'static Leases> {
 pub fn next_values(
     sequence: &Sequence,
     count: usize,
+    statement: Option<&StatementScope>,
     client: Option<&ClientSession>,
     deadline: Deadline,
 ) -> Result<Vec<i64>> {
     if count > NUMBERS_MAX {
         let message = format!("a statement takes at most {NUMBERS_MAX} numbers of a sequence");
         return Err(Error::new(Code::LimitExceeded, message));
+    }
+    let target = LockTarget::Sequence(sequence.id);
+    match statement {
+        Some(statement) => statement.take_weak_lock(target, TableLockMode::RowExclusive, deadline)?,
+        None => node::get()?.wait_for(deadline, "the lock of a sequence", |it| {
+            (!it.transactions.blocks_writer(None, target)).then_some(())
+        })?,
     }
     let is_uncached = sequence.cache == 1 && node::get()?.state().format >= FORMAT_17;
     if (sequence.is_ordered || is_uncached) && count > 0 {
@@ -89,7 +99,7 @@ pub fn next_values(
         if is_named && latest::local_privileges_version().is_none() && !latest::catch_up(node) {
             node.catch_up(deadline)?;
         }
-        let epoch = node.state().sequences.running.get(&id).map(|running| running.epoch);
+        let epoch = node.state().running_sequence(id).map(|running| running.epoch);
         leases.take(id, epoch, None, count, &mut numbers);
         if numbers.len() == count {
             if let Some((client, last)) = client.zip(numbers.last()).filter(|_| is_named) {
@@ -114,7 +124,7 @@ pub(super) fn take_as_leader(
     let (node, leases, mut numbers) = (node::get()?, leases()?, Vec::with_capacity(count));
     loop {
         let term = Some(confirm_term()?);
-        let epoch = node.state().sequences.running.get(&id).map(|running| running.epoch);
+        let epoch = node.state().running_sequence(id).map(|running| running.epoch);
         leases.take(id, epoch, term, count, &mut numbers);
         if numbers.len() == count {
             return Ok(numbers);
@@ -189,7 +199,7 @@ impl Leases {
 fn lease(id: SequenceId, term: Option<u64>, missing: usize, deadline: Deadline) -> Result<Lease> {
     let node = node::get()?;
     loop {
-        let state = node.state();
+        let state = node.state().view_with_sequence(id);
         let running = state
             .sequences
             .running

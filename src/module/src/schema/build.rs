@@ -38,7 +38,7 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
             return Ok(());
         }
         // A transaction that was prepared before the change must be applied before rows are checked or indexed.
-        storage::get()?.await_operations()?;
+        reconciler::await_operations(node)?;
         all.iter().try_for_each(|work| build_table(node, pending, work)).map_err(final_if_out_of_memory)?;
         let mut successors = all.iter().filter(|work| work.rows == ExistingRowsAction::Reshard);
         successors.try_for_each(|work| resharding::copy_rows(node, pending.id, work))?;
@@ -60,9 +60,12 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
         return Err(storage::lost_table_error(&table.name));
     }
+    if work.adds_unique && storage::transactions::definitions::rows_of_pending_step(&state, table.id).is_some() {
+        return Err(Error::internal("a unique index would be built without the uncommitted rows of its transaction"));
+    }
     let _reserved = reserve_new_indexes(table)?;
     rows::validate_and_backfill(node, pending.id, work)?;
-    if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
+    if state.spaces().get(&table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");

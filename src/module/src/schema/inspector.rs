@@ -86,6 +86,10 @@ fn version(state: &State) -> u64 {
 fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool> {
     let state = node.state();
     let mut findings = Findings::collect(node, &state)?;
+    // The end of a draft's step changes no version, and so wakes nobody.
+    if state.schema.pending_step().is_some() {
+        return Ok(false);
+    }
     if state.schema.pending.is_some() || version(&node.state()) != version(&state) {
         return Ok(true);
     }
@@ -141,6 +145,7 @@ struct Findings {
 impl Findings {
     fn collect(node: &Node, state: &State) -> Result<Self> {
         let mut findings = Self::default();
+        let spaces = state.spaces();
         let tables = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         for (done, table) in (1..).zip(tables) {
             if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
@@ -149,6 +154,10 @@ impl Findings {
                 if storage::get()?.mark_space_missing(table.id) {
                     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
                 }
+            } else if spaces.get(&table.id).is_some_and(|space| space.indexes.len() > table.indexes.len()) {
+                // A draft has added indexes. Digests of one version must be equal with and without them.
+                findings.digest.update(&spaces::space_row(table));
+                spaces::defined_index_rows(table).values().for_each(|row| findings.digest.update(row));
             } else {
                 findings.add_table(table)?;
             }

@@ -7,3 +7,4 @@ pub mod provisional_indexes;
 pub mod reconciler;
 pub mod resharding;
 mod rows;
+mod uncommitted;

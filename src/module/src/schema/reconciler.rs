@@ -56,28 +56,37 @@ pub fn on_catalog_change() {
 ///
 /// Errors: any Tarantool error.
 pub fn reconcile(node: &Node) -> Result<()> {
-    let wanted = || {
-        let term = node.master_term().filter(|_| !space::is_read_only());
-        term.map(|term| (term, node.state().schema.last_finished_change_id()))
-    };
-    let conformed = &node.status.reconciled;
-    if wanted().is_none_or(|wanted| wanted == conformed.get()) {
+    if due_version(node).is_none() {
         return Ok(());
     }
-    node.schema_work.run(Deadline::NEVER, || {
-        let Some((term, last)) = wanted() else { return Ok(()) };
-        if term != conformed.get().0 {
+    node.schema_work.run(Deadline::NEVER, || reconcile_locked(node))
+}
+
+/// The master term and the `State::spaces_version` to reach; None if there is nothing to do.
+fn due_version(node: &Node) -> Option<(u64, u64)> {
+    let term = node.master_term().filter(|_| !space::is_read_only())?;
+    Some((term, node.state().spaces_version())).filter(|wanted| *wanted != node.status.reconciled.get())
+}
+
+fn reconcile_locked(node: &Node) -> Result<()> {
+    if let Some((term, last)) = due_version(node) {
+        if term != node.status.reconciled.get().0 {
             create_services(node)?;
         }
         failpoint::trigger("schema.conforming");
         apply_catalog(node)?;
         failpoint::trigger("schema.conformed");
-        conformed.set((term, last));
-        Ok(())
-    })?;
+        node.status.reconciled.set((term, last));
+    }
     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
     node.storage_changed.notify_all();
     Ok(())
+}
+
+/// Waits for the running operations, for a caller that holds `Node::schema_work`. The commit of a draft may be among
+/// them, and need its spaces changed.
+pub(super) fn await_operations(node: &Node) -> Result<()> {
+    storage::get()?.await_operations(|| due_version(node).is_some(), || reconcile_locked(node))
 }
 
 /// Reconciles unconditionally, after Tarantool's schema was changed by hand.
@@ -100,8 +109,8 @@ fn create_services(node: &Node) -> Result<()> {
 fn apply_catalog(node: &Node) -> Result<()> {
     let state = &*node.state();
     let work = state.schema.pending_table_work();
-    let tables =
-        || state.schema.tables.values().map(|table| &**table).filter(|table| table.state != TableState::Preparing);
+    let all = state.spaces();
+    let tables = || all.values().copied().filter(|table| table.state != TableState::Preparing);
     // Drop first: a dropped object's name may now belong to another.
     let needed = tables().chain(work.iter().map(|work| &work.table));
     drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
@@ -109,7 +118,9 @@ fn apply_catalog(node: &Node) -> Result<()> {
     failures.record("renamed tables", spaces::rename_spaces(tables()));
     let storage = storage::get()?;
     for (done, table) in (1..).zip(tables()) {
-        let is_ahead = work.iter().any(|work| work.table.id == table.id) && spaces::has_index(table.id, 0)?;
+        let is_ahead = work.iter().any(|work| work.table.id == table.id)
+            && spaces::has_index(table.id, 0)?
+            && !storage::table_locks::is_unsettled(table.id);
         if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
             storage.mark_space_missing(table.id);
         } else if !is_ahead {

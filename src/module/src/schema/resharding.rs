@@ -1,10 +1,11 @@
-//! Copies the rows of a table that gets a primary key into its successor (`catalog::schema::batch::resharding`).
+//! Copies the rows of a table into its successor, for a new primary key or for the step of a draft.
 //!
 //! Each master reads its frozen rows in slices, and sends each row to the owner of its new bucket with
 //! `picodata.peer.reshard`. No progress is stored. After a restart or a change of master the copy begins again, and a
 //! receiver tells a repeated row from a duplicate by the old primary key, which the row still has.
 
 use super::rows;
+use super::uncommitted::UncommittedRows;
 use crate::host::{Call, Deadline, Space, failpoint, fiber, space};
 use crate::moving::sweep::{ALL_BUCKETS, BucketCursor, SLICE_BYTES, key_of};
 use crate::node::{self, Node};
@@ -57,7 +58,7 @@ impl Layouts {
             work.ok_or_else(|| Error::new(Code::SchemaChanged, "the schema change has already ended"))
         };
         let new = find(Some(successor))?;
-        let old = find(new.replaces)?.table.clone();
+        let old = new.read_as.as_ref().map_or_else(|| find(new.replaces).map(|old| &old.table), Ok)?.clone();
         // Errors must show the name that the user knows.
         let new = model::Table { name: old.name.clone(), ..new.table.clone() };
         Ok(Self { old: Layout::new(Arc::new(old)), new: Layout::new(Arc::new(new)) })
@@ -87,8 +88,9 @@ pub(super) fn copy_rows(node: &Node, change: SchemaChangeId, work: &PendingTable
     let writer = RowWriter::new(&new, state.topology.tier(tier)?.bucket_count);
     let (mut cursor, mut has_more) = (BucketCursor::new(old.table.id, ALL_BUCKETS), true);
     let (mut outbox, mut copy) = (BTreeMap::<&ReplicasetName, Vec<u8>>::new(), Vec::new());
+    let mut uncommitted = UncommittedRows::of(&state, old.table.id);
     while has_more {
-        has_more = cursor.next(&old, |tuple| {
+        let mut add = |tuple: &[u8]| {
             // Restored data can have outdated rows of buckets that moved away.
             if !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
                 return Ok(());
@@ -98,7 +100,9 @@ pub(super) fn copy_rows(node: &Node, change: SchemaChangeId, work: &PendingTable
             let no_owner = || Error::internal(format!("bucket {bucket} has no owner"));
             outbox.entry(state.placement.owner(bucket).ok_or_else(no_owner)?).or_default().extend_from_slice(&copy);
             Ok(())
-        })?;
+        };
+        has_more = uncommitted.visit_slice(&mut add)?
+            || cursor.next(&old, |tuple| if uncommitted.replaces(tuple) { Ok(()) } else { add(tuple) })?;
         for (to, tuples) in outbox.extract_if(.., |_, tuples| !has_more || tuples.len() >= SLICE_BYTES / 2) {
             send(node, to, &ReshardRequest { change, successor, tuples: serde_bytes::Bytes::new(&tuples) })?;
         }

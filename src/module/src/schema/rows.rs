@@ -2,11 +2,11 @@
 //!
 //! Writes continue between slices. They are already checked against the new definition, so a validated row stays valid.
 
+use super::uncommitted::UncommittedRows;
 use crate::host::{Deadline, IteratorKind, Space, TimeSlice, Transaction, failpoint, fiber};
 use crate::local::memory;
 use crate::node::Node;
 use crate::router;
-use crate::storage;
 use crate::storage::transactions::snapshots;
 use boot::memtx::Priority;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
@@ -29,12 +29,17 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     if matches!(work.rows, ExistingRowsAction::None | ExistingRowsAction::Reshard) {
         return Ok(());
     }
-    storage::get()?.await_operations()?;
+    super::reconciler::await_operations(node)?;
     await_moves(node)?;
     if work.table.is_global() && !work.adds_unique && node.raft.has_deferred_writes(work.table.id) {
         return Err(Error::new(Code::NotReady, "this instance is still receiving the table's rows"));
     }
-    let layout = Layout::new(Arc::new(work.table.clone()));
+    let layout = Layout::new(Arc::new(work.read_as.as_ref().unwrap_or(&work.table).clone()));
+    let mut uncommitted = UncommittedRows::of(&node.state(), work.table.id);
+    while uncommitted.visit_slice(|row| layout.verify(row))? {
+        fiber::sleep_zero();
+        check_change_is_pending(node, change)?;
+    }
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
     let mut has_more = true;
     while has_more {
@@ -46,7 +51,9 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
                 break;
             }
             bytes += row.len().max(SLICE_BYTES / SLICE_ROWS);
-            layout.verify(&row)?;
+            if !uncommitted.replaces(&row) {
+                layout.verify(&row)?;
+            }
             if work.rows == ExistingRowsAction::Backfill && layout.padded(&row)?.is_some() {
                 let mut key = Vec::new();
                 RowWriter::new(&layout, 0).key_of_stored(&row, &mut key)?;

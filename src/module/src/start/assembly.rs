@@ -79,6 +79,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
     roles::start(node)?;
     shutdown::prepare(node)?;
     query::advisory::start();
+    router::coordinator::catalog_record::start(node)?;
     on_catalog_change(&node.state());
     mastership::start(node)?;
     reconciler::start(node)?;
@@ -131,6 +132,7 @@ fn on_catalog_change(state: &Arc<State>) {
     tell(&|| audited::on_catalog_change(state));
     tell(&|| query::activity::on_catalog_change(state));
     tell(&|| query::temporary::orphans::on_catalog_change(state));
+    tell(&|| router::coordinator::catalog_record::on_catalog_change(node, state));
     tell(&|| query::on_catalog_change(node, state));
     tell(&|| crate::interactive::on_catalog_change(state));
     tell(&|| crate::http::on_catalog_change(state));

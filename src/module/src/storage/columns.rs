@@ -169,7 +169,10 @@ impl Copies {
     /// Records a full scan, and returns whether a copy of the table should be created now.
     fn should_create(&mut self, layout: &Layout) -> bool {
         let (table, version) = (layout.table.id, layout.table.version);
-        !self.by_table.contains_key(&table) && self.scanned_versions.insert(table, version) == Some(version)
+        // While a draft changes a table, it is read with two definitions.
+        super::get().is_ok_and(|storage| !storage.tables().is_drafted(table))
+            && !self.by_table.contains_key(&table)
+            && self.scanned_versions.insert(table, version) == Some(version)
     }
 }
 

@@ -23,6 +23,7 @@ pub mod scan;
 pub mod select;
 pub mod spaces;
 mod store;
+pub mod table_locks;
 pub mod tracker;
 pub mod transactions;
 pub mod truncation;
@@ -53,7 +54,10 @@ use truncation::Truncations;
 /// The tables of one catalog version, ready for use.
 #[derive(Debug, Default)]
 pub struct TableSet {
+    /// Where a draft has changed a table, that definition is here, because only its transaction can write the table.
     by_id: HashMap<TableId, Arc<Layout>>,
+    /// The tables that drafts have changed or created, with their committed definitions.
+    drafted: HashMap<TableId, Option<Arc<Layout>>>,
     /// The number of buckets in each sharded table's own tier.
     bucket_counts: HashMap<TableId, u32>,
     /// The names of the tables that are not served because this replicaset has lost their spaces and rows.
@@ -63,6 +67,20 @@ pub struct TableSet {
 impl TableSet {
     pub fn get(&self, id: TableId) -> Option<&Arc<Layout>> {
         self.by_id.get(&id)
+    }
+
+    pub fn is_drafted(&self, id: TableId) -> bool {
+        self.drafted.contains_key(&id)
+    }
+
+    pub fn committed(&self, id: TableId) -> Option<&Arc<Layout>> {
+        self.get(id).and_then(|layout| self.drafted.get(&id).map_or(Some(layout), Option::as_ref))
+    }
+
+    /// Like `get`, for a reader that has planned with this version. That may be the committed one.
+    pub fn for_reader(&self, id: TableId, version: u64) -> Option<&Arc<Layout>> {
+        let newest = self.get(id)?;
+        Some(if newest.table.version == version { newest } else { self.committed(id).unwrap_or(newest) })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Layout>> {
@@ -77,7 +95,7 @@ impl TableSet {
     /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
     fn from_state(state: &State, before: &TableSet) -> TableSet {
         let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
-        let layouts = operable.map(|table| match before.get(table.id) {
+        let layouts = operable.map(|table| match before.committed(table.id) {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
             _ if table.is_internal() && table.is_relocating() => {
                 let mut layout = Layout::new(table.arc());
@@ -87,12 +105,25 @@ impl TableSet {
             Some(layout) => Arc::new(Layout::from_previous(layout, table.arc())),
             None => Arc::new(Layout::new(table.arc())),
         });
-        let by_id: HashMap<_, _> = layouts.map(|layout| (layout.table.id, layout)).collect();
+        let mut by_id: HashMap<_, _> = layouts.map(|layout| (layout.table.id, layout)).collect();
+        let mut drafted = HashMap::default();
+        for (id, table) in state.transactions.drafts().flat_map(|(_, draft)| draft.tables()) {
+            let is_same = |layout: &&Arc<Layout>| layout.table.version == table.version;
+            if by_id.get(&id).filter(is_same).is_none() {
+                let layout = before.get(id).filter(is_same).cloned().unwrap_or_else(|| Layout::new(table.arc()).into());
+                drafted.insert(id, by_id.insert(id, layout));
+            }
+        }
         let bucket_count = |layout: &Arc<Layout>| match &layout.table.distribution {
             Distribution::Sharded { tier, .. } => Some((layout.table.id, state.placement.map(tier)?.bucket_count())),
             Distribution::Global => None,
         };
-        TableSet { bucket_counts: by_id.values().filter_map(bucket_count).collect(), by_id, ..TableSet::default() }
+        TableSet {
+            bucket_counts: by_id.values().filter_map(bucket_count).collect(),
+            by_id,
+            drafted,
+            ..TableSet::default()
+        }
     }
 
     /// Returns the set without sharded tables that await truncation, global tables whose rows are incomplete, and lost
@@ -110,6 +141,7 @@ impl TableSet {
         };
         TableSet {
             by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect(),
+            drafted: self.drafted.clone(),
             bucket_counts: self.bucket_counts.clone(),
             lost: lost.iter().filter_map(|id| Some((*id, self.get(*id)?.table.name.clone()))).collect(),
         }
@@ -252,10 +284,19 @@ impl Storage {
     }
 
     /// Waits for all running operations to end: an operation on vinyl may still use an earlier table definition.
+    /// Whenever `is_due` holds meanwhile, it runs work that they may be waiting for.
     ///
-    /// Errors: `Cancelled`.
-    pub fn await_operations(&self) -> Result<()> {
-        self.await_barrier(&self.in_flight.barrier(|_| false), Deadline::NEVER)
+    /// Errors: `Cancelled`; those of the work.
+    pub fn await_operations(&self, is_due: impl Fn() -> bool, work: impl Fn() -> Result<()>) -> Result<()> {
+        let barrier = self.in_flight.barrier(|_| false);
+        while !barrier.is_passed() {
+            let has_news = || (barrier.is_passed() || is_due()).then_some(());
+            self.operation_ended.wait_until(Deadline::NEVER, "writes and functions under way", has_news)?;
+            if is_due() {
+                work()?;
+            }
+        }
+        Ok(())
     }
 
     fn await_barrier(&self, barrier: &Barrier, deadline: Deadline) -> Result<()> {
@@ -362,6 +403,7 @@ impl Storage {
     /// Applies a catalog state. `is_writable`: whether box accepts writes.
     pub fn apply_catalog(&self, state: &State, me: &InstanceName, is_writable: bool) {
         let tables = Rc::new(TableSet::from_state(state, &self.tables.borrow()));
+        table_locks::apply_catalog(state, &self.tables(), &tables, is_writable);
         relocating::unblock_tables_if_stage_ended(state);
         let due = self.truncations.pending(state);
         let unreadable = self.unreadable.borrow();
@@ -384,7 +426,7 @@ impl Storage {
         columns::apply_catalog(state, |table| {
             let layout = tables.get(table).filter(|layout| is_master || !layout.is_sharded());
             layout
-                .filter(|layout| !lost.contains(&table) && !layout.table.is_relocating())
+                .filter(|layout| !lost.contains(&table) && !tables.is_drafted(table) && !layout.table.is_relocating())
                 .map(|layout| layout.table.version)
         });
         let Some(map) = state.placement.map(&instance.tier) else { return };

@@ -53,7 +53,7 @@ pub fn serve_sample(call: &mut Call<'_>) -> Result<()> {
             fiber::sleep_zero();
         }
     }
-    if storage.tables().get(table).is_none_or(|layout| layout.table.version != version) {
+    if storage.tables().for_reader(table, version).is_none_or(|layout| layout.table.version != version) {
         return Err(Error::new(Code::SchemaChanged, "the table was changed while it was sampled"));
     }
     let mut out = Vec::with_capacity(bytes + 16);

@@ -164,7 +164,7 @@ impl Storage {
 
     /// Returns the table's local layout, if it matches the definition that the statement was planned on.
     fn check_definition(&self, table: &Table) -> Result<Arc<Layout>> {
-        match self.served_tables().get(table.id) {
+        match self.served_tables().for_reader(table.id, table.version) {
             Some(layout) if layout.table.version == table.version => Ok(Arc::clone(layout)),
             Some(_) => {
                 let message = format!("table \"{}\" was changed while the statement ran", table.name);

@@ -116,6 +116,9 @@ impl Store for BoxStore {
     #[inline]
     fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
         self.constrained = None;
+        if is_write {
+            super::table_locks::check_writer(None, &layout.table)?;
+        }
         if is_write && !layout.table.constraints.is_empty() && !self.is_restoring {
             self.constrained =
                 super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();

@@ -60,7 +60,7 @@ impl<'v> VisibleRows<'v> {
 
 impl light::Storage for VisibleRows<'_> {
     fn table(&self, id: TableId, version: u64) -> Result<(Arc<Layout>, u32)> {
-        let layout = self.tables.get(id).filter(|_| self.tables.layout(id).is_some());
+        let layout = self.tables.for_reader(id, version).filter(|_| self.tables.layout(id).is_some());
         let layout = layout.ok_or_else(|| self.tables.missing_table_error(id))?;
         if layout.table.version != version {
             let message = format!("table \"{}\" was changed while the statement ran", layout.table.name);

@@ -190,7 +190,10 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     let frozen = FROZEN.with_borrow_mut(|frozen| {
         // After ADD PRIMARY KEY the old space has the table's name until it is dropped. A write to it would be lost.
         frozen.retain(|id| tables.get(*id).is_none() && spaces::has_index(*id, 0).unwrap_or(true));
-        frozen.extend(tables.iter().filter(|it| it.table.location.is_frozen).map(|it| it.table.id));
+        let is_locked = |id| tables.is_drafted(id) || super::table_locks::is_closed_to(None, id);
+        frozen.extend(
+            tables.iter().filter(|it| it.table.location.is_frozen || is_locked(it.table.id)).map(|it| it.table.id),
+        );
         frozen.clone()
     });
     let is_wanted = |id: TableId| {
@@ -231,7 +234,7 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
         return Ok(Err(refusal));
     }
     if is_checked && layout.is_none() && FROZEN.with_borrow(|frozen| frozen.contains(&table)) {
-        return Ok(Err(Error::new(Code::BucketLocked, "the table has got a primary key, and a new space with it")));
+        return Ok(Err(Error::new(Code::BucketLocked, "the table has been dropped, or has got a new space")));
     }
     let now = CLOCK.get() + 1;
     CLOCK.set(now);

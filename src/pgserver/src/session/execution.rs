@@ -74,7 +74,9 @@ impl Session<'_> {
         match command {
             Command::Empty => Ok(CommandOutcome::done("")),
             Command::Sql(sql) => {
-                if !(invocation.is_last && self.can_autocommit()) && self.keeps_transaction(sql).await? {
+                if !(invocation.is_last && self.can_autocommit())
+                    && (self.is_transactional(sql, invocation.is_last) || self.keeps_transaction(sql).await?)
+                {
                     self.transaction.may_have_written = true;
                     return self.run_sql(sql, invocation).await;
                 }

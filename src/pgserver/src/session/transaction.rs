@@ -11,7 +11,9 @@ use futures::FutureExt;
 use model::{Code, Error, IsolationLevel, Result, TransactionModes, sqlstate};
 use postgres::activity::SessionState;
 use postgres::command::{Command, SqlStatement};
-use postgres::control::{COMMITTED_BEFORE_SCHEMA_CHANGE, Control, schema_change_in_transaction_error};
+use postgres::control::{
+    COMMITTED_BEFORE_SCHEMA_CHANGE, Control, is_concurrent_index_change, schema_change_in_transaction_error,
+};
 use postgres::session::Severity;
 use postgres::tag::Tag;
 use postgres::temporary::CreationMark;
@@ -305,9 +307,18 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Commits before a schema change, because the catalog is not transactional. A block goes on afterwards, as a new
+    /// Whether a schema change becomes part of the transaction.
+    pub(super) fn is_transactional(&self, sql: &SqlStatement, is_last: bool) -> bool {
+        let is_alone = is_last && self.transaction.block == BlockState::None && !self.transaction.is_open;
+        !is_alone
+            && !self.variables().commits_before_schema_change
+            && !is_concurrent_index_change(&sql.text)
+            && self.backend.supports_transactional_ddl()
+    }
+
+    /// Commits before a schema change that does not become part of the transaction. A block goes on afterwards, as a new
     /// transaction with the same savepoints, so that its later statements are still atomic. It keeps its advisory
-    /// locks, on which migrations rely.
+    /// and table locks, on which migrations rely.
     pub(super) async fn commit_before_schema_change(&mut self, sql: &SqlStatement) -> Result<()> {
         let variables = self.variables();
         if variables.is_read_only {

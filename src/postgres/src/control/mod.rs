@@ -130,9 +130,21 @@ pub fn is_select_into(text: &str) -> bool {
 pub const COMMITTED_BEFORE_SCHEMA_CHANGE: &str =
     "the transaction was committed before the schema change, which cannot be rolled back";
 
-/// The error for a schema change within a transaction while `picodata.autocommit_before_ddl` is off.
+/// Whether the text is CREATE INDEX or DROP INDEX with CONCURRENTLY.
+pub fn is_concurrent_index_change(text: &str) -> bool {
+    let mut words = Words::new(text);
+    (words.take_all(&["create", "unique"]) || words.take_any(&["create", "drop"]))
+        && words.take_all(&["index", "concurrently"])
+}
+
+/// Whether the text is LOCK TABLE.
+pub fn is_table_lock(text: &str) -> bool {
+    Words::new(text).take("lock")
+}
+
+/// The error for a schema change that cannot be rolled back, while `picodata.autocommit_before_ddl` is off.
 pub fn schema_change_in_transaction_error() -> Error {
-    let message = "a schema change cannot run inside a transaction";
+    let message = "this schema change cannot run inside a transaction";
     Error::precise(Code::InvalidStatement, sqlstate::ACTIVE_SQL_TRANSACTION, message)
         .with_hint("run it by itself, or set picodata.autocommit_before_ddl to on")
 }

@@ -128,7 +128,7 @@ pub static DEFINITIONS: &[Definition] = &[
     define("transaction_isolation", ISOLATION, "read committed", Mode, "The level of this transaction."),
     define("transaction_read_only", Boolean, "off", Mode, "Whether this transaction is read-only."),
     define("picodata.autocommit_before_ddl", Boolean, "on", Any,
-        "Whether a schema change commits the open transaction. If off, it is refused there."),
+        "Whether a schema change commits the open transaction. If off, it is part of it."),
     define("picodata.executor", Enum(&["auto", "light", "datafusion"]), "auto", Any, "The executor of statements."),
     define("picodata.memory_max", Integer(0, INT_MAX, Unit::Kilobytes), "0", Any,
         "The memory limit of a query on each instance."),

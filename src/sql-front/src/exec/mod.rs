@@ -43,7 +43,6 @@ use crate::parse::secrets;
 use crate::parse::shadowing;
 use crate::parse::{Parsed, needs_user_types, parse_by_rules, parse_in_schema};
 use crate::queries::{QueryEngine, QueryRequest};
-use crate::rights;
 use crate::routine::Procedure;
 use crate::statement::{Insert, Statement};
 use crate::submission::is_task_insert;
@@ -242,7 +241,7 @@ impl Executor {
     /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
         let key = search_path::key_of_body(routine, schema);
-        let known = self.cached_procedure(&key, schema.version());
+        let known = self.cached_procedure(&key, schema.cache_version());
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
@@ -250,7 +249,7 @@ impl Executor {
         // Do not cache a procedure that has been replaced in the meantime.
         if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
             let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-            procedures.insert(&key, schema.version(), Arc::clone(&compiled));
+            procedures.insert(&key, schema.cache_version(), Arc::clone(&compiled));
         }
         Ok(compiled)
     }
@@ -339,7 +338,7 @@ impl Execution<'_> {
     ) -> Result<StatementResult> {
         // A CALL by an administrator needs no check here: a procedure's statements are authorized as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
-            self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
+            self.admit_and_lock(statement).await?;
         }
         let _indivisible = self.context.call.count_if_indivisible(statement);
         let resolved = self.run_locking_subqueries(statement).await?;
@@ -383,9 +382,7 @@ impl Execution<'_> {
             }
             Statement::Schema(schema) => self.execute_ddl(schema).await,
             Statement::Maintenance(maintenance) => self.execute_maintenance(maintenance).await,
-            Statement::LockTables { tables, has_one_holder, waits } => {
-                self.lock_tables(tables, *has_one_holder, *waits).await
-            }
+            Statement::LockTables { tables, mode, waits } => self.lock_tables(tables, *mode, *waits).await,
             Statement::SetConstraints(setting) => {
                 self.cluster.set_constraints(setting.names.clone(), setting.is_deferred, self.deadline).await?;
                 Ok(StatementResult::Count(0))

@@ -106,6 +106,9 @@ impl Execution<'_> {
             undo.dismiss();
             return Ok(());
         };
+        if self.cluster.has_transactional_ddl() {
+            return Err(error);
+        }
         let dropped = TableAlterationDraft::DropColumn { column: added.name(), if_exists: true, cascade: false };
         match self.apply_schema_action(&added.action(dropped), None, undo_deadline()).await {
             Ok(_) => {
@@ -143,6 +146,9 @@ impl Execution<'_> {
         };
         update.table = added.table.clone();
         self.dml_execution(&statement).run(&statement, &self.context.began_writing, &|_| Ok(())).await?;
+        if self.cluster.has_transactional_ddl() {
+            return Ok(());
+        }
         // The next schema change checks the rows, and sees only committed ones.
         self.cluster.end_transaction(TransactionBoundary::AfterSchemaChange, deadline).await?;
         self.cluster.end_transaction(TransactionBoundary::BeforeSchemaChange, deadline).await

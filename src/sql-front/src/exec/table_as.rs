@@ -75,7 +75,7 @@ impl Execution<'_> {
             true => execution.insert_computed(&insert, stream, began_writing).await,
             false => execution.run(&statement, began_writing, &|_| Ok(())).await.map(|changed| changed.count),
         };
-        if count.is_err() {
+        if count.is_err() && !self.cluster.has_transactional_ddl() {
             let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
             self.apply_schema_action(&dropped, None, undo_deadline()).await?;
         }

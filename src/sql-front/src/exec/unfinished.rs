@@ -56,7 +56,8 @@ impl Execution<'_> {
 impl UndoOnDrop {
     /// The change applies only while its table is defined as it is now, so it cannot undo anybody's later work.
     pub(super) fn new(cluster: &Arc<dyn Cluster>, change: SchemaChange) -> Self {
-        let change = Some(version_checked_batch(vec![change], &*cluster.schema()));
+        let change =
+            (!cluster.has_transactional_ddl()).then(|| version_checked_batch(vec![change], &*cluster.schema()));
         Self { cluster: Arc::clone(cluster), workers: Handle::try_current().ok(), change }
     }
 

@@ -89,7 +89,7 @@ impl Execution<'_> {
         after: &dyn Schema,
         deadline: Instant,
     ) -> Result<()> {
-        if inverse(change).is_some() {
+        if self.cluster.has_transactional_ddl() || inverse(change).is_some() {
             return Ok(());
         }
         let schema = self.cluster.schema();
@@ -128,6 +128,9 @@ impl Execution<'_> {
                 Err(error) => break error,
             }
         };
+        if self.cluster.has_transactional_ddl() {
+            return Err(error);
+        }
         let Some(remains) = self.undo(change, &validations).await else { return Err(error) };
         let code = if error.code.is_retryable() || is_transient(error.code) { Code::Unknown } else { error.code };
         Err(Error { code, message: format!("{}; {remains}", error.message), ..error })

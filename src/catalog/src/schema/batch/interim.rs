@@ -5,16 +5,16 @@ use model::program::Step;
 use model::{Check, ColumnType, CompiledExpression, Index, Table, Value};
 
 /// The name of a new object until the commit: a temporary one if another object still has its name.
-fn name(own: &str, id: u32, is_taken: bool) -> String {
+pub(crate) fn name(own: &str, id: u32, is_taken: bool) -> String {
     if is_taken { format!("_pico_pending_{id}") } else { own.to_owned() }
 }
 
-pub(super) fn work_for_new_table(table: &Table, is_name_taken: bool) -> PendingTableWork {
+pub(crate) fn work_for_new_table(table: &Table, is_name_taken: bool) -> PendingTableWork {
     PendingTableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
 }
 
 /// Builds the interim definition: the old one, plus the new constraints and indexes, and the new columns as hidden.
-pub(super) fn work_for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> PendingTableWork {
+pub(crate) fn work_for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> PendingTableWork {
     let durability = before.durability.max(after.durability);
     let mut table = Table { version: after.version, durability, ..before.clone() };
     for (position, column) in after.columns.iter().enumerate() {

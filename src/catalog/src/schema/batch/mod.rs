@@ -6,19 +6,20 @@
 //! 3. Commit runs the same changes again on the real state, in one log entry.
 
 mod cascade;
-mod interim;
-mod resharding;
+pub(crate) mod interim;
+pub(crate) mod resharding;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use crate::op::FORMAT_WITH_POSTGRES;
 use crate::schema::work::PendingTableWork;
 use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::shared::Shared;
 use crate::state::State;
+use crate::transactions::Step;
 use model::access::ADMIN;
 use model::schema::BATCH_CHANGES_MAX;
-use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
+use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +35,15 @@ pub struct StagedBatch {
     pub(crate) work: Vec<PendingTableWork>,
     /// Whether all of its changes concern the catalog alone.
     pub(crate) is_instant: bool,
+    /// The step that the commit adds to a transaction's draft, in place of changing the committed definitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) step: Option<(TransactionId, Shared<Step>)>,
+}
+
+impl StagedBatch {
+    pub(crate) fn of_step(by: RoleId, work: Vec<PendingTableWork>, step: (TransactionId, Shared<Step>)) -> Self {
+        Self { by, before: BTreeMap::new(), work, is_instant: false, step: Some(step) }
+    }
 }
 
 impl State {
@@ -65,8 +75,32 @@ impl State {
         Ok(self.apply_committed_change(part, version))
     }
 
+    /// Prepares and commits each change of a batch; returns them with their ids. An error leaves the earlier ones.
+    pub(crate) fn run_parts(
+        &mut self,
+        by: RoleId,
+        batch: &SchemaChange,
+        id: SchemaChangeId,
+        version: u64,
+    ) -> Result<Vec<PendingChange>> {
+        let (mut parts, mut columns) = (Vec::new(), 0);
+        for (at, change) in batch.parts().iter().enumerate() {
+            model::budget::checkpoint();
+            let by =
+                if by != ADMIN && self.is_dropped_by_cascade(change, &batch.parts()[at + 1..]) { ADMIN } else { by };
+            parts.push(self.prepare_and_commit(by, change, id, version)?);
+            columns += self.schema.tables.get(change.object_name()).map_or(0, |table| table.columns.len());
+            if columns > COLUMNS_MAX {
+                let message =
+                    format!("at most {} changes of such wide tables fit in one schema change batch", parts.len() - 1);
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
+            }
+        }
+        Ok(parts)
+    }
+
     /// Runs the batch on a copy; returns the resulting state, and the changes with their ids.
-    fn dry_run(
+    pub(crate) fn dry_run(
         &self,
         by: RoleId,
         batch: &SchemaChange,
@@ -74,19 +108,7 @@ impl State {
         version: u64,
     ) -> Result<(State, Vec<PendingChange>)> {
         let mut after = self.clone();
-        let (mut parts, mut columns) = (Vec::new(), 0);
-        for (at, change) in batch.parts().iter().enumerate() {
-            model::budget::checkpoint();
-            let by =
-                if by != ADMIN && after.is_dropped_by_cascade(change, &batch.parts()[at + 1..]) { ADMIN } else { by };
-            parts.push(after.prepare_and_commit(by, change, id, version)?);
-            columns += after.schema.tables.get(change.object_name()).map_or(0, |table| table.columns.len());
-            if columns > COLUMNS_MAX {
-                let message =
-                    format!("at most {} changes of such wide tables fit in one schema change batch", parts.len() - 1);
-                return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
-            }
-        }
+        let parts = after.run_parts(by, batch, id, version)?;
         for table in after.schema.changed_at(version) {
             if let Some(before) = self.schema.table_by_id(table.id) {
                 after.schema.make_mut().renumber_indexes(before, &table, version)?;
@@ -103,7 +125,7 @@ impl State {
         let (after, parts) = self.dry_run(by, batch, 0, version)?;
         self.schema.check_truncations(&after.schema, &parts)?;
         let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
-        let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
+        let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant, step: None };
         let mut id_last = after.schema.table_id_last;
         for table in after.schema.changed_at(version) {
             let Some(before) = self.schema.table_by_id(table.id) else {
@@ -153,6 +175,7 @@ impl State {
         }
         for (old, new) in staging.work.iter().filter_map(|work| Some((work.replaces?, work.table.id))) {
             after.replace_table_id(old, new, version);
+            after.transfer_locks(old, new);
         }
         *self = after;
         Ok(parts)
@@ -160,7 +183,13 @@ impl State {
 }
 
 impl Schema {
-    fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
+    /// The pending change with its transaction, if it is a step of a draft.
+    pub fn pending_step(&self) -> Option<(SchemaChangeId, TransactionId, &Step)> {
+        let pending = self.pending.as_ref()?;
+        pending.staging.as_ref()?.step.as_ref().map(|(transaction, step)| (pending.id, *transaction, &**step))
+    }
+
+    pub(crate) fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
         let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
         if !(1..=BATCH_CHANGES_MAX).contains(&changes.len()) {
             let message = format!("a batch must have 1 to {BATCH_CHANGES_MAX} schema changes, not {}", changes.len());
@@ -173,7 +202,7 @@ impl Schema {
     }
 
     /// Checks that a batch truncates a table only together with those that reference it both before and afterwards.
-    fn check_truncations(&self, after: &Schema, parts: &[PendingChange]) -> Result<()> {
+    pub(crate) fn check_truncations(&self, after: &Schema, parts: &[PendingChange]) -> Result<()> {
         let truncations = parts.iter().filter(|part| matches!(part.change, SchemaChange::Truncate { .. }));
         let truncated: BTreeSet<TableId> = truncations.map(|part| part.table).collect();
         truncated.iter().filter_map(|id| after.table_by_id(*id)).try_for_each(|table| {
@@ -182,7 +211,7 @@ impl Schema {
         })
     }
 
-    fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
+    pub(crate) fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
         self.tables.values().filter(|table| table.version == version).cloned().collect()
     }
 

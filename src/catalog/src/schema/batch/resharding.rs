@@ -13,12 +13,12 @@ use crate::state::State;
 use model::{Table, TableId};
 
 /// Whether a batch changes the primary index of a table, or the buckets of its rows.
-pub(super) fn has_new_key(before: &Table, after: &Table) -> bool {
+pub(crate) fn has_new_key(before: &Table, after: &Table) -> bool {
     before.primary_key != after.primary_key || before.sharding_key() != after.sharding_key()
 }
 
 /// Returns the work on the old table and on its successor, which gets the id `id`.
-pub(super) fn work_for_old_and_successor(
+pub(crate) fn work_for_old_and_successor(
     before: &Table,
     after: &Table,
     id: TableId,
@@ -39,17 +39,21 @@ pub(super) fn work_for_old_and_successor(
 
 impl State {
     /// Aborts a pending change that copies rows, because a replicaset may have lost those that it has received. Their
-    /// senders would not send them again, and the commit would drop the originals.
+    /// senders would not send them again, and the commit would drop the originals. The same goes for drafts.
     pub(crate) fn abort_resharding(&mut self, cause: &str, version: u64) -> Vec<Change> {
         let copies_rows = self.schema.pending_table_work().iter().any(|work| work.rows == ExistingRowsAction::Reshard);
-        let Some(id) = self.schema.pending.as_ref().filter(|_| copies_rows).map(|pending| pending.id) else {
-            return Vec::new();
-        };
-        self.schema_abort(id, &format!("{cause} while rows were being copied"), version).unwrap_or_default()
+        let (reason, mut changes) = (format!("{cause} while rows were being copied"), Vec::new());
+        if let Some(id) = self.schema.pending.as_ref().filter(|_| copies_rows).map(|pending| pending.id) {
+            changes = self.schema_abort(id, &reason, version).unwrap_or_default();
+        }
+        for (id, _) in self.transactions.clone().drafts().filter(|(_, draft)| draft.has_copied_rows()) {
+            changes.extend(self.release_transaction(id, version));
+        }
+        changes
     }
 
     /// Gives a table the id of its successor, and updates everything that refers to it.
-    pub(super) fn replace_table_id(&mut self, old: TableId, new: TableId, version: u64) {
+    pub(crate) fn replace_table_id(&mut self, old: TableId, new: TableId, version: u64) {
         let schema = self.schema.make_mut();
         schema.table_id_last = schema.table_id_last.max(new);
         schema.truncated.remove(&old);

@@ -7,7 +7,7 @@ use model::access::ADMIN;
 use model::{Code, Result, SchemaChange, Value};
 use proptest::prelude::*;
 
-fn apply(state: &mut State, op: Op) -> Result<u64> {
+pub(crate) fn apply(state: &mut State, op: Op) -> Result<u64> {
     state.apply(state.index + 1, &Entry::new(op)).into_result()
 }
 
@@ -15,7 +15,7 @@ fn prepare(state: &mut State, change: SchemaChange) -> Result<u64> {
     apply(state, Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN })
 }
 
-fn make(state: &mut State, change: SchemaChange) -> Result<()> {
+pub(crate) fn make(state: &mut State, change: SchemaChange) -> Result<()> {
     prepare(state, change)?;
     if let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) {
         apply(state, Op::SchemaCommit { id }).unwrap();
@@ -33,7 +33,7 @@ fn with_tables() -> State {
 }
 
 /// The rows of the `information_schema` tables whose names match.
-fn visible_schema(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
+pub(crate) fn visible_schema(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
     let tables = system::all().filter(|table| table.schema == system::INFORMATION_SCHEMA && passes(table.name));
     tables.map(|table| table.rows(state, &Identity::admin())).collect()
 }

@@ -11,6 +11,7 @@ use crate::node::raft::deferred::{DeferredKind, DeferredWrites};
 use crate::node::raft::disk;
 use crate::node::raft::snapshot::{self, SnapshotContents, SnapshotRows};
 use catalog::op::FORMAT_WITH_DDL_BATCHES;
+use catalog::transactions::{Action, TransactionOp};
 use catalog::{CasGuard, Change, Entry, InstanceState, Op, Outcome, Shared, State};
 use consensus::{CommittedEntry, EntryPayload, Log, LogPosition, Membership, WriteBatch};
 use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
@@ -327,7 +328,10 @@ impl StateMachine {
             self.record_in_audit(position.index, &op);
             let writes = match op {
                 Op::GlobalWrite { table, changes, .. } => vec![(table, changes)],
-                Op::CommitGlobalRows { writes, .. } => writes.into_iter().map(|it| (it.table, it.changes)).collect(),
+                Op::CommitGlobalRows { writes, .. }
+                | Op::Transaction(TransactionOp { action: Action::Commit { writes, .. }, .. }) => {
+                    writes.into_iter().map(|it| (it.table, it.changes)).collect()
+                }
                 _ => Vec::new(),
             };
             for (table, changes) in writes {
@@ -362,6 +366,9 @@ impl StateMachine {
         let by = match op {
             Op::SchemaPrepare { by, .. } | Op::ChangeAccess { by, .. } | Op::SequenceSet { by, .. } => {
                 Some(self.state.access.name_of(*by))
+            }
+            Op::Transaction(TransactionOp { action: Action::Stage(step), .. }) => {
+                Some(self.state.access.name_of(step.by))
             }
             _ => None,
         };

@@ -4,9 +4,11 @@
 use super::cluster::{self, SessionInfo, TransactionOwners};
 use crate::bridge;
 use crate::query::{advisory, transaction_tables};
+use crate::router::coordinator::table_locks::{self, Listing};
 use crate::storage::transactions::deadlocks::collect_waits;
 use catalog::{Identity, State};
 use model::access::MONITOR;
+use model::table_lock::LockTarget;
 use model::{LockMode, Result, Value};
 use postgres::oids;
 use sql::front::parse::secrets::mask_passwords_in_prefix;
@@ -23,16 +25,18 @@ struct Waiter {
 
 /// Returns the sessions that wait for locks, by their pids.
 fn waiters() -> Result<BTreeMap<i32, Waiter>> {
-    let row_waits = collect_waits()?;
-    let owners = if row_waits.is_empty() { TransactionOwners::default() } else { TransactionOwners::collect()? };
-    let for_rows = row_waits.into_iter().map(|wait| {
+    let for_rows = collect_waits()?.into_iter().map(|wait| ("transactionid", wait));
+    let for_tables = table_locks::list(false)?.waits.into_iter().map(|it| ("relation", it.wait));
+    let waits: Vec<_> = for_rows.chain(for_tables).collect();
+    let owners = if waits.is_empty() { TransactionOwners::default() } else { TransactionOwners::collect()? };
+    let of_transactions = waits.into_iter().map(|(event, wait)| {
         let blockers = wait.blockers.into_iter().map(|id| owners.of(id)).collect();
-        (owners.of(wait.waiter), Waiter { event: "transactionid", blockers })
+        (owners.of(wait.waiter), Waiter { event, blockers })
     });
     let for_advisory = advisory::waiting_claims()
         .into_iter()
         .map(|info| (info.claim.owner, Waiter { event: "advisory", blockers: info.blockers.unwrap_or_default() }));
-    Ok(for_rows.chain(for_advisory).filter_map(|(owner, waiter)| Some((pid_of(owner)?, waiter))).collect())
+    Ok(of_transactions.chain(for_advisory).filter_map(|(owner, waiter)| Some((pid_of(owner)?, waiter))).collect())
 }
 
 /// Returns the result of `pg_blocking_pids` for each session that waits. A blocker without a session is 0, as a
@@ -126,6 +130,8 @@ fn activity_row(session: &SessionInfo, waiter: Option<&Waiter>, is_visible: bool
 enum Locked {
     /// A row, or a value of a unique index, of the table with this OID.
     Tuple(u32),
+    /// The table or sequence with this OID.
+    Relation(u32),
     Advisory(Key),
 }
 
@@ -141,7 +147,30 @@ pub async fn lock_rows(state: Arc<State>) -> Result<Vec<Vec<Value>>> {
         let (claim, is_granted) = (info.claim, info.blockers.is_none());
         lock_row(&Locked::Advisory(claim.key), claim.owner, advisory::mode_name(claim.is_shared), is_granted)
     });
-    Ok(on_rows.chain(advisory).collect())
+    let listing = bridge::on_tx_fiber(|| Ok((table_locks::list(true)?, crate::node::get()?.state()))).await?;
+    Ok(on_rows.chain(advisory).chain(relation_rows(&state, listing)).collect())
+}
+
+fn relation_rows(view: &State, (listing, state): (Listing, Arc<State>)) -> Vec<Vec<Value>> {
+    let tables = state.schema.tables.values().chain(view.schema.tables.values());
+    let table_oids: BTreeMap<_, _> = tables.map(|table| (table.id, oids::of_table(table))).collect();
+    let in_catalog = state
+        .transactions
+        .locks
+        .iter()
+        .map(|it| ((table_locks::owner_of(&state, it.holder), it.target, it.mode), it.is_granted));
+    let awaited =
+        listing.waits.iter().filter_map(|it| it.lock.map(|(target, mode)| ((it.wait.waiter, target, mode), false)));
+    let locks: BTreeMap<_, _> =
+        listing.weak_locks.iter().map(|lock| (*lock, true)).chain(in_catalog).chain(awaited).collect();
+    let rows = locks.into_iter().filter_map(|((owner, target, mode), is_granted)| {
+        let oid = match target {
+            LockTarget::Table(id) => *table_oids.get(&id)?,
+            LockTarget::Sequence(id) => oids::of_sequence(id),
+        };
+        Some(lock_row(&Locked::Relation(oid), owner, &format!("{mode:?}Lock"), is_granted))
+    });
+    rows.collect()
 }
 
 fn tuple_mode_name(mode: LockMode) -> &'static str {
@@ -155,6 +184,7 @@ fn tuple_mode_name(mode: LockMode) -> &'static str {
 
 fn lock_row(locked: &Locked, owner: Owner, mode: &str, is_granted: bool) -> Vec<Value> {
     let (kind, relation, numbers) = match *locked {
+        Locked::Relation(oid) => ("relation", integer(oid), None),
         Locked::Tuple(table) => ("tuple", integer(table), None),
         Locked::Advisory(Key::One(key)) => ("advisory", Value::Null, Some([(key >> 32) as u32, key as u32, 1])),
         Locked::Advisory(Key::Two(first, second)) => {

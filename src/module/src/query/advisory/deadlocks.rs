@@ -57,10 +57,22 @@ fn all_waits(claims: &[ClaimInfo]) -> Result<Vec<Wait>> {
     if claims.is_empty() {
         return Ok(Vec::new());
     }
-    let mut waits = collect_waits()?;
+    with_other_waits(claims.iter().map(wait_of).collect(), collect_waits()?)
+}
+
+/// Implements `table_locks::WaitGraph`.
+pub fn around_table_waits(for_tables: Vec<Wait>) -> Result<Vec<Wait>> {
+    with_other_waits(
+        for_tables,
+        collect_waits()?.into_iter().chain(super::waiting_claims().iter().map(wait_of)).collect(),
+    )
+}
+
+/// Joins the waits that may become victims with those that may not.
+fn with_other_waits(candidates: Vec<Wait>, mut waits: Vec<Wait>) -> Result<Vec<Wait>> {
     let owners = if waits.is_empty() { TransactionOwners::default() } else { TransactionOwners::collect()? };
     waits.iter_mut().for_each(|wait| wait.started_us = i64::MIN);
-    waits.extend(claims.iter().map(wait_of));
+    waits.extend(candidates);
     // Replace transactions by their sessions, also in claims: a console's claims belong to its transaction.
     for wait in &mut waits {
         std::iter::once(&mut wait.waiter).chain(&mut wait.blockers).for_each(|id| *id = owners.of(*id));

@@ -33,8 +33,10 @@ pub struct LockOptions {
     pub waits: bool,
 }
 
-/// Lets the drain of a master admit the holders of the advisory locks that its transactions wait for.
+/// Lets the drain of a master admit the holders of the advisory locks that its transactions wait for, and the
+/// waits for tables find the deadlocks that lead through such locks.
 pub fn start() {
+    crate::router::coordinator::table_locks::set_wait_graph(deadlocks::around_table_waits);
     draining::set_advisory_waits(|| deadlocks::waits_of_transactions(&waiting_claims()));
 }
 

@@ -1,10 +1,11 @@
 //! The client's call, as the adapters of its statement and of the routines within it share it.
 
+use crate::router::coordinator::table_locks::WeakLocks;
 use crate::router::coordinator::{BucketOwners, StatementKey, StatementScope};
 use model::{Error, Result};
 use sql::cluster::UndoPoint;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The default is that of a fragment, or of a statement that does not run.
 #[derive(Default)]
@@ -12,6 +13,9 @@ pub(super) struct SharedCall {
     transaction: Mutex<CurrentTransaction>,
     /// Whether the transaction belongs to a stream, a Lua function or a Lua procedure, which expects it not to end.
     pub is_bound: bool,
+    /// Whether a client controls the transaction.
+    pub is_interactive: bool,
+    pub weak_locks: Option<Arc<WeakLocks>>,
     pub migration: MigrationProgress,
     /// Whether it has tried to advance or to set a sequence.
     pub changes_sequence: AtomicBool,
@@ -40,7 +44,12 @@ pub(super) struct MigrationProgress {
 impl SharedCall {
     /// Must be called on the fiber of the call.
     pub fn new(statement: &StatementScope) -> Self {
-        let call = Self { is_bound: crate::interactive::binding::is_bound(), ..Self::default() };
+        let call = Self {
+            is_bound: crate::interactive::binding::is_bound(),
+            is_interactive: statement.transaction.is_interactive,
+            weak_locks: Some(Arc::clone(&statement.transaction.weak_locks)),
+            ..Self::default()
+        };
         call.follow(statement);
         call
     }

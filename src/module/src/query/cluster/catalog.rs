@@ -7,12 +7,17 @@ use crate::host::Deadline;
 use crate::host::audit;
 use crate::node::{self, propose, schema_change};
 use crate::query::placement;
+use crate::query::schema;
 use crate::query::temporary;
+use crate::router::coordinator::table_locks::implicit_locks;
 use crate::router::sequences;
 use async_trait::async_trait;
-use model::{AccessChange, Code, Result, SchemaChange, sqlstate};
+use catalog::CasGuard;
+use catalog::transactions::DraftChange;
+use model::{AccessChange, Code, Error, RequiredRights, Result, SchemaChange, sqlstate};
 use postgres::session::{Notice, Severity};
-use sql::cluster::{CatalogWriter, PlacementStatement};
+use sql::cluster::{CatalogWriter, PlacementStatement, Schema};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -20,20 +25,43 @@ impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        let propose = move || audit::with_client(client, || propose::with_cas_guard(guard, change));
+        let key = self.call.key();
+        let holder = move || key?.failed_statement().ok()?.transaction.lock_holder().map(CasGuard::LockHolder);
+        let propose = move || audit::with_client(client, || propose::with_cas_guard(guard.or_else(holder), change));
         let proposed = bridge::on_tx_fiber(propose).await?;
         self.call.migration.has_changed_catalog.store(true, Ordering::Relaxed);
         Ok(proposed)
     }
-}
 
-#[async_trait]
-impl CatalogWriter for ClusterAdapter {
-    async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+    async fn add_to_draft(&self, change: DraftChange, deadline: Instant) -> Result<()> {
+        let session = self.client_session.clone().ok_or_else(|| Error::internal("a draft has no session"))?;
+        let (call, client, by) = (Arc::clone(&self.call), self.client.clone(), self.role());
+        self.on_own_fiber(move |statement| {
+            audit::with_client(client, || statement.add_to_draft(&session, change, by, Deadline::at(deadline)))?;
+            call.follow(statement);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes a schema change that commits by itself, once no transaction is in its way.
+    async fn change_online(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+        let (by, schema) = (self.role(), self.admission.schema());
+        loop {
+            match self.try_change_online(change.clone(), deadline).await {
+                Err(error) if error.code == Code::LockNotAvailable => {
+                    let (change, state) = (change.clone(), Arc::clone(&schema.state));
+                    self.on_own_fiber(move |it| it.await_blockers(&change, by, &state, Deadline::at(deadline))).await?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_change_online(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
         let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
-        access::temporary::check_change(client.as_deref(), &change)?;
         let change = move || {
             let propose = || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);
@@ -45,15 +73,55 @@ impl CatalogWriter for ClusterAdapter {
             result?;
             if ends_leases { sequences::await_end_of_leases(node::get()?, Deadline::at(deadline)) } else { Ok(()) }
         };
-        self.propose(change).await?;
+        self.propose(change).await
+    }
+}
+
+#[async_trait]
+impl CatalogWriter for ClusterAdapter {
+    async fn lock_used_tables(&self, needs: &[RequiredRights], is_query: bool, deadline: Instant) -> Result<bool> {
+        let Some(locks) = self.call.weak_locks.as_ref().filter(|_| !needs.is_empty()) else { return Ok(false) };
+        let (schema, newest) = (self.admission.schema(), || schema::current().map(|it| Arc::clone(&it.state)));
+        let busy = schema
+            .state
+            .used_tables(needs)
+            .into_iter()
+            .flat_map(|(table, rights)| implicit_locks(table, rights, is_query))
+            .find(|(target, mode)| !locks.try_take(*target, *mode, newest));
+        let Some((target, mode)) = busy else { return Ok(false) };
+        self.on_own_fiber(move |it| it.take_weak_lock(target, mode, Deadline::at(deadline))).await.map(|()| true)
+    }
+
+    fn has_transactional_ddl(&self) -> bool {
+        let client = self.client_session.as_ref();
+        let Some((client, schema)) = client.zip(schema::of_client(client)) else { return false };
+        let is_in_transaction = (self.call.is_interactive || self.is_for_body) && !self.call.is_bound;
+        schema.has_draft()
+            || is_in_transaction
+                && schema.supports_table_locks()
+                && !client.variables().current().commits_before_schema_change
+    }
+
+    async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+        access::temporary::check_change(self.client_session.as_deref(), &change)?;
+        match self.has_transactional_ddl() {
+            true => self.add_to_draft(DraftChange::Schema(Box::new(change)), deadline).await?,
+            false => self.change_online(change, deadline).await?,
+        }
         // The rest of the statement may use the objects that it has just created.
         self.admission.reauthorize()
     }
 
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
         let by = self.role();
-        let propose =
-            |change| self.propose(move || access::change::propose_and_wait(change, by, Deadline::at(deadline)));
+        let propose = |change| async move {
+            match self.has_transactional_ddl() {
+                true => self.add_to_draft(DraftChange::Access(Box::new(change)), deadline).await,
+                false => {
+                    self.propose(move || access::change::propose_and_wait(change, by, Deadline::at(deadline))).await
+                }
+            }
+        };
         match (propose(change.clone()).await, &self.client_session) {
             // Tarantool's limit on users does not concern the PostgreSQL port.
             (Err(error), Some(client)) if error.code == Code::LimitExceeded => {
@@ -68,6 +136,9 @@ impl CatalogWriter for ClusterAdapter {
     }
 
     async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>> {
+        if self.has_transactional_ddl() && self.call.is_interactive && !statement.is_dry_run {
+            return Err(postgres::control::schema_change_in_transaction_error());
+        }
         let by = self.role();
         self.propose(move || placement::execute_statement(&statement, by, Deadline::at(deadline))).await
     }

@@ -133,7 +133,14 @@ impl ClusterAdapter {
     }
 
     pub fn for_fragment(key: QueryKey, fragment_context: Option<Context>, replicas: Option<ReplicaChoice>) -> Self {
-        Self { fragment: Some(key), fragment_context, replicas: ReplicaUse::chosen(replicas), ..Self::default() }
+        let admission = StatementAuthorization::of_fragment(fragment_context.map(|context| context.id));
+        Self {
+            admission,
+            fragment: Some(key),
+            fragment_context,
+            replicas: ReplicaUse::chosen(replicas),
+            ..Self::default()
+        }
     }
 
     pub fn internal(statement: &StatementScope, once: Option<MigrationStatementGuard>) -> Self {

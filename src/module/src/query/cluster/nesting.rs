@@ -161,7 +161,9 @@ fn check_boundary(
         TransactionBoundary::BeforeSchemaChange => {
             statement.check_writable()?;
             let Some(variables) = client.map(ClientSession::variables) else { return Ok(false) };
-            let is_within = transaction.has_changes() || (transaction.is_interactive && variables.is_in_block());
+            let is_within = transaction.has_changes()
+                || transaction.has_draft()
+                || (transaction.is_interactive && variables.is_in_block());
             if is_within && !variables.current().commits_before_schema_change {
                 return Err(postgres::control::schema_change_in_transaction_error());
             }

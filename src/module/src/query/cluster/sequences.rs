@@ -4,6 +4,7 @@ use super::ClusterAdapter;
 use crate::host::{Deadline, audit};
 use crate::router::sequences;
 use catalog::SequencePosition;
+use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, sqlstate};
 use postgres::sequence_values::SequenceValues;
 use sql::cluster::{Authorizer, DataWriter, SequenceCall, require_sequence};
@@ -34,6 +35,11 @@ impl ClusterAdapter {
                 let position = SequencePosition { last: value, is_called };
                 self.in_statement(move |statement| {
                     statement.check_writable()?;
+                    statement.take_weak_lock(
+                        LockTarget::Sequence(id),
+                        TableLockMode::RowExclusive,
+                        Deadline::at(deadline),
+                    )?;
                     audit::with_client(client, || sequences::set_position(id, position, by, Deadline::at(deadline)))
                 })
                 .await?;

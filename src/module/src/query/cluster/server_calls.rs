@@ -7,6 +7,7 @@ use crate::query::activity::cluster::{self, Signal, SignalOutcome};
 use crate::query::advisory::{self, LockOptions};
 use crate::router::coordinator::StatementScope;
 use catalog::Identity;
+use model::table_lock::LockTarget;
 use model::{Result, sqlstate};
 use postgres::session::{ClientSession, Notice, Severity};
 use sql::cluster::ServerCall;
@@ -14,14 +15,20 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl ClusterAdapter {
-    /// A call may wait for long, so it has a fiber of its own.
     pub(super) async fn run_server_call(&self, call: ServerCall, deadline: Instant) -> Result<bool> {
-        let (client, last_timeout) = (self.client_session.clone(), self.last_timeout());
+        let client = self.client_session.clone();
         let by = self.admission.user().map_or_else(Identity::admin, |user| user.identity.clone());
-        let work = self.work_in_statement(move |statement: &StatementScope| {
-            let result = run(call, client.as_ref(), statement, &by, Deadline::at(deadline));
-            result.inspect_err(|error| last_timeout.record(error))
-        });
+        self.on_own_fiber(move |statement| run(call, client.as_ref(), statement, &by, Deadline::at(deadline))).await
+    }
+
+    /// Like `in_statement`, for work that may wait for long.
+    pub(super) async fn on_own_fiber<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let last_timeout = self.last_timeout();
+        let work =
+            self.work_in_statement(move |it: &StatementScope| work(it).inspect_err(|error| last_timeout.record(error)));
         bridge::on_own_fiber("pico_server_call", work).await
     }
 }
@@ -47,6 +54,10 @@ fn run(
     match call {
         ServerCall::Lock { lock, is_for_transaction, waits } => {
             advisory::lock(client, statement, lock, LockOptions { is_for_transaction, waits }, deadline)
+        }
+        ServerCall::LockTable { table, mode, waits } => {
+            let client = shared_client.ok_or_else(advisory::no_session_error)?;
+            statement.take_lock(client, (LockTarget::Table(table), mode), waits, deadline).map(|()| true)
         }
         ServerCall::Unlock(lock) => {
             // A repetition of the statement would release the lock twice.

@@ -124,11 +124,12 @@ impl DataWriter for ClusterAdapter {
         self.has_generated_values.store(true, Ordering::Relaxed);
         self.call.changes_sequence.store(true, Ordering::Relaxed);
         let (sequence, client) = (sequence.clone(), self.client_session.clone());
-        // Only PostgreSQL clients are refused `nextval` in a read-only transaction: others may rely on it.
-        let statement = self.call.key().filter(|_| client.is_some());
+        let key = self.call.key();
         bridge::on_tx_fiber(move || {
-            statement.map_or(Ok(()), |key| key.statement()?.check_writable())?;
-            sequences::next_values(&sequence, count, client.as_deref(), Deadline::at(deadline))
+            let statement = key.map(|key| key.statement()).transpose()?;
+            // Only PostgreSQL clients are refused `nextval` in a read-only transaction: others may rely on it.
+            statement.as_ref().filter(|_| client.is_some()).map_or(Ok(()), |it| it.check_writable())?;
+            sequences::next_values(&sequence, count, statement.as_ref(), client.as_deref(), Deadline::at(deadline))
         })
         .await
     }

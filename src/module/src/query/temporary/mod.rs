@@ -85,7 +85,10 @@ fn drop_schema(schema: &str, deadline: Deadline) -> Result<()> {
 ///
 /// Errors: those of a schema change.
 pub fn discard(client: &ClientSession) -> Result<()> {
-    let own = &client.temporary;
+    let (own, draft) = (&client.temporary, *client.draft());
+    if draft.is_some() {
+        return Err(postgres::control::schema_change_in_transaction_error());
+    }
     // A session ends if it loses a schema that is in use.
     own.set_in_use(false);
     drop_schema(own.name(), cleanup_deadline()).inspect_err(|_| own.set_in_use(true))?;

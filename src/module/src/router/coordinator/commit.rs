@@ -19,7 +19,7 @@ impl StatementScope {
     /// Errors: `Unknown` when the outcome is not known. After any other, nothing is committed.
     pub fn commit(&self, deadline: Deadline) -> Result<()> {
         let began_s = clock::now_s();
-        let result = self.check_and_commit(deadline);
+        let result = self.committing_draft(deadline, || self.check_and_commit(deadline));
         metrics::events::record_commit(clock::now_s() - began_s, result.as_ref().err().map(|error| error.code));
         result.map_err(|error| self.transaction.mark_if_partly_committed(error))
     }
@@ -87,7 +87,7 @@ impl CoordinatorHost for FiberHost<&StatementScope> {
     }
 
     fn has_global_changes(&self) -> bool {
-        self.0.transaction.global_rows.has_changes()
+        self.0.transaction.global_rows.has_changes() || self.0.transaction.owns_catalog_record()
     }
 
     async fn check_locked_global_rows(&self, deadline: Deadline) -> Result<()> {

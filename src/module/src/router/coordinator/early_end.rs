@@ -71,8 +71,10 @@ impl StatementScope {
         let transaction = &self.transaction;
         self.check()?;
         self.mark_not_restartable();
-        if self.is_open() {
-            self.end_on_members(boundary, deadline)?;
+        match boundary {
+            _ if !self.is_open() => {}
+            TransactionBoundary::Commit | TransactionBoundary::Rollback => self.end_on_members(boundary, deadline)?,
+            _ => self.keeping_table_locks(deadline, || self.end_on_members(boundary, deadline))?,
         }
         // A change validates existing rows, which needs the newest ones and no snapshot of the transaction.
         transaction.is_changing_schema.set(boundary == TransactionBoundary::BeforeSchemaChange);
@@ -89,7 +91,7 @@ impl StatementScope {
 
     fn end_on_members(&self, boundary: TransactionBoundary, deadline: Deadline) -> Result<()> {
         let (transaction, next_id) = (&self.transaction, registry::next_id()?);
-        let has_actions = !transaction.channel_actions.is_empty();
+        let has_actions = !transaction.channel_actions.is_empty() || transaction.owns_catalog_record();
         let commits =
             boundary != TransactionBoundary::Rollback && (has_actions || !transaction.members.borrow().is_empty());
         let has_changes = has_actions || transaction.has_changes();

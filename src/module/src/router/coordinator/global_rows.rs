@@ -11,6 +11,7 @@ use crate::storage::transactions::definitions::{check_held_table, to_held_table}
 use crate::storage::{self, transactions::messages, transactions::recovery};
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
 use catalog::op::{FORMAT_14, FORMAT_WITH_OPERATIONS, FORMAT_WITH_POSTGRES};
+use catalog::transactions::{Action, lost_error};
 use catalog::{Op, State};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
@@ -252,7 +253,7 @@ impl StatementScope {
         let (transaction, rows) = (&self.transaction, &self.transaction.global_rows);
         let has_written = || transaction.members.borrow().values().any(|member| member.holdings.intent_bytes > 0);
         let mode = match transaction.is_serializable() {
-            true if rows.has_changes() => LockMode::Update,
+            true if rows.has_changes() || transaction.owns_catalog_record() && has_written() => LockMode::Update,
             true if rows.has_read.get() && has_written() => LockMode::Share,
             _ => return Ok(()),
         };
@@ -277,6 +278,7 @@ impl StatementScope {
     /// Returns the index of the entry that has committed the rows.
     pub(super) fn propose_global_rows(&self, prepared: Option<PreparedTransaction>, deadline: Deadline) -> Result<u64> {
         let (node, tables) = (node::get()?, self.transaction.global_rows.net_changes()?);
+        let owns_record = self.transaction.owns_catalog_record();
         loop {
             let (state, mut writes) = (node.state(), Vec::new());
             // A later schema change counts as a write, and so makes the catalog reject the entry.
@@ -293,7 +295,12 @@ impl StatementScope {
                     changes: changes.encode(&state),
                 });
             }
-            match node.propose(Op::CommitGlobalRows { writes, prepared }, deadline) {
+            let op = match owns_record {
+                true if state.transactions.find(self.transaction.current_id()).is_none() => return Err(lost_error()),
+                true => self.transaction.catalog_op(Action::Commit { writes, prepared }),
+                false => Op::CommitGlobalRows { writes, prepared },
+            };
+            match node.propose(op, deadline) {
                 Ok(result) => return Ok(result.index),
                 Err(error) if error.code == Code::Conflict && !deadline.has_passed() => node.catch_up(deadline)?,
                 Err(error) if matches!(error.code, Code::SchemaChanged | Code::TransactionAborted) => {

@@ -8,9 +8,11 @@
 //! has timed out cannot change the transaction any more.
 
 mod backup_scan;
+pub mod catalog_record;
 mod channels;
 mod commit;
 mod constraints;
+mod draft;
 mod early_end;
 mod global_rows;
 mod last_statement;
@@ -24,6 +26,7 @@ mod routines;
 mod snapshot;
 mod snapshot_routes;
 mod staging;
+pub mod table_locks;
 
 pub use locking::await_lock_turn;
 pub use requests::{LocksOnRollback, ReleaseMode, WorkOptions, WorkTarget};
@@ -43,7 +46,9 @@ use model::{
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
+use transactions::advisory::{Owner, session_owner};
 use transactions::commit::Holdings;
 use transactions::protocol::SnapshotRef;
 
@@ -74,6 +79,8 @@ pub struct Transaction {
     /// The snapshot of the whole transaction, once it is taken.
     snapshot: Cell<Option<SnapshotRef>>,
     snapshot_routes: RefCell<Option<Rc<snapshot_routes::SnapshotRoutes>>>,
+    /// The same two, while a schema change validates the newest rows.
+    suspended_snapshot: Cell<Option<SuspendedSnapshot>>,
     snapshots_taken: Cell<u32>,
     /// The snapshot that a backup reads.
     backup_snapshot: Cell<Option<SnapshotRef>>,
@@ -95,7 +102,13 @@ pub struct Transaction {
     checks: constraints::ConstraintChecks,
     channel_actions: PendingActions,
     on_rollback: RefCell<Option<RollbackHook>>,
+    /// The pid of its PostgreSQL session.
+    session: Cell<Option<i32>>,
+    pub weak_locks: Arc<table_locks::WeakLocks>,
+    catalog_record: RefCell<Option<catalog_record::CatalogRecord>>,
 }
+
+type SuspendedSnapshot = (SnapshotRef, Option<Rc<snapshot_routes::SnapshotRoutes>>);
 
 /// Releases the locks that no master knows and that were taken from this command on; all of them for 0. It may yield.
 pub type RollbackHook = Rc<dyn Fn(u32)>;
@@ -165,6 +178,7 @@ impl Transaction {
             members: RefCell::default(),
             snapshot: Cell::new(None),
             snapshot_routes: RefCell::default(),
+            suspended_snapshot: Cell::new(None),
             snapshots_taken: Cell::new(0),
             backup_snapshot: Cell::new(None),
             has_run_statement: Cell::new(false),
@@ -179,6 +193,9 @@ impl Transaction {
             checks: constraints::ConstraintChecks::default(),
             channel_actions: PendingActions::default(),
             on_rollback: RefCell::default(),
+            session: Cell::new(None),
+            weak_locks: Arc::default(),
+            catalog_record: RefCell::default(),
         }))
     }
 
@@ -186,6 +203,8 @@ impl Transaction {
     pub fn begin_call(self: &Rc<Self>) -> StatementScope {
         self.call.update(|call| call + 1);
         self.call_start.set(self.next_command());
+        self.weak_locks.begin_call(self.call_start.get());
+        self.resume_snapshot();
         self.failure.take();
         self.is_changing_schema.set(false);
         StatementScope { transaction: Rc::clone(self), call: self.call.get(), waits_for_locks: true }
@@ -225,6 +244,27 @@ impl Transaction {
     /// Restores the access mode of a savepoint.
     pub fn restore_read_only(&self, is_read_only: bool) {
         self.is_read_only.set(is_read_only);
+    }
+
+    /// Its session, or else itself, as the holder of locks.
+    fn owner(&self) -> Owner {
+        self.session.get().map_or(self.current_id(), session_owner)
+    }
+
+    fn suspend_snapshot(&self) {
+        if let Some(snapshot) = self.snapshot.take() {
+            self.suspended_snapshot.set(Some((snapshot, self.snapshot_routes.take())));
+            self.is_changing_schema.set(true);
+        }
+    }
+
+    fn resume_snapshot(&self) {
+        if let Some((snapshot, routes)) = self.suspended_snapshot.take() {
+            self.snapshot.set(Some(snapshot));
+            self.snapshot_routes.replace(routes);
+            self.is_changing_schema.set(false);
+            self.members.borrow_mut().values_mut().for_each(|member| member.needs_release |= !member.is_left_out);
+        }
     }
 
     fn is_serializable(&self) -> bool {
@@ -359,6 +399,7 @@ impl StatementScope {
     pub fn end_call<T>(&self, result: Result<T>, deadline: Deadline) -> Result<T> {
         let transaction = &self.transaction;
         transaction.await_early_end();
+        transaction.resume_snapshot();
         let result = result.and_then(|value| self.check_constraints(deadline).map(|()| value));
         transaction.call.update(|call| call + 1);
         // A write that has committed by itself counts, even if the transaction was cancelled meanwhile.

@@ -7,6 +7,7 @@ use crate::host::Deadline;
 use crate::router::{self, ReplicasetRoute, TableRoute};
 use crud::retry::{AttemptFailure, RequestKind};
 use model::msgpack::{Reader, write_array_len};
+use model::table_lock::{LockTarget, TableLockMode};
 use model::{BucketId, Code, Error, LockMode, Result, Table, Value};
 use serde_bytes::ByteBuf;
 use std::rc::Rc;
@@ -74,6 +75,7 @@ impl StatementScope {
         if search.values.is_empty() {
             return Ok(Vec::new());
         }
+        self.take_weak_lock(LockTarget::Table(search.table.id), TableLockMode::RowShare, deadline)?;
         // All work on constraints passes here, and a request that needs no wait would not notice the deadline.
         if deadline.has_passed() {
             let message = format!("timed out searching table \"{}\" for a constraint", search.table.name);

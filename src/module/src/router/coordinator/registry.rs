@@ -47,10 +47,15 @@ fn find_running(id: TransactionId) -> Option<Rc<Transaction>> {
     find(id).filter(|transaction| !transaction.is_ended.get())
 }
 
+/// The transactions that have not ended. That of a short statement is here from its first lock on a row.
+pub(super) fn running() -> Vec<Rc<Transaction>> {
+    let all: Vec<Rc<Transaction>> = REGISTERED.with_borrow(|all| all.values().filter_map(Weak::upgrade).collect());
+    all.into_iter().filter(|transaction| !transaction.is_ended.get()).collect()
+}
+
 /// The age in seconds of each open transaction.
 pub fn open_ages_s() -> Vec<f64> {
-    let all: Vec<Rc<Transaction>> = REGISTERED.with_borrow(|all| all.values().filter_map(Weak::upgrade).collect());
-    let (open, now_us) = (all.iter().filter(|it| it.is_open.get() && !it.is_ended.get()), clock::wall_us());
+    let (open, now_us) = (running().into_iter().filter(|it| it.is_open.get()), clock::wall_us());
     open.map(|transaction| (now_us - transaction.started_us).max(0) as f64 / 1e6).collect()
 }
 
@@ -73,7 +78,6 @@ pub fn handle(request: Request) -> Result<Result<Response>, Box<Request>> {
 
 fn list() -> Result<Vec<TransactionInfo>> {
     let coordinator = &node::get()?.me.name;
-    let all: Vec<Rc<Transaction>> = REGISTERED.with_borrow(|all| all.values().filter_map(Weak::upgrade).collect());
     // A query outside a transaction is listed in `_pico_query` instead.
     let is_listed = |it: &&Rc<Transaction>| it.is_open.get() || it.members.borrow().values().any(|it| it.needs_release);
     let describe = |transaction: &Rc<Transaction>| TransactionInfo {
@@ -85,7 +89,7 @@ fn list() -> Result<Vec<TransactionInfo>> {
         started_us: transaction.started_us,
         statement: None,
     };
-    Ok(all.iter().filter(|it| !it.is_ended.get()).filter(is_listed).map(describe).collect())
+    Ok(running().iter().filter(is_listed).map(describe).collect())
 }
 
 fn with_statements(mut listed: Vec<TransactionInfo>) -> Result<Vec<TransactionInfo>> {

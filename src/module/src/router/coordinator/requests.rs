@@ -85,6 +85,10 @@ impl Transaction {
     }
 
     pub(super) fn run_rollback_hook(&self, command: u32) {
+        if self.roll_back_catalog_record(command).is_err() {
+            self.abandon(catalog::transactions::lost_error());
+        }
+        self.weak_locks.release_from(command);
         let hook = self.on_rollback.borrow().clone();
         hook.inspect(|hook| hook(command));
     }
@@ -196,6 +200,7 @@ impl StatementScope {
         self.is_open()
             && (transaction.snapshot.get().is_some()
                 || !transaction.global_rows.is_empty()
+                || transaction.has_draft()
                 || site.is_some_and(|target| has_intents(target) || self.may_have_lost_locks()))
     }
 
@@ -293,6 +298,7 @@ impl StatementScope {
         self.check()?;
         let (transaction, keeps_locks) = (&self.transaction, locks == LocksOnRollback::Keep);
         transaction.next_command();
+        transaction.resume_snapshot();
         transaction.global_rows.rollback_to(command);
         transaction.checks.rollback_to(command);
         transaction.channel_actions.rollback_to(command);

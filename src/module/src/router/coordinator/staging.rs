@@ -15,6 +15,7 @@ use crud::ordered_key::KeyFormat;
 use crud::retry::{self, AttemptFailure, RequestKind, RetryDecision};
 use crud::wire::{self, Op, OpResponse};
 use model::msgpack::Reader;
+use model::table_lock::{LockTarget, TableLockMode};
 use model::{BucketId, Code, Error, LockWait, Result, Table};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -159,6 +160,8 @@ impl StatementScope {
     ///
     /// Errors: `Conflict` when rows lack their expected values; all rows are locked then. Those of the changes.
     pub fn stage(&self, table: &Arc<Table>, encoded: EncodedChanges, deadline: Deadline) -> Result<u64> {
+        // A referential action or a schema change writes tables that its statement has not locked.
+        self.take_weak_lock(LockTarget::Table(table.id), TableLockMode::RowExclusive, deadline)?;
         self.check_writable()?;
         let (router, changes, rekeyed) = (router::get()?, Rc::new(encoded.changes), encoded.rekeyed);
         // Staged rows take no effect before the commit, so the request is retried like a read.

@@ -154,7 +154,7 @@ impl BackupScan {
         let (attachment, horizon) = (pinned.rows.attach(), Horizon::Snapshot(view.borrow().timestamp()));
         let mut scans = Vec::with_capacity(tables.len());
         for (id, version) in tables {
-            let layout = served.get(id).ok_or_else(|| served.missing_table_error(id))?;
+            let layout = served.committed(id).ok_or_else(|| served.missing_table_error(id))?;
             check_version(layout, version)?;
             pinned.old_versions(layout, &buckets)?;
             let request = SliceRequest {

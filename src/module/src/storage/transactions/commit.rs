@@ -162,7 +162,7 @@ pub(super) fn apply_all(store: &mut BoxStore, intents: &[TableIntents], written:
     Ok(())
 }
 
-pub(super) fn next_slice<'r>(rows: impl Iterator<Item = (&'r Key, &'r Version)>) -> Vec<(Key, Version)> {
+pub fn next_slice<'r>(rows: impl Iterator<Item = (&'r Key, &'r Version)>) -> Vec<(Key, Version)> {
     let mut bytes = 0;
     let is_within = |(_, version): &(&Key, &Version)| {
         bytes += version.tuple.len();

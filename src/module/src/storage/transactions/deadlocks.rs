@@ -15,7 +15,7 @@ const NEXT_CHECK_MS: u64 = 1_000;
 /// How long a master may take to list its waits.
 const ANSWER_MS: u64 = 250;
 
-pub(super) fn deadlock_error() -> Error {
+pub fn deadlock_error() -> Error {
     Error::new(Code::Deadlock, "deadlock detected: this transaction and others were waiting for each other's locks")
         .with_hint("run the transaction again; to avoid deadlocks, lock rows in the same order everywhere")
 }

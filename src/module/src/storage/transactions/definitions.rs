@@ -1,10 +1,12 @@
 //! Fails a transaction whose tables have changed under it. Every request, scan and step of a commit passes here.
 
 use super::Transactions;
+use crate::host::Deadline;
 use crate::node;
 use crate::storage::{TableSet, relocating};
 use catalog::State;
 use crud::Layout;
+use crud::overlay::SharedOverlay;
 use model::temporary::is_temporary;
 use model::{Result, TableId, TransactionId};
 use std::sync::Arc;
@@ -33,7 +35,46 @@ pub fn check_held_table(held: &HeldTable, state: &State) -> Result<()> {
     held.check(state.schema.tables.get(&held.table.name).map(|now| &**now), truncation_in(state, held.table.id))
 }
 
+/// Waits until no other transaction has uncommitted rows in a table, and returns those that still do. Those that are
+/// ending get some time even without a wait, because their clients may know of their end.
+pub fn await_writers(table: TableId, own: TransactionId, until: Deadline) -> Result<Vec<TransactionId>> {
+    const FINISH_MS: u64 = 500;
+    let storage = crate::storage::get()?;
+    if storage.tables().get(table).is_some_and(|layout| layout.table.engine == model::Engine::Vinyl) {
+        storage.await_barrier(&storage.in_flight.barrier(|_| false), Deadline::after_ms(FINISH_MS))?;
+    }
+    let Some(all) = super::existing() else { return Ok(Vec::new()) };
+    let writers = || -> Vec<TransactionId> {
+        let participants = all.participants.borrow();
+        participants.iter().filter(|(id, it)| *id != own && it.intents.contains_key(&table)).map(|(id, _)| id).collect()
+    };
+    let are_ending = writers().iter().all(|id| all.participants.borrow().is_finishing(*id));
+    let until = if are_ending { Deadline::after_ms(FINISH_MS) } else { until };
+    _ = all.changed.wait_until(until, "the writers of a table", || writers().is_empty().then_some(()));
+    Ok(writers())
+}
+
+/// The uncommitted rows that the transaction of the pending step has in a table.
+pub fn rows_of_pending_step(state: &State, table: TableId) -> Option<SharedOverlay> {
+    let (_, id, _) = state.schema.pending_step()?;
+    super::existing()?.participants.borrow().find(id)?.rows_of(table).cloned()
+}
+
 impl Transactions {
+    /// Forgets the rows of the tables that a committing draft has dropped or replaced. Only ROLLBACK TO needed them.
+    pub(super) fn forget_replaced_rows(&self, id: TransactionId) -> Result<()> {
+        let state = node::get()?.state();
+        if state.transactions.draft_of(id).is_some() {
+            let view = state.view(id);
+            self.participants
+                .borrow_mut()
+                .get(id)?
+                .intents
+                .retain(|table, _| view.schema.table_by_id(*table).is_some());
+        }
+        Ok(())
+    }
+
     /// Checks that a transaction's locks and intents are valid for the present definitions of their tables.
     ///
     /// Errors: `Conflict`.
@@ -44,6 +85,7 @@ impl Transactions {
         if participant.phase == Phase::Active {
             let is_dropped = |held: &HeldTable| {
                 is_temporary(&held.table.name)
+                    && !tables.is_drafted(held.table.id)
                     && state.schema.tables.get(&held.table.name).is_none_or(|now| now.id != held.table.id)
                     && state.schema.tables.values().all(|now| now.stable_id() != held.table.stable_id())
             };
@@ -51,7 +93,8 @@ impl Transactions {
                 participant.intents.remove(&table);
             }
         }
-        for held in participant.held_tables.iter() {
+        // The steps of a draft have taken the rows of its own transaction into account, and nobody else has any.
+        for held in participant.held_tables.iter().filter(|held| !tables.is_drafted(held.table.id)) {
             check_held_table(held, &state)?;
             // The other tier may serve the rows of a sealed table before this instance learns of the switch.
             let sealed = tables.get(held.table.id).map_or(Ok(()), |layout| relocating::check_not_sealed(layout));
@@ -61,7 +104,14 @@ impl Transactions {
             let (written, now) = (Arc::clone(intents.rows.borrow().layout()), tables.get(*table));
             match now.filter(|_| intents.truncation == truncation_in(&state, *table)) {
                 Some(now) if now.table.version == written.table.version => {}
-                Some(now) if now.accepts_tuples_of(&written) => intents.rows.borrow_mut().set_layout(Arc::clone(now)),
+                // An older definition returns when a step is rolled back.
+                Some(now)
+                    if tables.is_drafted(*table)
+                        || now.table.version < written.table.version
+                        || now.accepts_tuples_of(&written) =>
+                {
+                    intents.rows.borrow_mut().set_layout(Arc::clone(now))
+                }
                 _ => {
                     let cause = format!("table \"{}\" was changed after the transaction wrote it", written.table.name);
                     return Err(serialization_error(&cause));

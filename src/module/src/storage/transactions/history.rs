@@ -179,16 +179,26 @@ impl SnapshotView {
         if !is_temporary(&table.name) || coverage.only.is_some() || !coverage.has_sharded || is_known {
             return Ok(None);
         }
+        self.versions_in_layout(layout)
+    }
+
+    /// The version that a table's committed definition had at the pin; None if the snapshot lacks the table.
+    pub fn committed_version(&self, table: TableId) -> Option<u64> {
+        self.coverage.layout(table).and(self.coverage.layouts.committed(table)).map(|layout| layout.table.version)
+    }
+
+    /// Like `old_versions`, for a definition that the snapshot lacks but whose stored rows are the same.
+    pub fn versions_in_layout(&self, layout: &Arc<Layout>) -> Result<Option<SharedOverlay>> {
         let mut view = self.view.borrow_mut();
         view.watch(layout);
-        let versions = view.old_versions(table.id)?.cloned();
+        let versions = view.old_versions(layout.table.id)?.cloned();
         Ok(versions.inspect(|versions| versions.borrow_mut().set_layout(Arc::clone(layout))))
     }
 
     /// Whether the reads of a table need no validation, because it is temporary. A table that the snapshot lacks cannot
     /// have been read otherwise.
     pub fn is_private(&self, table: TableId) -> bool {
-        self.coverage.layouts.get(table).is_none_or(|layout| is_temporary(&layout.table.name))
+        self.coverage.layouts.committed(table).is_none_or(|layout| is_temporary(&layout.table.name))
     }
 
     /// Calls `check` with up to `count` of the changes since the pin that have not passed it before. Returns whether

@@ -180,6 +180,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
     }
 
     async fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
+        self.0.forget_replaced_rows(id)?;
         let demand = reservation::charge(&intents_of(self, id)?, true)?;
         // Nothing would release the reservation of a transaction that was forgotten meanwhile.
         self.0.participants.borrow_mut().get(id)?;

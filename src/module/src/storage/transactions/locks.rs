@@ -321,6 +321,7 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8], action: Rights) -> Re
         return Ok(());
     }
     layout.table.check_not_frozen()?;
+    storage::table_locks::check_external_writer(&layout.table)?;
     if !layout.table.constraints.is_empty() {
         return Err(storage::needs_transaction_error(&layout.table.name));
     }
@@ -335,6 +336,7 @@ pub fn check_external_write(layout: &Layout, tuple: &[u8], action: Rights) -> Re
 pub fn check_external_truncation(layout: &Layout) -> Result<()> {
     let (table, hint) = (&layout.table, "use TRUNCATE or picodata.crud.truncate");
     table.check_not_frozen()?;
+    storage::table_locks::check_external_writer(table)?;
     table.check_no_trigger_missed(Rights::TRUNCATE)?;
     if !table.constraints.is_empty() {
         return Err(storage::needs_transaction_error(&table.name).with_hint(hint));

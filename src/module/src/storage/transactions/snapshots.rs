@@ -87,13 +87,25 @@ impl PinnedSnapshot {
             true => serialization_error(&error.message),
             false => error,
         })?;
-        let versions = versions.filter(|versions| versions.borrow().layout().table.version == table.version);
+        let versions = match versions.filter(|versions| versions.borrow().layout().table.version == table.version) {
+            None => self.versions_beside_draft(layout)?,
+            found => found,
+        };
         let changed = || self.unusable(&format!("table \"{}\" was changed after the snapshot was taken", table.name));
         let (own, at) = (self.buckets.borrow(), self.rows.view.borrow().timestamp());
         if layout.is_sharded() && !buckets.iter().all(|range| own.has_rows(*range, at)) {
             return Err(self.unusable(&format!("rows of table \"{}\" moved after the snapshot was taken", table.name)));
         }
         versions.ok_or_else(changed)
+    }
+
+    /// Returns the old versions if only a draft has changed the definition, or has created the table. A draft changes
+    /// no stored row, and nobody else writes its own tables.
+    fn versions_beside_draft(&self, layout: &Layout) -> Result<Option<SharedOverlay>> {
+        let (tables, id, version) = (storage::get()?.tables(), layout.table.id, layout.table.version);
+        let is_kept = tables.committed(id).map(|it| it.table.version) == self.rows.committed_version(id);
+        let current = tables.for_reader(id, version).filter(|it| is_kept && it.table.version == version);
+        current.map_or(Ok(None), |current| self.rows.versions_in_layout(current))
     }
 
     /// Checks that none of the snapshot's buckets has moved to another replicaset.

@@ -66,6 +66,9 @@ impl Transactions {
             return Err(stuck.cause.clone());
         }
         let (intents, epoch) = (intents_of(&FiberHost(self), id)?, self.epoch.get());
+        for table in intents.iter().map(|it| it.rows.borrow().layout().table.id) {
+            crate::storage::table_locks::await_settled(table)?;
+        }
         let applied = headroom::retry(headroom::STEPS_MAX, || {
             logical_clock::with_stamp(at, || self.apply_prepared(id, written))
                 .inspect_err(|_| on_failed_write(&intents))

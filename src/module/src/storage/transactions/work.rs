@@ -95,6 +95,13 @@ impl CommittedRows for CommittedStorageRows<'_> {
         self.all.check_current(self.context).map(drop)
     }
 
+    fn check_table_writable(&self, layout: &Layout) -> Result<()> {
+        // The requester of a lock waits for the transactions that have written the table before.
+        let has_rows = || self.visibility.own_rows(layout.table.id).is_some();
+        storage::table_locks::check_writer(Some(self.context.id), &layout.table)
+            .or_else(|it| if has_rows() { Ok(()) } else { Err(it) })
+    }
+
     fn on_lock(&self, name: &[u8]) -> Result<()> {
         self.has_locked.set(true);
         let Some(layout) = self.tables.get(LockName::decode(name).table).filter(|it| it.is_sharded()) else {

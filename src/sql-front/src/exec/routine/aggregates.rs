@@ -140,13 +140,13 @@ impl Execution<'_> {
         variant: &dyn Fn() -> Result<Routine>,
     ) -> Result<Arc<Procedure>> {
         let key = format!("\0fold\0{}", key_of_body(stored, schema));
-        let known = self.executor.cached_procedure(&key, schema.version());
+        let known = self.executor.cached_procedure(&key, schema.cache_version());
         if let Some(known) = known.filter(|known| known.routine.version == stored.version) {
             return Ok(known);
         }
         let compiled = Arc::new(Procedure::compile(Arc::new(variant()?), schema)?);
         let mut procedures = self.executor.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-        procedures.insert(&key, schema.version(), Arc::clone(&compiled));
+        procedures.insert(&key, schema.cache_version(), Arc::clone(&compiled));
         Ok(compiled)
     }
 }

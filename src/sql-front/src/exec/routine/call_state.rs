@@ -47,6 +47,11 @@ impl Drop for Counted {
 }
 
 impl CallState {
+    /// Whether a routine has made the rest of the call one transaction.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.has_transaction.load(Relaxed)
+    }
+
     pub fn has_tried_write(&self) -> bool {
         self.has_tried_write.load(Relaxed)
     }

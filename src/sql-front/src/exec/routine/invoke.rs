@@ -115,7 +115,7 @@ impl Execution<'_> {
         is_current: &dyn Fn(&Routine) -> bool,
         compile: &dyn Fn() -> Result<Procedure>,
     ) -> Result<Arc<Procedure>> {
-        let version = self.cluster.schema().version();
+        let version = self.cluster.schema().cache_version();
         let has_table = |known: &Procedure| {
             known.compiled.table.as_ref().is_some_and(|(own, _)| Arc::ptr_eq(own, table) || own == table)
         };

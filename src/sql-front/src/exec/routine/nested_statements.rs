@@ -8,7 +8,6 @@ use crate::dml::{KeyedSelect, RowCheck};
 use crate::exec::{Execution, is_transient, transaction};
 use crate::parse::scan::scan;
 use crate::parse::word_is;
-use crate::rights;
 use crate::statement::{SetConstraints, Statement};
 use futures::future::{BoxFuture, poll_fn};
 use model::{Code, Error, ExecutorChoice, Result, Value, sqlstate};
@@ -56,6 +55,10 @@ impl Execution<'_> {
             }
             Statement::Copy(_) => Err(Error::new(Code::Unsupported, "COPY from a client cannot run in a routine")
                 .with_hint("send it as a statement of its own")),
+            Statement::LockTables { .. } => {
+                self.require_transaction().await?;
+                self.run_nested(statement, check).await
+            }
             _ => self.run_nested_write(statement, check).await,
         }
     }
@@ -146,7 +149,7 @@ impl Execution<'_> {
             return Ok(None);
         }
         // Admission chooses the schema in which the statement runs.
-        self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
+        self.admit_and_lock(statement).await?;
         let Some(select) = keyed() else { return Ok(None) };
         select.run(&**self.cluster, self.deadline).await.map(|set| Some(StatementResult::Rows(set)))
     }
@@ -158,7 +161,7 @@ impl Execution<'_> {
         {
             return Ok(None);
         }
-        self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
+        self.admit_and_lock(statement).await?;
         let _indivisible = self.context.call.count_if_indivisible(statement);
         let results = transaction::run_on_keys(self, std::slice::from_ref(statement)).await?;
         Ok(results.and_then(|mut results| results.pop()))

@@ -60,7 +60,8 @@ impl Execution<'_> {
         definitions: u64,
     ) -> Result<StatementResult> {
         let routine = &procedure.routine;
-        let Some(script) = procedure.script_for(&*self.cluster.schema()) else {
+        let schema = self.cluster.schema();
+        let Some(script) = procedure.script_for(&*schema).filter(|_| !schema.has_draft()) else {
             return self.interpret(procedure, arguments).await;
         };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
@@ -85,6 +86,15 @@ impl Execution<'_> {
         for (role, needs) in &script.needs {
             let owner = role.as_ref().map(|role| self.cluster.as_role(role)).transpose()?.flatten();
             owner.as_ref().unwrap_or(self.cluster).authorize(needs)?;
+            if self.cluster.lock_used_tables(needs, false, self.deadline).await? {
+                self.refresh_schema()?;
+                if self.cluster.schema().definitions_version() != definitions {
+                    return Err(Error::new(
+                        Code::SchemaChanged,
+                        "the schema was changed while the call waited for a lock",
+                    ));
+                }
+            }
         }
         let (user, now_us) = (self.cluster.user(), self.cluster.schema().now_us());
         let mut input = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };

@@ -1,6 +1,6 @@
 //! The transaction of a call as its routines control it: subtransactions, COMMIT, ROLLBACK and schema changes.
 //!
-//! The catalog is not transactional, so a schema change commits first, even within a block with handlers. Such a block
+//! With `picodata.autocommit_before_ddl`, a schema change commits first, even within a block with handlers. Such a block
 //! can still catch an error as long as nothing that it did was committed. That covers the usual
 //! `BEGIN CREATE ...; EXCEPTION WHEN duplicate_object`, in which the change itself is what fails.
 
@@ -59,6 +59,9 @@ impl Execution<'_> {
             return Err(Error::new(Code::Unsupported, message).with_hint(hint).mark_partly_applied());
         }
         self.cluster.undo_to(&subtransaction.start, self.deadline).await?;
+        if self.cluster.has_transactional_ddl() {
+            self.refresh_schema()?;
+        }
         call.effects.restore(subtransaction.effects);
         if let Some((client, before)) = self.cluster.client_session().zip(subtransaction.variables) {
             client.variables().restore(before);
@@ -115,6 +118,14 @@ impl Execution<'_> {
         self.refresh_schema().and(result)
     }
 
+    async fn change_catalog_in_transaction(&self, statement: &Statement) -> Result<StatementResult> {
+        self.require_transaction().await?;
+        let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
+        self.context.call.effects.record();
+        self.cluster.client_session().inspect(|client| client.note_routine_write());
+        self.refresh_schema().and(result)
+    }
+
     async fn cross_boundary(&self, boundary: TransactionBoundary) -> Result<()> {
         let call = &self.context.call;
         self.cluster.end_transaction(boundary, self.deadline).await?;
@@ -138,6 +149,9 @@ impl Execution<'_> {
             let message = format!("{} commits by itself, so it is not supported {place}", statement.kind());
             return Err(Error::new(Code::Unsupported, message).with_hint("run it in a statement of its own"));
         }
+        if self.cluster.has_transactional_ddl() && !matches!(statement, Statement::Placement(_)) {
+            return self.change_catalog_in_transaction(statement).await;
+        }
         self.cross_boundary(TransactionBoundary::BeforeSchemaChange).await?;
         let (start, version) = (self.cluster.undo_point(), self.newest_catalog_version()?);
         let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
@@ -160,7 +174,7 @@ impl Execution<'_> {
     }
 
     /// Leaves the version of the schema in which the body's last statement was authorized.
-    pub(super) fn refresh_schema(&self) -> Result<()> {
+    pub(crate) fn refresh_schema(&self) -> Result<()> {
         self.cluster.admit(&|_| Ok(Vec::new()))
     }
 }

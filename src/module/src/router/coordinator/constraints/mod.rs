@@ -24,7 +24,7 @@ use crud::references::{NEWER_DUPLICATE_HINT, missing_parent_error};
 use model::constraints::check_settable;
 use model::{Code, Deferral, Error, ForeignKey, KeyFault, LockMode, Result, TableId, Value, ViolatedKey};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use transactions::cascade::{NetChanges, convert_exactly};
 use transactions::intents::serialization_error;
@@ -42,6 +42,8 @@ pub(super) struct ConstraintChecks {
     /// The changed rows whose constraints are not handled yet, each with its command.
     changed: RefCell<std::collections::VecDeque<(u32, ChangedRow)>>,
     deferred: RefCell<Vec<(u32, Reference)>>,
+    /// The deferred checks that were made before a change of their table: its command, and those of `deferred`.
+    settled: RefCell<Vec<(u32, (u32, Reference))>>,
     settings: RefCell<Vec<Setting>>,
     groups: groups::WriteGroups,
 }
@@ -91,6 +93,8 @@ type Transition = (Option<Vec<Value>>, Option<Vec<Value>>);
 impl ConstraintChecks {
     pub fn rollback_to(&self, command: u32) {
         self.changed.borrow_mut().retain(|(of, _)| *of < command);
+        let mut settled = self.settled.borrow_mut();
+        self.deferred.borrow_mut().extend(settled.extract_if(.., |(by, _)| *by >= command).map(|(_, check)| check));
         self.deferred.borrow_mut().retain(|(of, _)| *of < command);
         self.settings.borrow_mut().retain(|(of, ..)| *of < command);
         self.groups.rollback_to(command);
@@ -441,6 +445,35 @@ impl StatementScope {
         // The checked references stay in the list, because ROLLBACK TO can undo the change that has satisfied them.
         let due: Vec<Reference> = deferred.into_iter().map(|(_, reference)| reference).filter(is_named).collect();
         if due.is_empty() { Ok(()) } else { self.check_references(due, deadline) }
+    }
+
+    /// Makes the deferred checks that would not find their foreign keys after a schema change of the transaction.
+    ///
+    /// Errors: `InUse` if one fails, since a later statement may still have satisfied it.
+    pub(super) fn settle_deferred_checks(
+        &self,
+        before: &catalog::Schema,
+        after: &catalog::Schema,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let checks = &self.transaction.checks;
+        let mut children: BTreeSet<TableId> = checks.deferred.borrow().iter().map(|(_, it)| it.child).collect();
+        children.retain(|child| {
+            let [old, new] = [before, after]
+                .map(|it| it.table_by_id(*child).map(|it| (&it.constraints.foreign_keys, it.constraints.key_added_at)));
+            old != new
+        });
+        let due: Vec<_> = checks.deferred.borrow_mut().extract_if(.., |(_, it)| children.contains(&it.child)).collect();
+        let (references, command) = (due.iter().map(|(_, it)| it.clone()).collect(), self.transaction.next_command());
+        checks.settled.borrow_mut().extend(due.into_iter().map(|check| (command, check)));
+        self.check_references(references, deadline).map_err(|error| match error.code {
+            Code::ForeignKeyViolation => {
+                let message = format!("cannot change a table that has pending trigger events: {}", error.message);
+                Error::precise(Code::InUse, model::sqlstate::OBJECT_IN_USE, message)
+                    .with_hint("add the missing rows first")
+            }
+            _ => error,
+        })
     }
 
     /// Executes SET CONSTRAINTS.

@@ -1,0 +1,173 @@
+//! A draft: the uncommitted schema changes of one transaction, and the definitions that it therefore sees.
+//!
+//! Those are the committed definitions with the draft's steps replayed on them. Nothing committed is changed before
+//! the commit, so a rollback only removes steps.
+
+use super::Step;
+use crate::access::Access;
+use crate::apply::{Change, Changes};
+use crate::schema::Schema;
+use crate::schema::sequences::{SequenceState, Sequences};
+use crate::shared::Shared;
+use crate::state::State;
+use model::{Result, SequenceId, Table, TableId, TransactionId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Marks the versions of a draft's definitions, so that no cache takes them for committed ones.
+const DRAFT_VERSION: u64 = 1 << 62;
+
+pub fn is_draft_version(version: u64) -> bool {
+    version >= DRAFT_VERSION
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Draft {
+    pub steps: Vec<Shared<Step>>,
+    schema: Shared<Schema>,
+    access: Shared<Access>,
+    sequences: Shared<Sequences>,
+    /// The states of each sequence that a step has created or altered, with the command of that step. Values are taken
+    /// from the last one. So a rollback undoes RESTART, but not `nextval`.
+    positions: BTreeMap<SequenceId, Vec<(u32, SequenceState)>>,
+}
+
+impl Draft {
+    /// The latest definitions of the tables that it has created or changed, also of those that it has dropped since.
+    pub fn tables(&self) -> BTreeMap<TableId, &Shared<Table>> {
+        self.steps.iter().flat_map(|step| &step.tables).map(|table| (table.id, table)).collect()
+    }
+
+    /// Whether some of its own spaces have rows.
+    pub fn has_copied_rows(&self) -> bool {
+        self.steps.iter().any(|step| step.copies_rows)
+    }
+
+    fn position(&self, id: SequenceId) -> Option<&SequenceState> {
+        self.positions.get(&id)?.last().map(|(_, state)| state)
+    }
+}
+
+impl State {
+    /// The catalog as a transaction sees it.
+    pub fn view(&self, id: TransactionId) -> State {
+        let Some(draft) = self.transactions.draft_of(id) else { return self.clone() };
+        let mut sequences = draft.sequences.clone();
+        for (id, known) in &draft.sequences.running {
+            if let Some(now) = draft.position(*id).or(self.sequences.running.get(id)).filter(|now| *now != known) {
+                sequences.make_mut().running.insert(*id, now.clone());
+            }
+        }
+        State { schema: draft.schema.clone(), access: draft.access.clone(), sequences, ..self.clone() }
+    }
+
+    /// The definitions that the spaces of masters must have: the committed ones, and what drafts have added to them.
+    pub fn spaces(&self) -> BTreeMap<TableId, &Table> {
+        let drafted = self.transactions.drafts().flat_map(|(_, draft)| &draft.steps).flat_map(|step| &step.spaces);
+        self.schema.tables.values().map(|table| &**table).chain(drafted).map(|table| (table.id, table)).collect()
+    }
+
+    /// The transaction that has created or altered a sequence.
+    fn drafter_of_sequence(&self, sequence: SequenceId) -> Option<TransactionId> {
+        self.transactions.drafts().find(|(_, draft)| draft.position(sequence).is_some()).map(|(id, _)| id)
+    }
+
+    /// The catalog as those see it who may take the values of a sequence.
+    pub fn view_with_sequence(&self, sequence: SequenceId) -> State {
+        self.drafter_of_sequence(sequence).map_or_else(|| self.clone(), |id| self.view(id))
+    }
+
+    /// The state from which the values of a sequence are taken.
+    pub fn running_sequence(&self, id: SequenceId) -> Option<&SequenceState> {
+        self.transactions.drafts().find_map(|(_, draft)| draft.position(id)).or_else(|| self.sequences.running.get(&id))
+    }
+
+    pub(crate) fn running_sequence_mut(&mut self, id: SequenceId) -> Option<&mut SequenceState> {
+        let Some(owner) = self.drafter_of_sequence(id) else { return self.sequences.make_mut().running.get_mut(&id) };
+        let open = self.transactions.make_mut().all.iter_mut().find(|open| open.id == owner)?;
+        open.draft.as_mut()?.make_mut().positions.get_mut(&id)?.last_mut().map(|(_, state)| state)
+    }
+
+    /// The state with steps replayed on it. Errors: those of a step that does not fit it.
+    pub(super) fn with_steps(&self, steps: &[Shared<Step>]) -> Result<State> {
+        let mut after = self.clone();
+        steps.iter().try_for_each(|step| after.replay(step)).map(|()| after)
+    }
+
+    fn store_draft(&mut self, id: TransactionId, draft: Draft, view: State) {
+        let State { mut schema, mut access, sequences, .. } = view;
+        // One entry can change several drafts.
+        let position = self.transactions.all.iter().position(|open| open.id == id).unwrap_or(0);
+        let version = DRAFT_VERSION | self.index << 16 | position as u64;
+        (schema.make_mut().version, access.make_mut().version) = (version, version);
+        schema.make_mut().pending = None;
+        let draft = (!draft.steps.is_empty()).then(|| Shared::new(Draft { schema, access, sequences, ..draft }));
+        self.transactions.make_mut().edit(id, |open| open.draft = draft);
+    }
+
+    /// Adds a step whose work the masters have done.
+    pub(crate) fn append_step(&mut self, id: TransactionId, step: &Shared<Step>) -> Changes {
+        let (mut view, mut draft) = (self.view(id), self.transactions.draft_of(id).cloned().unwrap_or_default());
+        view.replay(step)?;
+        for state in step.sequences.iter().filter_map(|(id, _)| view.sequences.running.get(id)) {
+            draft.positions.entry(state.sequence.id).or_default().push((step.command, state.clone()));
+        }
+        draft.steps.push(step.clone());
+        self.store_draft(id, draft, view);
+        Ok(vec![Change::Draft])
+    }
+
+    pub(super) fn rebase_draft(&mut self, id: TransactionId) -> Result<()> {
+        let Some(draft) = self.transactions.draft_of(id).cloned() else { return Ok(()) };
+        self.with_steps(&draft.steps).map(|view| self.store_draft(id, draft, view))
+    }
+
+    /// Removes the steps from a command on.
+    pub(super) fn cut_draft(&mut self, id: TransactionId, from: u32) -> Changes {
+        let is_affected = |draft: &&Draft| draft.steps.last().is_some_and(|step| step.command >= from);
+        let Some(mut draft) = self.transactions.draft_of(id).filter(is_affected).cloned() else {
+            return Ok(Vec::new());
+        };
+        draft.steps.retain(|step| step.command < from);
+        let (view, mut epochs) = (self.with_steps(&draft.steps)?, Vec::new());
+        draft.positions.retain(|sequence, states| {
+            epochs.extend(states.extract_if(.., |(command, _)| *command >= from).map(|(_, it)| (*sequence, it.epoch)));
+            !states.is_empty()
+        });
+        self.store_draft(id, draft, view);
+        // End the leases that were taken from the removed states.
+        for (sequence, epoch) in epochs {
+            self.running_sequence_mut(sequence).into_iter().for_each(|state| state.epoch = epoch + 1);
+        }
+        self.transactions.make_mut().drafts_ended += 1;
+        Ok(vec![Change::Draft])
+    }
+
+    /// Makes the definitions of a draft the committed ones.
+    pub(super) fn install_draft(&mut self, id: TransactionId, version: u64) -> Vec<Change> {
+        let Some(draft) = self.transactions.draft_of(id) else { return Vec::new() };
+        let (mut view, changed) = (self.view(id), draft.tables());
+        view.set_last_ids(self.last_ids());
+        let schema = view.schema.make_mut();
+        schema.copy_history_from(&self.schema);
+        schema.version = version;
+        let is_changed =
+            |it: &&mut Shared<Table>| changed.contains_key(&it.id) && self.schema.tables.get(&it.name) != Some(it);
+        for table in schema.tables.values_mut().filter(is_changed).map(Shared::make_mut) {
+            (table.version, table.rewrites.version_min) = (version, version);
+        }
+        let access = view.access.make_mut();
+        access.version = self.access.version;
+        if access.logins_version != self.access.logins_version {
+            access.logins_version = version;
+        }
+        if *access != *self.access {
+            access.version = version;
+        }
+        *self = view;
+        let transactions = self.transactions.make_mut();
+        transactions.edit(id, |open| open.draft = None);
+        transactions.drafts_ended += 1;
+        vec![Change::DraftCommitted]
+    }
+}

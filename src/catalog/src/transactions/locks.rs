@@ -1,0 +1,196 @@
+//! The queues of table locks, and the locks that a schema change needs.
+//!
+//! The weak locks that queries and writes take by themselves are not here: each instance keeps its own, and the
+//! requester of a lock asks for them after the grant.
+
+use super::{OpenTransactions, busy_error, limit_error};
+use crate::apply::{Change, Changes};
+use crate::op::{CasGuard, Entry, Op};
+use crate::schema::PendingChange;
+use crate::state::State;
+use model::table_lock::{LockTarget, TableLockMode};
+use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId, TransactionId};
+use serde::{Deserialize, Serialize};
+
+/// Enough to dump a database with the most tables, several times at once.
+const LOCKS_MAX: usize = 65_536;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lock {
+    pub target: LockTarget,
+    pub mode: TableLockMode,
+    pub holder: TransactionId,
+    pub is_granted: bool,
+    /// The log index of its first request.
+    pub index: u64,
+    pub(super) command: u32,
+}
+
+impl OpenTransactions {
+    pub fn queue(&self, target: LockTarget) -> impl Iterator<Item = &Lock> {
+        let first = self.locks.partition_point(|lock| lock.target < target);
+        self.locks[first..].iter().take_while(move |lock| lock.target == target)
+    }
+
+    /// The locks and requests of other transactions that conflict with a mode.
+    pub fn conflicts(
+        &self,
+        own: Option<TransactionId>,
+        target: LockTarget,
+        mode: TableLockMode,
+    ) -> impl Iterator<Item = &Lock> {
+        self.queue(target).filter(move |lock| Some(lock.holder) != own && lock.mode.conflicts_with(mode))
+    }
+
+    pub fn holds(&self, id: TransactionId, target: LockTarget, mode: TableLockMode) -> bool {
+        self.queue(target).any(|lock| lock.holder == id && lock.is_granted && lock.mode.covers(mode))
+    }
+
+    /// Whether another transaction's lock keeps a writer out.
+    pub fn blocks_writer(&self, writer: Option<TransactionId>, target: LockTarget) -> bool {
+        self.conflicts(writer, target, TableLockMode::RowExclusive).any(|lock| lock.is_granted)
+    }
+}
+
+/// The mode for a change of a table's definition; None for `after` means that it is dropped or emptied.
+fn mode_for(before: &Table, after: Option<&Table>) -> TableLockMode {
+    let Some(after) = after else { return TableLockMode::AccessExclusive };
+    // The keys of an index on expressions are further columns.
+    let is_as_read = (&after.name, &after.checks, &after.primary_key)
+        == (&before.name, &before.checks, &before.primary_key)
+        && after.columns.strip_prefix(&before.columns[..]).is_some_and(|new| new.iter().all(|it| it.is_key_column()))
+        && after.indexes.starts_with(&before.indexes);
+    match is_as_read {
+        false => TableLockMode::AccessExclusive,
+        true if differs_only_in_version(before, after) => TableLockMode::ShareUpdateExclusive,
+        true => TableLockMode::ShareRowExclusive,
+    }
+}
+
+pub(super) fn differs_only_in_version(before: &Table, after: &Table) -> bool {
+    *after == Table { version: after.version, ..before.clone() }
+}
+
+pub(super) fn is_truncated(parts: &[PendingChange], table: TableId) -> bool {
+    parts.iter().any(|part| part.table == table && matches!(part.change, SchemaChange::Truncate { .. }))
+}
+
+impl State {
+    pub(super) fn request_lock(
+        &mut self,
+        holder: TransactionId,
+        command: u32,
+        (target, mode): (LockTarget, TableLockMode),
+        may_grant: bool,
+    ) -> Changes {
+        let is_free = self.transactions.conflicts(Some(holder), target, mode).all(|lock| !lock.is_granted);
+        let is_granted = may_grant && is_free && !self.is_changed_online(target);
+        let locks = &mut self.transactions.make_mut().locks;
+        match locks.iter().position(|lock| (lock.target, lock.mode, lock.holder) == (target, mode, holder)) {
+            Some(at) => locks[at].is_granted = is_granted,
+            None if locks.len() >= LOCKS_MAX => {
+                return Err(limit_error(format!("a cluster has at most {LOCKS_MAX} table locks")));
+            }
+            None => {
+                let end = locks.partition_point(|lock| lock.target <= target);
+                locks.insert(end, Lock { target, mode, holder, is_granted, index: self.index, command });
+            }
+        }
+        Ok(vec![Change::Locks])
+    }
+
+    /// No savepoint precedes the adopted locks.
+    pub(super) fn adopt_locks(&mut self, id: TransactionId, from: TransactionId) -> Changes {
+        if self.transactions.require(from)?.draft.is_some() || from == id {
+            return Err(super::lost_error());
+        }
+        let transactions = self.transactions.make_mut();
+        transactions.all.retain(|open| open.id != from);
+        transactions.locks.retain(|lock| lock.holder != from || lock.is_granted);
+        for lock in transactions.locks.iter_mut().filter(|lock| lock.holder == from) {
+            (lock.holder, lock.command) = (id, 0);
+        }
+        Ok(vec![Change::Locks])
+    }
+
+    /// Moves the granted locks of a table to its successor.
+    pub(crate) fn transfer_locks(&mut self, old: TableId, new: TableId) {
+        let locks = &mut self.transactions.make_mut().locks;
+        for lock in locks.iter_mut().filter(|lock| lock.is_granted && lock.target == LockTarget::Table(old)) {
+            lock.target = LockTarget::Table(new);
+        }
+        locks.sort_by_key(|lock| lock.target);
+    }
+
+    /// Whether a schema change outside any transaction is under way on a table.
+    pub fn is_changed_online(&self, target: LockTarget) -> bool {
+        let (LockTarget::Table(id), Some(pending)) = (target, &self.schema.pending) else { return false };
+        let is_named = |part: &SchemaChange| self.schema.tables.get(part.object_name()).is_some_and(|it| it.id == id);
+        self.schema.pending_step().is_none()
+            && (pending.change.parts().iter().any(is_named)
+                || pending.staging.iter().flat_map(|batch| &batch.work).any(|work| work.table.id == id))
+    }
+
+    /// The locks for the changes `parts`, which lead from this state to `after`.
+    pub(super) fn locks_for(&self, after: &State, parts: &[PendingChange]) -> Vec<(LockTarget, TableLockMode)> {
+        let mut locks = Vec::new();
+        for (name, before) in &self.schema.tables {
+            let now = after.schema.tables.get(name).map(|now| &**now);
+            let now = now.filter(|now| now.stable_id() == before.stable_id() && !is_truncated(parts, before.id));
+            if now.is_none_or(|now| now.version != before.version) || parts.iter().any(|it| it.table == before.id) {
+                locks.push((LockTarget::Table(before.id), mode_for(before, now)));
+            }
+        }
+        // The table that the statement names comes first, so that users can choose an order that avoids deadlocks.
+        let position = |target| parts.iter().position(|part| LockTarget::Table(part.table) == target);
+        locks.sort_by_key(|(target, _)| position(*target).unwrap_or(usize::MAX));
+        for (id, before) in &self.sequences.running {
+            if after.sequences.running.get(id).is_some_and(|now| now != before) {
+                locks.push((LockTarget::Sequence(*id), TableLockMode::ShareRowExclusive));
+            }
+        }
+        locks
+    }
+
+    /// The transactions that a schema change outside any draft must wait for. `own` holds the locks of its session.
+    pub fn blockers_of_change(
+        &self,
+        own: Option<TransactionId>,
+        by: RoleId,
+        change: &SchemaChange,
+    ) -> Vec<TransactionId> {
+        if self.transactions.all.is_empty() {
+            return Vec::new();
+        }
+        // An invalid change is refused with its own error.
+        let Ok((after, parts)) = self.dry_run(by, change, 0, self.version + 1) else { return Vec::new() };
+        let locks = self.locks_for(&after, &parts).into_iter();
+        let held = locks.flat_map(|(target, mode)| self.transactions.conflicts(own, target, mode));
+        let holders: Vec<_> = held.filter(|lock| lock.is_granted).map(|lock| lock.holder).collect();
+        if !holders.is_empty() {
+            return holders;
+        }
+        self.transactions
+            .drafts()
+            .filter(|(_, draft)| after.with_steps(&draft.steps).is_err())
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    /// Refuses a schema change, or a write of a global table outside a transaction, that must wait for a lock.
+    pub(crate) fn check_table_locks(&self, entry: &Entry) -> Result<()> {
+        let own = if let CasGuard::LockHolder(id) = entry.guard { Some(id) } else { None };
+        let is_locked = |target| self.transactions.blocks_writer(own, target) && !self.is_changed_online(target);
+        match &entry.op {
+            Op::SchemaPrepare { change, by, .. }
+                if self.schema.pending.is_none() && !self.blockers_of_change(own, *by, change).is_empty() =>
+            {
+                Err(busy_error())
+            }
+            Op::GlobalWrite { table, .. } if is_locked(LockTarget::Table(*table)) => {
+                Err(Error::new(Code::SchemaChanged, "the table was locked while the statement ran"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Takes table locks for a transaction.
+//!
+//! Queries and writes note their weak locks in this instance's memory (`weak`), which costs no message. LOCK TABLE and
+//! schema changes put theirs into the catalog. Each instance then holds back the statements that conflict, and the
+//! requester asks all instances for earlier holders (`messages`). If there are any, it gives the grant back and waits.
+
+mod messages;
+mod waits;
+mod weak;
+
+pub use messages::{Listing, TABLE_LOCKS_RPC, list, serve};
+pub use waits::set_wait_graph;
+pub use weak::{WeakLocks, implicit_locks};
+
+pub(super) use waits::Waiting;
+
+use super::StatementScope;
+use crate::host::Deadline;
+use crate::node;
+use catalog::State;
+use catalog::transactions::{Action, Lock};
+use model::table_lock::{LockTarget, TableLockMode};
+use model::{Result, Rights, Table, TransactionId};
+use postgres::session::ClientSession;
+use std::sync::Arc;
+use transactions::advisory::{Owner, session_owner};
+
+/// The session of a transaction that is in the catalog.
+pub fn owner_of(state: &State, id: TransactionId) -> Owner {
+    state.transactions.find(id).map_or(id, |open| session_owner(open.session))
+}
+
+impl StatementScope {
+    /// Takes the weak locks for using a table with these rights. Returns false if it may have to wait for one.
+    pub fn try_lock_table(&self, table: &Table, rights: Rights, is_query: bool) -> bool {
+        let state = || node::get().ok().map(|node| node.state());
+        implicit_locks(table, rights, is_query)
+            .all(|(target, mode)| self.transaction.weak_locks.try_take(target, mode, state))
+    }
+
+    /// Takes a lock in one of the three weakest modes, which conflict only with locks in the catalog.
+    ///
+    /// Errors: `LockNotAvailable` after `lock_timeout`; `Deadlock`, `Timeout`.
+    pub fn take_weak_lock(&self, target: LockTarget, mode: TableLockMode, deadline: Deadline) -> Result<()> {
+        let (node, locks) = (node::get()?, &self.transaction.weak_locks);
+        if locks.try_take(target, mode, || Some(node.state())) {
+            return Ok(());
+        }
+        let (waiting, since) = (Waiting::new(self, Some((target, mode)), true, deadline), node.state().index);
+        loop {
+            let state = node.state();
+            let blockers = self.blocking_locks(&state, (target, mode), since, &waiting);
+            if blockers.is_empty() {
+                return self.check().map(|()| locks.take(target, mode));
+            }
+            waiting.await_locks(&state, &blockers)?;
+        }
+    }
+
+    /// Takes a lock in the catalog. Without `waits`, it fails if the lock is not free.
+    ///
+    /// Errors: as `take_weak_lock`; `NotReady` while the cluster is being upgraded; `NoLeader`, `LimitExceeded`.
+    pub fn take_lock(
+        &self,
+        client: &Arc<ClientSession>,
+        (target, mode): (LockTarget, TableLockMode),
+        waits: bool,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let (node, id) = (node::get()?, self.transaction.current_id());
+        if !waits {
+            // The client may know of a release that this instance has not applied.
+            node.catch_up(deadline)?;
+        }
+        if node.state().transactions.holds(id, target, mode) {
+            return Ok(());
+        }
+        let (waiting, mut holders) = (Waiting::new(self, Some((target, mode)), waits, deadline), Vec::new());
+        loop {
+            let state = node.state();
+            let own = state.transactions.queue(target).find(|lock| (lock.holder, lock.mode) == (id, mode));
+            let is_granted = own.is_some_and(|lock| lock.is_granted);
+            let since = own.map_or(u64::MAX, |lock| if is_granted { 0 } else { lock.index });
+            let blockers = self.blocking_locks(&state, (target, mode), since, &waiting);
+            let is_blocked = !blockers.is_empty() || !is_granted && state.is_changed_online(target);
+            let may_grant = !is_blocked && holders.is_empty();
+            if own.is_none() || is_granted != may_grant {
+                self.propose_action(client, Action::Lock { target, mode, may_grant }, deadline)?;
+            } else if is_blocked {
+                waiting.await_locks(&state, &blockers)?;
+            } else if mode.blocks_writes() {
+                holders = messages::holders(id, (target, mode), (!is_granted).then(|| waiting.end_of_round()))?;
+                if !holders.is_empty() {
+                    waiting.check(holders.clone(), false)?;
+                } else if is_granted {
+                    return self.check();
+                }
+            } else {
+                return self.check();
+            }
+        }
+    }
+
+    /// The locks that a request must wait for: those that are granted, and those that were requested up to the log
+    /// index `since`, unless they wait for this transaction themselves.
+    fn blocking_locks(
+        &self,
+        state: &State,
+        (target, mode): (LockTarget, TableLockMode),
+        since: u64,
+        waiting: &Waiting<'_>,
+    ) -> Vec<Lock> {
+        let (id, all) = (self.transaction.current_id(), &state.transactions);
+        let waits_for_this = |other: &Lock| {
+            self.transaction.weak_locks.conflicts_with(target, other.mode)
+                || all.conflicts(None, target, other.mode).any(|lock| lock.holder == id && lock.is_granted)
+        };
+        let is_ahead = |other: &Lock| other.index <= since && !waiting.may_pass_queue() && !waits_for_this(other);
+        all.conflicts(Some(id), target, mode).filter(|other| other.is_granted || is_ahead(other)).copied().collect()
+    }
+}

@@ -286,6 +286,18 @@ impl Op {
         )
     }
 
+    /// The changes that the operation makes to the rows of each global table.
+    pub fn into_global_writes(self) -> Vec<(TableId, Vec<u8>)> {
+        match self {
+            Op::GlobalWrite { table, changes, .. } => vec![(table, changes)],
+            Op::CommitGlobalRows { writes, .. }
+            | Op::Transaction(TransactionOp { action: Action::Commit { writes, .. }, .. }) => {
+                writes.into_iter().map(|it| (it.table, it.changes)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// The first format with this operation.
     pub fn format(&self) -> Format {
         match self {

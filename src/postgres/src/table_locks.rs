@@ -1,6 +1,6 @@
-//! Stands in for table locks until a cluster has been upgraded to format 18.
+//! Stands in for table locks until a cluster has been upgraded to format 18, and while its Raft log cannot be written.
 //!
-//! LOCK TABLE promises that the transaction sees no ALTER, DROP or TRUNCATE of a table. Earlier releases do not make
+//! LOCK TABLE promises that the transaction sees no ALTER, DROP or TRUNCATE of a table. Nothing can make
 //! such a change wait, so the transaction fails instead.
 
 use model::{Code, Error, Result, Table, TableId};

@@ -180,3 +180,26 @@ def test_temporary_tables_follow_their_transaction(sessions):
 def test_a_change_that_cannot_be_rolled_back_is_refused(sessions, change):
     assert sqlstate(sessions[0], f"DELETE FROM t; {change}") == "25001"
     assert value(sessions[0], "SELECT count(*) FROM t") == 20
+
+
+@pytest.mark.parametrize("change", ["CREATE INDEX ON t (v)", "CREATE TABLE w (id INT REFERENCES t)"])
+def test_rows_can_be_locked_beside_a_change_that_only_blocks_writers(sessions, change):
+    migrator, reader = sessions[:2]
+    reader.execute("BEGIN; SELECT * FROM t WHERE id = 1 FOR UPDATE")
+    migrator.execute(f"BEGIN; {change}")
+    assert value(reader, "SELECT v FROM t WHERE id = 2 FOR UPDATE NOWAIT") == 2
+    assert reader.execute("SELECT v FROM t WHERE v > 10 FOR SHARE").rowcount == 10
+    migrator.execute("COMMIT")
+    reader.execute("UPDATE t SET v = 0 WHERE id = 2; COMMIT")
+    assert value(migrator, "SELECT id FROM t WHERE v = 0") == 2
+
+
+@pytest.mark.parametrize("prefix", ["", "SELECT 1; "])
+@pytest.mark.parametrize("step, expected", [(1, "42703"), (-1, "2BP01")])
+def test_a_view_and_the_removal_of_its_column_exclude_each_other(sessions, prefix, step, expected):
+    first, second, observer, _ = sessions
+    earlier, later = ["ALTER TABLE t DROP v", "CREATE VIEW seen AS SELECT v FROM t"][::step]
+    first.execute(f"BEGIN; {earlier}")
+    waiting = Background(second, prefix + later, observer, "relation")
+    first.execute("COMMIT")
+    assert waiting.sqlstate() == expected

@@ -7,6 +7,7 @@ import pytest
 
 from harness import pg
 from harness.errors import expect_error
+from harness.placement import add_tier
 from migrations.sessions import connect, sqlstate
 from pg.waits import Background, value
 
@@ -184,3 +185,24 @@ def test_a_cluster_that_is_being_upgraded_keeps_its_two_modes(factory):
         assert sqlstate(second, "LOCK t IN ACCESS SHARE MODE; LOCK t IN SHARE UPDATE EXCLUSIVE MODE NOWAIT") == "55P03"
         second.execute("TRUNCATE t")
         assert sqlstate(first, "COMMIT") == "40001"
+
+
+def test_a_locked_table_stays_in_its_tier(factory):
+    cluster = pg.start(factory.cluster(1), tls=False)
+    add_tier(cluster, "cold", 1)
+    with connect(cluster[0]) as first, connect(cluster[0]) as second:
+        first.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+        first.execute("BEGIN; LOCK t")
+        assert sqlstate(second, "ALTER TABLE t SET TIER cold") == "55P03"
+        first.execute("INSERT INTO t VALUES (1); COMMIT")
+        assert sqlstate(second, "ALTER TABLE t SET TIER cold") is None
+
+
+def test_a_dump_can_lock_its_tables_on_a_full_disk(factory, disk):
+    instance = pg.start(factory.cluster(1, data_dir=str(disk.path / "data")), tls=False)[0]
+    with connect(instance) as db:
+        db.execute("CREATE TABLE t AS SELECT 1 AS id")
+        disk.fill(instance)
+        assert sqlstate(db, "INSERT INTO t VALUES (2)") == "53100"
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; LOCK t IN ACCESS SHARE MODE")
+        assert (value(db, "TABLE t"), sqlstate(db, "COMMIT")) == (1, None)

@@ -173,7 +173,9 @@ def test_a_quotient_equals_itself_in_a_query_that_runs_again(conn, call):
     conn.execute("CREATE SEQUENCE IF NOT EXISTS turn; DROP TABLE IF EXISTS m")
     conn.execute("CREATE TABLE m (id INT PRIMARY KEY, a NUMERIC(38,18))")
     conn.execute("INSERT INTO m VALUES (1, 1.5), (2, 2.0000000000001)")
-    conn.execute("CREATE OR REPLACE FUNCTION is_called(n INT) RETURNS BOOL LANGUAGE plpgsql AS 'BEGIN RETURN true; END'")
+    conn.execute(
+        "CREATE OR REPLACE FUNCTION is_called(n INT) RETURNS BOOL LANGUAGE plpgsql AS 'BEGIN RETURN true; END'"
+    )
     first = f"SELECT a * a / 7 FROM m WHERE id = 1 {call}"
     deleted = conn.execute(f"DELETE FROM m WHERE a * a / 7 <> ({first}) AND nextval('turn') > 0 RETURNING id")
     assert deleted.fetchall() == [(2,)]

@@ -52,6 +52,8 @@ pub const INDEX_ID_MAX: u32 = 127;
 /// The number of past changes whose outcomes are remembered.
 const FINISHED_MAX: usize = 32;
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
+/// The timeout of a change that its statement aborts. It runs for as long as all masters work on it. Since format 18.
+pub const UNTIL_CANCELLED: u64 = u64::MAX;
 
 /// The pending schema change, with its ids filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -313,9 +315,11 @@ impl State {
         Ok(changes)
     }
 
-    pub(crate) fn schema_timeout_ms(&self, requested_ms: u64) -> u64 {
+    /// The timeout of a change; 0 requests that of the settings.
+    pub fn schema_timeout_ms(&self, requested_ms: u64) -> u64 {
         match requested_ms {
             0 => self.settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1000,
+            UNTIL_CANCELLED if self.format >= crate::op::FORMAT_WITH_DRAFTS => UNTIL_CANCELLED,
             given => given.min(TIMEOUT_MS_MAX),
         }
     }

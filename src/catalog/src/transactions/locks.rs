@@ -9,7 +9,7 @@ use crate::op::{CasGuard, Entry, Op};
 use crate::schema::PendingChange;
 use crate::state::State;
 use model::table_lock::{LockTarget, TableLockMode};
-use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId, TransactionId};
+use model::{Code, Error, PlacementChange, Result, RoleId, SchemaChange, Table, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
 
 /// Enough to dump a database with the most tables, several times at once.
@@ -62,6 +62,8 @@ fn mode_for(before: &Table, after: Option<&Table>) -> TableLockMode {
         && after.indexes.starts_with(&before.indexes);
     match is_as_read {
         false => TableLockMode::AccessExclusive,
+        // Row locks would stay behind in the old space.
+        true if after.id != before.id => TableLockMode::Exclusive,
         true if differs_only_in_version(before, after) => TableLockMode::ShareUpdateExclusive,
         true => TableLockMode::ShareRowExclusive,
     }
@@ -170,14 +172,21 @@ impl State {
         if !holders.is_empty() {
             return holders;
         }
-        self.transactions
-            .drafts()
-            .filter(|(_, draft)| after.with_steps(&draft.steps).is_err())
-            .map(|(id, _)| id)
-            .collect()
+        let fits_after = |id| self.view(id).run_parts(by, change, 0, self.version + 1).is_ok();
+        let blocking =
+            self.transactions.drafts().filter(|(id, it)| after.with_steps(&it.steps).is_err() || !fits_after(*id));
+        blocking.map(|(id, _)| id).collect()
     }
 
-    /// Refuses a schema change, or a write of a global table outside a transaction, that must wait for a lock.
+    fn is_placement_blocked(&self, own: Option<TransactionId>, by: RoleId, change: &PlacementChange) -> bool {
+        let mut after = self.clone();
+        let is_held = |(target, mode)| self.transactions.conflicts(own, target, mode).any(|lock| lock.is_granted);
+        !self.transactions.locks.is_empty()
+            && after.change_placement(by, change, self.version + 1).is_ok()
+            && self.locks_for(&after, &[]).into_iter().any(is_held)
+    }
+
+    /// Refuses a change of the schema, of placement or of global rows that must wait for a transaction.
     pub(crate) fn check_table_locks(&self, entry: &Entry) -> Result<()> {
         let own = if let CasGuard::LockHolder(id) = entry.guard { Some(id) } else { None };
         let is_locked = |target| self.transactions.blocks_writer(own, target) && !self.is_changed_online(target);
@@ -187,6 +196,7 @@ impl State {
             {
                 Err(busy_error())
             }
+            Op::ChangePlacement { change, by } if self.is_placement_blocked(own, *by, change) => Err(busy_error()),
             Op::GlobalWrite { table, .. } if is_locked(LockTarget::Table(*table)) => {
                 Err(Error::new(Code::SchemaChanged, "the table was locked while the statement ran"))
             }

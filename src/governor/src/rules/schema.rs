@@ -3,6 +3,7 @@
 
 use super::propose;
 use crate::{Step, View};
+use catalog::schema::UNTIL_CANCELLED;
 use catalog::{Instance, Op, PendingChange, StatePart};
 use model::{InstanceName, ReplicasetName};
 use std::collections::BTreeSet;
@@ -16,10 +17,10 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     let unready = wait_reasons(view, pending);
     let have_masters =
         view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
-    // The step of a draft ends with its statement, so it may take as long as the masters work on it.
-    let may_time_out = !have_masters || view.state.schema.pending_step().is_none();
-    if let Some(waits_for) = unready.first().filter(|_| may_time_out && view.pending_ms >= pending.timeout_ms) {
-        let reason = format!("it was not done after {} ms: {waits_for}", pending.timeout_ms);
+    let is_stalled = pending.timeout_ms == UNTIL_CANCELLED && !have_masters;
+    let timeout_ms = if is_stalled { view.state.schema_timeout_ms(0) } else { pending.timeout_ms };
+    if let Some(waits_for) = unready.first().filter(|_| view.pending_ms >= timeout_ms) {
+        let reason = format!("it was not done after {timeout_ms} ms: {waits_for}");
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
     let masters = behind(view, pending, |i| view.live_master(&i.replicaset).is_some_and(|m| m.name == i.name));

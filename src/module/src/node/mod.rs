@@ -3,6 +3,7 @@
 //! It is created once by `start` and lives as long as the process. Only the tx thread uses it.
 
 pub mod announcement;
+pub mod cancellable_change;
 pub mod identity;
 mod local_status;
 pub mod names;

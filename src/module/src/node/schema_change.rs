@@ -65,7 +65,7 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
     await_outcome(node, index, id, is_batch, deadline)
 }
 
-fn await_outcome(
+pub(super) fn await_outcome(
     node: &'static Node,
     index: u64,
     id: SchemaChangeId,
@@ -151,7 +151,11 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
 
 fn try_prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
     let timeout_ms = timeout_ms(node, &change, deadline);
-    let index = node.propose(Op::SchemaPrepare { change, timeout_ms, by }, deadline)?.index;
+    propose_prepare(node, Op::SchemaPrepare { change, timeout_ms, by }, deadline)
+}
+
+pub(super) fn propose_prepare(node: &Node, prepare: Op, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
+    let index = node.propose(prepare, deadline)?.index;
     // The entry has been applied locally, so the schema change is pending or already finished.
     let id = node.state().schema.prepared.get(&index).copied();
     id.map(|id| (index, id)).ok_or_else(|| Error::internal("the prepared schema change is not in the catalog"))

@@ -472,7 +472,7 @@ fn run_on_threads(
     let (retry_cause, call) = (context.retry_cause.clone(), Arc::clone(&context.call));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let last_timeout = cluster.last_timeout();
-    let changes_sequence = cluster.watch_sequences();
+    let (changes_sequence, cancel_change) = (cluster.watch_sequences(), cluster.change_canceller());
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let budget = workers::budget_of(session, &context)?;
     let first_rows = first_rows_by.map(|deadline| Budget { deadline, ..budget.clone() });
@@ -491,7 +491,8 @@ fn run_on_threads(
     result.map_err(|error| {
         let has_timed_out = error.code == Code::Timeout && deadline.has_passed();
         let error = retry_cause.explain(last_timeout.take().filter(|_| has_timed_out).unwrap_or(error));
+        let is_undone = cancel_change() && !call.has_tried_write();
         // The writes of an open transaction are rolled back with it.
-        if statement.is_open() { error } else { interrupted_statement_error(error, &began_writing) }
+        if is_undone || statement.is_open() { error } else { interrupted_statement_error(error, &began_writing) }
     })
 }

@@ -8,8 +8,15 @@ use crate::node::Node;
 use crate::replication::acks;
 use crate::storage::{self, spaces, watching};
 use boot::memtx::INDEX_ENTRY_BYTES;
+use catalog::schema::{SchemaChangeId, UNTIL_CANCELLED};
 use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, Table, TableState, sqlstate};
+use std::cell::Cell;
+
+tx_local! {
+    /// The last change that has failed here, and the time until which it may be repeated.
+    static RETRIES_END: Cell<Option<(SchemaChangeId, Deadline)>> = const { Cell::new(None) };
+}
 
 /// Returns when this instance has completed its part of the change.
 ///
@@ -32,7 +39,7 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
     if all.iter().any(|work| work.adds_unique && work.table.is_global()) {
         reconciler::await_replicas_applied(node, pending.index, deadline)?;
     }
-    node.schema_work.run(deadline, || {
+    let work = || {
         // The work may be done already, because the leader repeats its request while it lasts.
         if node.status.schema.borrow().as_ref() == Some(&(pending.id, None)) {
             return Ok(());
@@ -50,7 +57,19 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
             acks::await_in_sync().map_err(|error| Error { code: Code::NotReady, ..error })?;
         }
         Ok(())
-    })
+    };
+    node.schema_work.run(deadline, || work().map_err(|error| final_if_stalled(node, pending, error)))
+}
+
+/// A change without a timeout must not be repeated for ever, because all others wait for it.
+fn final_if_stalled(node: &Node, pending: &PendingChange, error: Error) -> Error {
+    let earlier = RETRIES_END.get().filter(|(id, _)| *id == pending.id);
+    let until = earlier.map_or_else(|| Deadline::after_ms(node.state().schema_timeout_ms(0)), |(_, until)| until);
+    RETRIES_END.set(Some((pending.id, until)));
+    if pending.timeout_ms != UNTIL_CANCELLED || !until.has_passed() || !error.code.is_retryable() {
+        return error;
+    }
+    Error::precise(Code::InUse, sqlstate::SERIALIZATION_FAILURE, format!("it makes no progress: {}", error.message))
 }
 
 /// Rows are prepared first, because a replica treats the space's new format as the sign that they are done.

@@ -49,24 +49,27 @@ impl Execution<'_> {
             let message = "LOCK TABLE can only be used in transaction blocks";
             return Err(Error::precise(Code::InvalidStatement, sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-        let is_emulated = !self.cluster.schema().supports_table_locks()
-            && matches!(mode, TableLockMode::AccessShare | TableLockMode::ShareUpdateExclusive);
         for name in names {
             let mut locked = BTreeSet::new();
             // The name may mean another table after the wait.
             while let Some(table) = self.tables_to_lock(name, mode)?.into_iter().find(|table| locked.insert(*table)) {
-                match is_emulated {
-                    true => self.emulate_lock(&client, table, mode, waits).await?,
-                    false => {
-                        _ = self
-                            .cluster
-                            .call_server(ServerCall::LockTable { table, mode, waits }, self.deadline)
-                            .await?
-                    }
-                }
+                self.lock_table(&client, table, mode, waits).await?;
             }
         }
         Ok(StatementResult::Count(0))
+    }
+
+    async fn lock_table(&self, client: &ClientSession, table: TableId, mode: TableLockMode, waits: bool) -> Result<()> {
+        let is_old_mode = matches!(mode, TableLockMode::AccessShare | TableLockMode::ShareUpdateExclusive);
+        if self.cluster.schema().supports_table_locks() || !is_old_mode {
+            match self.cluster.call_server(ServerCall::LockTable { table, mode, waits }, self.deadline).await {
+                // `pg_dump` must work while the Raft log cannot be written, as on a full disk.
+                Err(error)
+                    if mode == TableLockMode::AccessShare && matches!(error.code, Code::Storage | Code::NoLeader) => {}
+                locked => return locked.map(drop),
+            }
+        }
+        self.emulate_lock(client, table, mode, waits).await
     }
 
     /// Returns the table of a name, or the tables that a view reads. The user must be allowed to lock each.
@@ -96,7 +99,7 @@ impl Execution<'_> {
         Ok(tables)
     }
 
-    /// Offers the two modes of earlier releases while a cluster is being upgraded: see `postgres::table_locks`.
+    /// Keeps the promise of a lock without the catalog: see `postgres::table_locks`.
     async fn emulate_lock(&self, client: &ClientSession, id: TableId, mode: TableLockMode, waits: bool) -> Result<()> {
         let lock = AdvisoryLock { first: Some(TABLES_KEY), key: id.cast_signed().into(), is_shared: false };
         let call = ServerCall::Lock { lock, is_for_transaction: true, waits };

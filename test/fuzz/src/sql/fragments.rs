@@ -75,6 +75,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             limits,
             stop: StopFlag::default(),
             may_use_light: false,
+            prefers_exact_products: false,
             caller: None,
         };
         let (engine, node) = (storage.engine.clone(), storage.cluster.node(0));

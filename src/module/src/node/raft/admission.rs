@@ -5,7 +5,7 @@ use super::disk;
 use crate::host::{Space, tuple};
 use crate::local::{format, memory};
 use boot::memtx::{Demand, Priority};
-use catalog::{Entry, Op};
+use catalog::Entry;
 use crud::wire::OpKind;
 use model::msgpack::Reader;
 use model::{Result, TableId};
@@ -21,11 +21,7 @@ pub fn check_entry_fits(entry: &[u8]) -> Result<()> {
     if is_small && !memory::is_short() {
         return Ok(());
     }
-    let writes = match Entry::from_bytes(entry, format::newest_readable())?.op {
-        Op::GlobalWrite { table, changes, .. } => vec![(table, changes)],
-        Op::CommitGlobalRows { writes, .. } => writes.into_iter().map(|it| (it.table, it.changes)).collect(),
-        _ => Vec::new(),
-    };
+    let writes = Entry::from_bytes(entry, format::newest_readable())?.op.into_global_writes();
     let mut rows = Demand::default();
     writes.iter().try_for_each(|(table, changes)| add_rows(&mut rows, *table, changes))?;
     let sizes = disk::entry_pieces(entry).into_iter().map(|piece| piece.len() + LOG_ROW_BYTES);
@@ -42,8 +38,9 @@ fn add_rows(demand: &mut Demand, table: TableId, changes: &[u8]) -> Result<()> {
     for _ in 0..changes.array_len()? {
         let mut change = Reader::new(changes.raw()?);
         let (fields, verb, row_or_key) = (change.array_len()?, change.uint()?, change.raw()?);
-        if verb == OpKind::Update as u64 {
-            let (_expected, operations) = (change.raw()?, change.raw()?);
+        if verb == OpKind::Update as u64 || verb == OpKind::Restore as u64 && fields == 3 {
+            (3..fields).try_for_each(|_| change.skip())?;
+            let operations = change.raw()?;
             // An update that fails writes nothing.
             if let Ok(Some(old)) = Space(table).get(0, row_or_key)
                 && let Ok(new) = tuple::updated(&old.to_vec(), operations)

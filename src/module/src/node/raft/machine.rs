@@ -326,15 +326,7 @@ impl StateMachine {
         let mut applied = nothing;
         if let (Outcome::Applied { changes: made, .. }, op) = (&outcome, decoded.op) {
             self.record_in_audit(position.index, &op);
-            let writes = match op {
-                Op::GlobalWrite { table, changes, .. } => vec![(table, changes)],
-                Op::CommitGlobalRows { writes, .. }
-                | Op::Transaction(TransactionOp { action: Action::Commit { writes, .. }, .. }) => {
-                    writes.into_iter().map(|it| (it.table, it.changes)).collect()
-                }
-                _ => Vec::new(),
-            };
-            for (table, changes) in writes {
+            for (table, changes) in op.into_global_writes() {
                 let definition = self.definition(table)?;
                 if self.deferred_writes.has(table) || !self.rows.is_ready(&self.state, table)? {
                     let noted =

@@ -1,11 +1,12 @@
 //! The client's call, as the adapters of its statement and of the routines within it share it.
 
+use crate::node::cancellable_change::CancellableChange;
 use crate::router::coordinator::table_locks::WeakLocks;
 use crate::router::coordinator::{BucketOwners, StatementKey, StatementScope};
 use model::{Error, Result};
 use sql::cluster::UndoPoint;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The default is that of a fragment, or of a statement that does not run.
 #[derive(Default)]
@@ -16,6 +17,8 @@ pub(super) struct SharedCall {
     /// Whether a client controls the transaction.
     pub is_interactive: bool,
     pub weak_locks: Option<Arc<WeakLocks>>,
+    /// The first schema change of a PostgreSQL client's statement. Its later ones complete or undo that one.
+    pub first_change: OnceLock<Arc<CancellableChange>>,
     pub migration: MigrationProgress,
     /// Whether it has tried to advance or to set a sequence.
     pub changes_sequence: AtomicBool,

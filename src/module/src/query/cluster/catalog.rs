@@ -5,6 +5,7 @@ use crate::access;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit;
+use crate::node::cancellable_change::CancellableChange;
 use crate::node::{self, propose, schema_change};
 use crate::query::placement;
 use crate::query::schema;
@@ -33,11 +34,19 @@ impl ClusterAdapter {
         Ok(proposed)
     }
 
+    /// Returns a function for the tx thread, which aborts the schema change of a statement that was stopped. It
+    /// returns whether there was one, and nothing of it is applied.
+    pub fn change_canceller(&self) -> impl FnOnce() -> bool + use<> {
+        let call = Arc::clone(&self.call);
+        move || call.first_change.get().is_some_and(|change| change.cancel())
+    }
+
     async fn add_to_draft(&self, change: DraftChange, deadline: Instant) -> Result<()> {
         let session = self.client_session.clone().ok_or_else(|| Error::internal("a draft has no session"))?;
         let (call, client, by) = (Arc::clone(&self.call), self.client.clone(), self.role());
+        let view = Arc::clone(&self.admission.schema().state);
         self.on_own_fiber(move |statement| {
-            audit::with_client(client, || statement.add_to_draft(&session, change, by, Deadline::at(deadline)))?;
+            audit::with_client(client, || statement.add_to_draft(&session, change, by, &view, Deadline::at(deadline)))?;
             call.follow(statement);
             Ok(())
         })
@@ -47,8 +56,12 @@ impl ClusterAdapter {
     /// Makes a schema change that commits by itself, once no transaction is in its way.
     async fn change_online(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let (by, schema) = (self.role(), self.admission.schema());
+        let is_first = self.client_session.is_some()
+            && schema.supports_table_locks()
+            && !self.call.migration.has_changed_catalog.load(Ordering::Relaxed);
+        let first = is_first.then(|| Arc::clone(self.call.first_change.get_or_init(Arc::default)));
         loop {
-            match self.try_change_online(change.clone(), deadline).await {
+            match self.try_change_online(change.clone(), first.clone(), deadline).await {
                 Err(error) if error.code == Code::LockNotAvailable => {
                     let (change, state) = (change.clone(), Arc::clone(&schema.state));
                     self.on_own_fiber(move |it| it.await_blockers(&change, by, &state, Deadline::at(deadline))).await?;
@@ -58,12 +71,20 @@ impl ClusterAdapter {
         }
     }
 
-    async fn try_change_online(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+    async fn try_change_online(
+        &self,
+        change: SchemaChange,
+        first: Option<Arc<CancellableChange>>,
+        deadline: Instant,
+    ) -> Result<()> {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
         let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
         let change = move || {
-            let propose = || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
+            let propose = || match first {
+                Some(first) => first.run(change, by, Deadline::at(deadline)),
+                None => schema_change::propose_and_wait(change, by, Deadline::at(deadline)),
+            };
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);
             // A routine goes on in its transaction, and a restart of its call would meet the change.
             if let Some(Ok(statement)) = routine_call.filter(|_| has_changed_temporary).map(|it| it.failed_statement())
@@ -116,7 +137,10 @@ impl CatalogWriter for ClusterAdapter {
         let by = self.role();
         let propose = |change| async move {
             match self.has_transactional_ddl() {
-                true => self.add_to_draft(DraftChange::Access(Box::new(change)), deadline).await,
+                true => self
+                    .add_to_draft(DraftChange::Access(Box::new(change)), deadline)
+                    .await
+                    .and_then(|()| self.admission.reauthorize()),
                 false => {
                     self.propose(move || access::change::propose_and_wait(change, by, Deadline::at(deadline))).await
                 }

@@ -85,8 +85,8 @@ fn drop_schema(schema: &str, deadline: Deadline) -> Result<()> {
 ///
 /// Errors: those of a schema change.
 pub fn discard(client: &ClientSession) -> Result<()> {
-    let (own, draft) = (&client.temporary, *client.draft());
-    if draft.is_some() {
+    let (own, draft, state) = (&client.temporary, *client.draft(), node::get()?.state());
+    if draft.is_some_and(|id| state.transactions.draft_of(id).is_some()) {
         return Err(postgres::control::schema_change_in_transaction_error());
     }
     // A session ends if it loses a schema that is in use.

@@ -5,6 +5,7 @@
 
 use super::{StatementScope, Transaction, registry};
 use crate::host::{Deadline, WorkSignal, fiber};
+use crate::local::disk_full;
 use crate::node::{self, Node, propose, schema_change};
 use catalog::op::FORMAT_WITH_DRAFTS;
 use catalog::transactions::{Action, TransactionOp, lost_error};
@@ -171,13 +172,22 @@ impl StatementScope {
         let (node, transaction) = (node::get()?, &self.transaction);
         propose::await_format(node, FORMAT_WITH_DRAFTS, deadline)?;
         self.check()?;
+        if disk_full::is_failing() {
+            return Err(disk_full::error());
+        }
         registry::register(transaction);
         let (id, op) = (transaction.current_id(), transaction.catalog_op(action));
         let record = CatalogRecord { id, client: Arc::clone(client), last_command: transaction.command.get() };
-        transaction.catalog_record.replace(Some(record));
+        let earlier = transaction.catalog_record.replace(Some(record));
         transaction.weak_locks.set_holder(id);
         *client.draft() = Some(id);
-        node.propose(op, deadline).map(|result| result.index).map_err(|error| self.fail_if_unknown(error))
+        node.propose(op, deadline).map(|result| result.index).map_err(|error| {
+            // Nothing was logged, so the transaction need not end through the log either.
+            if earlier.is_none() && matches!(error.code, Code::Storage | Code::NoLeader) {
+                transaction.catalog_record.take();
+            }
+            self.fail_if_unknown(error)
+        })
     }
 
     /// The rollback of the statement settles an unknown outcome.

@@ -17,14 +17,19 @@ fn outdated_error() -> Error {
     Error::new(Code::SchemaChanged, "the schema was changed while the statement waited for another transaction")
 }
 
-/// Whether the tables that a change names are the same in two states. It may refer to their columns by position.
+/// Whether the relations that a change names are the same in two states. It was compiled for their columns.
 fn has_same_tables(change: &SchemaChange, a: &State, b: &State) -> bool {
-    let version = |state: &State, name| state.schema.tables.get(name).map(|table| table.version);
-    change.parts().iter().all(|part| version(a, part.object_name()) == version(b, part.object_name()))
+    let versions = |it: &State, name: &str| {
+        (it.schema.tables.get(name).map(|it| it.version), it.schema.views.get(name).map(|it| it.version))
+    };
+    change.parts().iter().all(|part| {
+        let read = if let SchemaChange::CreateView { view, .. } = part { &view.uses[..] } else { &[] };
+        read.iter().map(String::as_str).chain([part.object_name()]).all(|name| versions(a, name) == versions(b, name))
+    })
 }
 
 impl StatementScope {
-    /// Adds a change to the draft. Returns when all instances have it.
+    /// Adds a change to the draft. It was compiled for `view`. Returns when all instances have it.
     ///
     /// Errors: those of the change and of its locks; `SchemaChanged` when the statement must be compiled again.
     pub fn add_to_draft(
@@ -32,16 +37,16 @@ impl StatementScope {
         client: &Arc<ClientSession>,
         change: DraftChange,
         by: RoleId,
+        view: &State,
         deadline: Deadline,
     ) -> Result<()> {
         self.check_writable()?;
         self.open(deadline)?;
         self.check_constraints(deadline)?;
         let (node, transaction) = (node::get()?, &self.transaction);
-        let view = node.state().view(transaction.current_id());
         match &change {
-            DraftChange::Schema(change) => schema_change::check(change, &view)?,
-            DraftChange::Access(change) => access::change::check(change, &view)?,
+            DraftChange::Schema(change) => schema_change::check(change, view)?,
+            DraftChange::Access(change) => access::change::check(change, view)?,
         }
         let written = transaction.weak_locks.list().into_iter().filter_map(|lock| match lock {
             (LockTarget::Table(table), TableLockMode::RowExclusive) => Some(table),
@@ -49,7 +54,7 @@ impl StatementScope {
         });
         let request = StepRequest { change, by, written: written.collect() };
         let index = loop {
-            self.prepare_step(client, &request, &view, deadline)?;
+            self.prepare_step(client, &request, view, deadline)?;
             failpoint::trigger("draft.locked");
             match self.propose_action(client, Action::Stage(Box::new(request.clone())), deadline) {
                 Err(error) if error.code == Code::LockNotAvailable => node.catch_up(deadline)?,

@@ -47,7 +47,7 @@ fn find_running(id: TransactionId) -> Option<Rc<Transaction>> {
     find(id).filter(|transaction| !transaction.is_ended.get())
 }
 
-/// The transactions that have not ended. That of a short statement is here from its first lock on a row.
+/// The transactions that have not ended. That of a short query by itself is not among them.
 pub(super) fn running() -> Vec<Rc<Transaction>> {
     let all: Vec<Rc<Transaction>> = REGISTERED.with_borrow(|all| all.values().filter_map(Weak::upgrade).collect());
     all.into_iter().filter(|transaction| !transaction.is_ended.get()).collect()

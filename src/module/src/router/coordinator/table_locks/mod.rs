@@ -33,6 +33,10 @@ pub fn owner_of(state: &State, id: TransactionId) -> Owner {
 impl StatementScope {
     /// Takes the weak locks for using a table with these rights. Returns false if it may have to wait for one.
     pub fn try_lock_table(&self, table: &Table, rights: Rights, is_query: bool) -> bool {
+        // A requester must find a writer, or masters would hold it up where no search for deadlocks sees it.
+        if rights != Rights::SELECT && !self.is_open() {
+            super::registry::register(&self.transaction);
+        }
         let state = || node::get().ok().map(|node| node.state());
         implicit_locks(table, rights, is_query)
             .all(|(target, mode)| self.transaction.weak_locks.try_take(target, mode, state))

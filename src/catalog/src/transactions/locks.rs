@@ -82,7 +82,8 @@ impl State {
         &mut self,
         holder: TransactionId,
         command: u32,
-        (target, mode): (LockTarget, TableLockMode),
+        target: LockTarget,
+        mode: TableLockMode,
         may_grant: bool,
     ) -> Changes {
         let is_free = self.transactions.conflicts(Some(holder), target, mode).all(|lock| !lock.is_granted);

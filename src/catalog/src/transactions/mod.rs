@@ -144,9 +144,7 @@ impl State {
             return Err(Error::new(Code::Cancelled, "the statement was rolled back"));
         }
         let changes = match action {
-            Action::Lock { target, mode, may_grant } => {
-                after.request_lock(id, command, (*target, *mode), *may_grant)?
-            }
+            Action::Lock { target, mode, may_grant } => after.request_lock(id, command, *target, *mode, *may_grant)?,
             Action::Adopt { from } => after.adopt_locks(id, *from)?,
             Action::Stage(request) => after.stage_step(id, command, request, version)?,
             Action::RollBack { to } => {

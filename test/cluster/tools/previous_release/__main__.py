@@ -16,7 +16,7 @@ import tempfile
 import pytest
 
 from harness import FORMAT, ROOT
-from tools.previous_release.differences import RELEASE, compare, read_listed
+from tools.previous_release.differences import RELEASE, compare, read_hanging, read_listed
 
 ARCHIVED = ["test/cluster", "test/differential", "test/sql"]
 # These are copied, because `make dist` would put the links themselves into the packages.
@@ -39,6 +39,7 @@ def run_tests(tree, arguments):
     """Returns the report of `observer`."""
     report = tree / "report.json"
     words = [sys.executable, "-m", "pytest", "-p", "observer", f"--observed={report}", f"--newest-format={FORMAT}"]
+    words += [f"--deselect={name}" for name in read_hanging()]
     # The tests of installation then take the module that `make build-tests` has built.
     env = {"OPTIMIZATION": "incremental", **os.environ, "PYTHONPATH": str(pathlib.Path(__file__).parent)}
     status = subprocess.run([*words, *arguments], cwd=tree / "test/cluster", env=env).returncode
@@ -52,6 +53,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="picodata-previous-") as folder:
         make_tree(pathlib.Path(folder))
         report = run_tests(pathlib.Path(folder), sys.argv[1:])
+    report["is_whole"] &= not any(word.startswith("--deselect") for word in sys.argv)
     problems = compare(listed, **report)
     for problem in problems:
         print(problem)

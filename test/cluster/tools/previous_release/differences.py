@@ -26,6 +26,11 @@ def read_listed():
     return listed
 
 
+def read_hanging():
+    """Returns the tests that would wait for themselves, and so are not run."""
+    return [name for it in tomllib.loads(PATH.read_text()).get("difference", []) for name in it.get("hangs", [])]
+
+
 def compare(listed, failures, ran, skipped, is_whole):
     """Returns a message for each unlisted failure and each stale entry. `ran` names tests and `.slt` files."""
     unlisted = {name: text for name, text in failures if name not in listed or listed[name].text not in text}

@@ -60,5 +60,5 @@ def pytest_collectreport(report):
 def pytest_sessionfinish(session):
     option = session.config.option
     if not hasattr(session.config, "workerinput"):
-        is_whole = not (option.file_or_dir or option.keyword or option.markexpr or option.deselect)
+        is_whole = not (option.file_or_dir or option.keyword or option.markexpr)
         option.observed.write_text(json.dumps({**observed, "is_whole": is_whole}))

@@ -147,18 +147,18 @@ pub async fn lock_rows(state: Arc<State>) -> Result<Vec<Vec<Value>>> {
         let (claim, is_granted) = (info.claim, info.blockers.is_none());
         lock_row(&Locked::Advisory(claim.key), claim.owner, advisory::mode_name(claim.is_shared), is_granted)
     });
-    let listing = bridge::on_tx_fiber(|| Ok((table_locks::list(true)?, crate::node::get()?.state()))).await?;
-    Ok(on_rows.chain(advisory).chain(relation_rows(&state, listing)).collect())
+    let (listing, newest) = bridge::on_tx_fiber(|| Ok((table_locks::list(true)?, crate::node::get()?.state()))).await?;
+    Ok(on_rows.chain(advisory).chain(relation_rows(&state, &newest, &listing)).collect())
 }
 
-fn relation_rows(view: &State, (listing, state): (Listing, Arc<State>)) -> Vec<Vec<Value>> {
+fn relation_rows(view: &State, state: &State, listing: &Listing) -> Vec<Vec<Value>> {
     let tables = state.schema.tables.values().chain(view.schema.tables.values());
     let table_oids: BTreeMap<_, _> = tables.map(|table| (table.id, oids::of_table(table))).collect();
     let in_catalog = state
         .transactions
         .locks
         .iter()
-        .map(|it| ((table_locks::owner_of(&state, it.holder), it.target, it.mode), it.is_granted));
+        .map(|it| ((table_locks::owner_of(state, it.holder), it.target, it.mode), it.is_granted));
     let awaited =
         listing.waits.iter().filter_map(|it| it.lock.map(|(target, mode)| ((it.wait.waiter, target, mode), false)));
     let locks: BTreeMap<_, _> =

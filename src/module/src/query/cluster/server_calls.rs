@@ -57,7 +57,7 @@ fn run(
         }
         ServerCall::LockTable { table, mode, waits } => {
             let client = shared_client.ok_or_else(advisory::no_session_error)?;
-            statement.take_lock(client, (LockTarget::Table(table), mode), waits, deadline).map(|()| true)
+            statement.take_lock(client, LockTarget::Table(table), mode, waits, deadline).map(|()| true)
         }
         ServerCall::Unlock(lock) => {
             // A repetition of the statement would release the lock twice.

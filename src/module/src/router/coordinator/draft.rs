@@ -12,6 +12,9 @@ use model::{Code, Error, Result, RoleId, SchemaChange, TransactionId};
 use postgres::session::ClientSession;
 use std::sync::Arc;
 
+/// The limit on a draft's steps times the tables. The time of a replay grows with both, and it does not yield.
+const REPLAY_COST_MAX: usize = 5_000_000;
+
 /// The error on which a statement is compiled again.
 fn outdated_error() -> Error {
     Error::new(Code::SchemaChanged, "the schema was changed while the statement waited for another transaction")
@@ -26,6 +29,15 @@ fn has_same_tables(change: &SchemaChange, a: &State, b: &State) -> bool {
         let read = if let SchemaChange::CreateView { view, .. } = part { &view.uses[..] } else { &[] };
         read.iter().map(String::as_str).chain([part.object_name()]).all(|name| versions(a, name) == versions(b, name))
     })
+}
+
+fn check_replay_cost(view: &State, id: TransactionId) -> Result<()> {
+    let (steps, tables) = (view.transactions.draft_of(id).map_or(0, |it| it.steps.len()), view.schema.tables.len());
+    if steps * tables < REPLAY_COST_MAX {
+        return Ok(());
+    }
+    let message = format!("with {tables} tables, a transaction makes at most {steps} schema changes");
+    Err(Error::new(Code::LimitExceeded, message).with_hint("split it into several transactions"))
 }
 
 impl StatementScope {
@@ -44,6 +56,7 @@ impl StatementScope {
         self.open(deadline)?;
         self.check_constraints(deadline)?;
         let (node, transaction) = (node::get()?, &self.transaction);
+        check_replay_cost(view, transaction.current_id())?;
         match &change {
             DraftChange::Schema(change) => schema_change::check(change, view)?,
             DraftChange::Access(change) => access::change::check(change, view)?,
@@ -97,7 +110,9 @@ impl StatementScope {
             let planned =
                 state.plan_step(id, 0, request).map_err(|it| if is_outdated { outdated_error() } else { it })?;
             if !planned.missing_locks.is_empty() {
-                planned.missing_locks.iter().try_for_each(|lock| self.take_lock(client, *lock, true, deadline))?;
+                for (target, mode) in planned.missing_locks {
+                    self.take_lock(client, target, mode, true, deadline)?;
+                }
                 continue;
             }
             match &state.blockers_of_step(id, &planned)[..] {

@@ -98,9 +98,9 @@ pub fn list(includes_locks: bool) -> Result<Listing> {
 /// `picodata.peer.table_locks(request)`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     match decode::<[Request; 1]>(call.args())? {
-        [Request::Holders { index, requester, lock, wait_ms }] => {
+        [Request::Holders { index, requester, lock: (target, mode), wait_ms }] => {
             schema_change::wait_applied(node::get()?, index, Deadline::after_ms(ANSWER_MS))?;
-            call.reply(&encode(&local_holders(requester, lock, Deadline::after_ms(wait_ms))?)?)
+            call.reply(&encode(&local_holders(requester, target, mode, Deadline::after_ms(wait_ms))?)?)
         }
         [Request::List { includes_locks }] => {
             let mut listing = Listing { weak_locks: Vec::new(), waits: waits::list() };
@@ -115,7 +115,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 
 fn local_holders(
     requester: TransactionId,
-    (target, mode): (LockTarget, TableLockMode),
+    target: LockTarget,
+    mode: TableLockMode,
     until: Deadline,
 ) -> Result<Vec<Owner>> {
     let released = match RELEASED.get() {

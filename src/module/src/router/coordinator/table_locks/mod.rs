@@ -53,7 +53,7 @@ impl StatementScope {
         let (waiting, since) = (Waiting::new(self, Some((target, mode)), true, deadline), node.state().index);
         loop {
             let state = node.state();
-            let blockers = self.blocking_locks(&state, (target, mode), since, &waiting);
+            let blockers = self.blocking_locks(&state, target, mode, since, &waiting);
             if blockers.is_empty() {
                 return self.check().map(|()| locks.take(target, mode));
             }
@@ -67,7 +67,8 @@ impl StatementScope {
     pub fn take_lock(
         &self,
         client: &Arc<ClientSession>,
-        (target, mode): (LockTarget, TableLockMode),
+        target: LockTarget,
+        mode: TableLockMode,
         waits: bool,
         deadline: Deadline,
     ) -> Result<()> {
@@ -85,7 +86,7 @@ impl StatementScope {
             let own = state.transactions.queue(target).find(|lock| (lock.holder, lock.mode) == (id, mode));
             let is_granted = own.is_some_and(|lock| lock.is_granted);
             let since = own.map_or(u64::MAX, |lock| if is_granted { 0 } else { lock.index });
-            let blockers = self.blocking_locks(&state, (target, mode), since, &waiting);
+            let blockers = self.blocking_locks(&state, target, mode, since, &waiting);
             let is_blocked = !blockers.is_empty() || !is_granted && state.is_changed_online(target);
             let may_grant = !is_blocked && holders.is_empty();
             if own.is_none() || is_granted != may_grant {
@@ -110,7 +111,8 @@ impl StatementScope {
     fn blocking_locks(
         &self,
         state: &State,
-        (target, mode): (LockTarget, TableLockMode),
+        target: LockTarget,
+        mode: TableLockMode,
         since: u64,
         waiting: &Waiting<'_>,
     ) -> Vec<Lock> {

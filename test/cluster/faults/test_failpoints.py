@@ -33,6 +33,8 @@ POINTS = [p for p in POINTS if not p.startswith(("commit.", "participant.", "hom
 POINTS = [p for p in POINTS if not p.startswith(("export.", "restore.", "import."))]
 # This is covered by test_add_primary_key.py.
 POINTS = [p for p in POINTS if not p.startswith("reshard.")]
+# These are covered by migrations/test_crashes.py.
+POINTS = [p for p in POINTS if not p.startswith("draft.")]
 # This one only pauses a search, for test_cascades.py.
 POINTS = [p for p in POINTS if p != "probe.searching"]
 POINTS_MIN = 30

@@ -17,9 +17,9 @@ SETUP = f"""DROP TABLE IF EXISTS t, u, w;
 MIGRATION = """UPDATE t SET v = 2; ALTER TABLE t ALTER v TYPE TEXT; UPDATE t SET v = v || '!';
     ALTER TABLE u ALTER v DROP NOT NULL; CREATE INDEX ON u (v); UPDATE u SET v = NULL; CREATE TABLE w AS TABLE t"""
 NOTHING, ALL = [(1, 1, ROWS), "42P01"], [("2!", None, ROWS), ROWS]
-POINTS = ["reshard.stored", "commit.prepared", "participant.finishing"]
+POINTS = ["draft.locked", "reshard.stored", "draft.staged", "commit.prepared", "participant.finishing"]
 MORE_POINTS = [
-    "draft.locked", "schema.rows_prepared", "schema.conforming", "draft.staged", "commit.preparing",
+    "schema.rows_prepared", "schema.conforming", "commit.preparing",
     "participant.preparing", "participant.prepared", "commit.decided", "schema.dropping", "participant.finished",
 ]  # fmt: skip
 

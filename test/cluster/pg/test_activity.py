@@ -117,8 +117,9 @@ def test_pg_locks_and_pg_blocking_pids_name_the_holder_of_a_row(conn, far):
     with conn.transaction():
         conn.execute("SELECT * FROM t WHERE id = 1 FOR UPDATE")
         waiting = Background(far, "UPDATE t SET v = 0 WHERE id = 1", conn, "transactionid")
-        locks = conn.execute("SELECT pid, granted FROM pg_locks WHERE relation = 't'::regclass").fetchall()
-        assert sorted(locks) == sorted([(holder, True), (waiting.pid, False)])
+        locks = conn.execute("SELECT locktype, pid, granted FROM pg_locks WHERE relation = 't'::regclass").fetchall()
+        on_table = [("relation", holder, True), ("relation", waiting.pid, True)]
+        assert sorted(locks) == sorted([*on_table, ("tuple", holder, True), ("tuple", waiting.pid, False)])
         pairs = """SELECT w.pid, h.pid FROM pg_stat_activity w
             JOIN pg_stat_activity h ON h.pid = ANY (pg_blocking_pids(w.pid))"""
         assert conn.execute(pairs).fetchall() == [(waiting.pid, holder)]

@@ -151,6 +151,7 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::AddGlobalUnique { index } => format!("make index {index} unique"),
         Alteration::RequestValidation { name } => format!("validate constraint {name}"),
         Alteration::MarkValid { name } => format!("mark constraint {name} valid"),
+        Alteration::MarkNotValid { name } => format!("mark constraint {name} not valid"),
         Alteration::RenameConstraint { from, to } => format!("rename constraint {from} to {to}"),
         Alteration::SetDomain { column, .. } => format!("set domain of {column}"),
         Alteration::AddUniqueUsingIndex { index } => format!("add unique using index {index}"),
@@ -169,6 +170,7 @@ fn describe_trigger_change(change: &TriggerChange) -> String {
             match triggers {
                 TriggerSelection::Named(name) => format!("{verb} trigger {name}"),
                 TriggerSelection::User | TriggerSelection::All => format!("{verb} all triggers"),
+                TriggerSelection::AllWithForeignKeys => format!("{verb} all triggers and foreign keys"),
             }
         }
     }

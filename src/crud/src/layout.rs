@@ -91,8 +91,10 @@ impl Layout {
     /// Builds the layout of the definition that succeeds `before`.
     pub fn from_previous(before: &Arc<Layout>, table: Arc<Table>) -> Self {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
-        // An older insert would miss a trigger that the same batch has created.
-        let is_usable = !before.table.rewrites.derived.is_empty() && before.table.triggers == table.triggers;
+        // An older insert would miss a trigger that the same batch has created, or check a key's old column.
+        let is_usable = !before.table.rewrites.derived.is_empty()
+            && before.table.triggers == table.triggers
+            && before.table.constraints == table.constraints;
         let interim = (is_commit && is_usable).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
     }

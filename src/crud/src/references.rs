@@ -61,7 +61,9 @@ pub fn required_parents<'t>(
     }
     let Some(new) = new else { return Some(Vec::new()) };
     let mut parents = Vec::new();
-    for foreign_key in constraints.foreign_keys.iter().filter(|key| has_changed(&key.columns)) {
+    for foreign_key in
+        constraints.foreign_keys.iter().filter(|key| constraints.enforces(key) && has_changed(&key.columns))
+    {
         let is_whole = foreign_key.columns.iter().all(|at| field_of(new, at + table.first_column_field()).is_some());
         if is_whole && KeyFormat::of_columns(layout, &foreign_key.columns).has_null(new) {
             if foreign_key.is_match_full {

@@ -69,8 +69,13 @@ impl Table {
     /// Errors: those of the expressions.
     pub fn compute_columns<'a>(&self, row: &'a dyn EvalContext) -> Result<ComputedRow<'a>> {
         let mut whole = ComputedRow { row, computed: BTreeMap::new() };
+        // Labels come first, because a generated column may precede those that it reads.
+        for (at, program) in self.rewrites.derived.iter().filter(|(_, program)| program.is_relabeling()) {
+            whole.computed.insert(*at, program.evaluate(row)?);
+        }
         for (at, column) in self.columns.iter().enumerate() {
-            let Some(program) = column.expression.as_deref().or_else(|| self.rewrites.derived.get(&at)) else {
+            let derived = || self.rewrites.derived.get(&at).filter(|program| !program.is_relabeling());
+            let Some(program) = column.expression.as_deref().or_else(derived) else {
                 continue;
             };
             let value = program.evaluate(&whole).map_err(|error| error.with_subject(&program.text))?;
@@ -126,7 +131,7 @@ impl Table {
     }
 
     /// Like `row_expressions`, but mutable, and also with those of key columns.
-    pub(crate) fn row_expressions_mut(&mut self) -> impl Iterator<Item = &mut CompiledExpression> {
+    pub fn row_expressions_mut(&mut self) -> impl Iterator<Item = &mut CompiledExpression> {
         let of_checks = self.checks.iter_mut().map(|check| &mut check.program);
         let of_columns = self.columns.iter_mut().filter_map(|column| column.expression.as_deref_mut());
         let definitions = self.indexes.iter_mut().filter_map(|index| index.definition.as_deref_mut());

@@ -2,7 +2,7 @@
 //! the sharding key. Transactions enforce them.
 
 use crate::ids::TableId;
-use crate::{Code, Error, Result, Table};
+use crate::{Code, ColumnType, Error, Result, Table};
 use serde::{Deserialize, Serialize};
 
 /// A table's part in constraints between rows.
@@ -16,11 +16,28 @@ pub struct Constraints {
     #[serde(default)]
     pub key_added_at: u64,
     pub global_unique: Vec<GlobalUnique>,
+    /// DISABLE TRIGGER ALL: writes to this table ignore the foreign keys, from and to it, whose `generation` is lower.
+    /// Since format 18.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub disabled_below: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Constraints {
     pub fn is_empty(&self) -> bool {
         self.foreign_keys.is_empty() && self.referenced_by.is_empty() && self.global_unique.is_empty()
+    }
+
+    pub(crate) fn is_unset(&self) -> bool {
+        self.is_empty() && self.disabled_below == 0
+    }
+
+    /// Whether writes to this table check a foreign key from or to it, and run its actions.
+    pub fn enforces(&self, key: &ForeignKey) -> bool {
+        key.generation >= self.disabled_below
     }
 
     /// Whether a foreign key is not valid, so that rows may lack their parents.
@@ -53,7 +70,45 @@ pub struct ForeignKey {
     pub deferral: Deferral,
     /// Whether the rows that existed when it was added have been checked. New rows are always checked.
     pub is_valid: bool,
+    /// The higher `Constraints::disabled_below` of its tables when it was added, so a new key is always enforced. Since
+    /// format 18.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub generation: u64,
 }
+
+impl ColumnType {
+    /// Whether a column of this type can have a foreign key to one of the type `parent`, from format 18 on.
+    pub fn can_reference(self, parent: Self) -> bool {
+        let is_string = |ty| matches!(ty, Self::Text | Self::Varchar { .. } | Self::Char { .. });
+        let is_decimal = |ty| matches!(ty, Self::Decimal { .. });
+        self.has_same_keys(parent)
+            || is_string(self) && is_string(parent)
+            || (self.is_integer() || is_decimal(self)) && is_decimal(parent)
+    }
+
+    /// Whether a value of one type is either the same value in the other type, or out of its range.
+    pub fn has_same_keys(self, other: Self) -> bool {
+        let is_text = |ty| matches!(ty, Self::Text | Self::Varchar { .. });
+        let scale = |ty: Self| match ty {
+            Self::Decimal { scale, .. } => Some(scale),
+            _ => ty.is_integer().then_some(0),
+        };
+        self == other || scale(self).is_some() && scale(self) == scale(other) || is_text(self) && is_text(other)
+    }
+
+    /// The length of `parent`, if that is a CHAR and this type can spell its keys with any number of trailing spaces.
+    pub fn loosely_referenced_length(self, parent: Self) -> Option<u32> {
+        if let (Self::Text | Self::Varchar { .. }, Self::Char { length }) = (self, parent) {
+            Some(length)
+        } else {
+            None
+        }
+    }
+}
+
+/// A TEXT or VARCHAR that references a CHAR has at most this many trailing spaces, unless it is padded like the CHAR.
+/// The children of a parent are searched under each such spelling.
+pub const TRAILING_SPACES_MAX: usize = 3;
 
 /// What happens to the referencing rows when the referenced key is deleted or changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ pub struct ColumnRewrites {
     /// order.
     pub order: Vec<usize>,
     /// The expressions, by column position, with which every write computes the trailing columns from the earlier ones
-    /// while a schema change is pending.
+    /// while a schema change is pending. One that renames labels reads its own column, and serves only to copy rows.
     pub derived: BTreeMap<usize, CompiledExpression>,
     /// Requests built for an older version of the definition are refused: they use columns that are no longer
     /// maintained, or would miss a trigger.

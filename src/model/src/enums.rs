@@ -3,7 +3,7 @@
 //! A column's type has the whole definition, so a value is checked without the catalog. To keep `ColumnType` small and
 //! `Copy`, each definition is interned: it is allocated once, and stays until the process ends.
 
-use crate::{Code, Error, Result, sqlstate, text};
+use crate::{Code, Error, Result, Value, sqlstate, text};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,6 +21,29 @@ pub struct EnumDefinition {
     pub name: String,
     /// The labels, in the order in which they sort.
     pub labels: Vec<String>,
+}
+
+/// The old and the new name of a label.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relabeling {
+    pub from: String,
+    pub to: String,
+}
+
+impl Relabeling {
+    /// Renames the label in a value of the enum, or in an array of them.
+    pub fn apply(&self, value: &mut Value) {
+        match value {
+            Value::Text(label) if *label == self.from => label.clone_from(&self.to),
+            Value::Array(items) => items.iter_mut().for_each(|item| self.apply(item)),
+            _ => {}
+        }
+    }
+
+    /// Whether an SQL text may have the old label in a literal, where its other characters could be escaped.
+    pub fn may_be_in(&self, text: &str) -> bool {
+        self.from.split(|c: char| !c.is_ascii_alphanumeric()).all(|word| text.contains(word))
+    }
 }
 
 /// An interned definition.

@@ -8,6 +8,7 @@
 use crate::access::RequiredRights;
 use crate::conversion::convert;
 use crate::decimal::Decimal;
+use crate::enums::Relabeling;
 use crate::error::{Code, Error, Result};
 use crate::expression::SqlExpression;
 use crate::seeded::SeededExpression;
@@ -91,6 +92,8 @@ pub enum Step {
     OnlyIf,
     /// The only step of a default whose text must run as a query, with the privileges that this needs. Since format 14.
     Query(Vec<RequiredRights>),
+    /// Renames a label of an enum. Since format 18.
+    Relabel(Box<Relabeling>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,6 +144,11 @@ impl CompiledExpression {
     /// Whether this expression has a step that formats before 8 cannot store.
     pub fn needs_format_8(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Random | Step::Sql(_)))
+    }
+
+    /// Whether this expression only renames labels in a column's own value.
+    pub fn is_relabeling(&self) -> bool {
+        matches!(self.steps[..], [Step::Column(_), Step::Relabel(_), ..])
     }
 
     /// Whether a step names the type `jsonb`, which needs format 11.
@@ -258,6 +266,10 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (_, Value::Null) => Ok(Value::Null),
         (Step::Cast(ty), value) => value.coerce(*ty),
         (Step::Convert { from, to }, value) => convert(value, *from, *to),
+        (Step::Relabel(label), mut value) => {
+            label.apply(&mut value);
+            Ok(value)
+        }
         (Step::RoundTime(digits), value) => crate::precision::round(value, *digits),
         (Step::Cut(length), Value::Text(text)) => Ok(Value::Text(text.chars().take(*length as usize).collect())),
         (Step::ToDecimal, value) => value.to_decimal(NUMERIC).map(Value::Decimal),

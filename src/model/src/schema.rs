@@ -13,7 +13,7 @@ use crate::rules::SqlRules;
 use crate::sequence::Sequence;
 use crate::sequence_change::SequenceChange;
 use crate::sqlstate;
-use crate::table::{Check, Column, Durability, Generated, Index, Table};
+use crate::table::{Check, Column, Distribution, Durability, Generated, Index, Table};
 use crate::trigger::TriggerChange;
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::TypeChange;
@@ -228,6 +228,10 @@ pub enum Alteration {
     },
     /// Creates, drops, renames, enables or disables triggers. Since format 13.
     Trigger(TriggerChange),
+    /// Records that a conversion may have made rows violate a foreign key or a global unique index. Since format 18.
+    MarkNotValid {
+        name: String,
+    },
 }
 
 /// A named query. Its SQL text is expanded where the view is used.
@@ -283,10 +287,10 @@ impl SchemaChange {
         }
     }
 
-    /// Whether existing rows have to be checked against a domain.
-    fn adds_domain_constraint(&self) -> bool {
+    /// Whether existing rows have to be checked against a domain, or get another label of an enum.
+    fn applies_type_to_rows(&self) -> bool {
         match self {
-            SchemaChange::Type(change) => change.adds_constraint(),
+            SchemaChange::Type(change) => change.affects_rows(),
             SchemaChange::AlterTable {
                 alteration:
                     Alteration::AddColumn { column: Column { domain, .. } } | Alteration::SetDomain { domain, .. },
@@ -301,7 +305,7 @@ impl SchemaChange {
         if let SchemaChange::CreateIndex { index, .. } = self {
             return index.has_key_columns();
         }
-        self.adds_domain_constraint()
+        self.applies_type_to_rows()
             || matches!(
                 self,
                 SchemaChange::Batch { .. }
@@ -388,7 +392,7 @@ impl SchemaChange {
                     | Alteration::RequestValidation { .. }
                     | Alteration::MarkValid { .. }
             ),
-            SchemaChange::Type(change) => !change.adds_constraint(),
+            SchemaChange::Type(change) => !change.affects_rows(),
             change => change.is_about_routines() || change.is_extension_or_comment(),
         }
     }
@@ -482,7 +486,7 @@ impl Alteration {
                 let converted = Column::new(column, *ty, table.columns[at].nullable);
                 drop_column(table, at);
                 table.columns.push(Column { added: Some(Value::Null), loose: true, spelling: *spelling, ..converted });
-                table.indexes.iter_mut().for_each(|index| index.replace_column(at, successor));
+                replace_in_keys(table, at, successor);
                 table.rewrites.swap_with_converted_column(at, successor);
                 table.rewrites.derived.insert(successor, using.clone());
             }
@@ -550,7 +554,8 @@ impl Alteration {
                 table.constraints.global_unique.extend(added);
             }
             Alteration::RequestValidation { .. } => {}
-            Alteration::MarkValid { name } => mark_valid(table, name),
+            Alteration::MarkValid { name } => set_valid(table, name, true),
+            Alteration::MarkNotValid { name } => set_valid(table, name, false),
             Alteration::RenameConstraint { from, to } => rename_constraint(table, from, to),
             Alteration::AddUniqueUsingIndex { index } => {
                 for known in table.indexes.iter_mut().filter(|known| known.name == *index) {
@@ -573,11 +578,27 @@ impl Alteration {
     }
 }
 
-fn mark_valid(table: &mut Table, name: &str) {
+/// Follows a converted column to its new position. The catalog does that for the foreign keys of other tables.
+fn replace_in_keys(table: &mut Table, old: usize, new: usize) {
+    let replace = |key: &mut [usize]| key.iter_mut().filter(|at| **at == old).for_each(|at| *at = new);
+    table.indexes.iter_mut().for_each(|index| index.replace_column(old, new));
+    replace(&mut table.primary_key);
+    if let Distribution::Sharded { key, .. } = &mut table.distribution {
+        replace(key);
+    }
+    for key in &mut table.constraints.foreign_keys {
+        replace(&mut key.columns);
+        if key.parent == table.id {
+            replace(&mut key.parent_columns);
+        }
+    }
+}
+
+fn set_valid(table: &mut Table, name: &str, is_valid: bool) {
     let index = table.indexes.iter().find(|index| index.name == name).map(|index| index.id);
     let constraints = &mut table.constraints;
-    constraints.foreign_keys.iter_mut().for_each(|key| key.is_valid |= key.name == name);
-    constraints.global_unique.iter_mut().for_each(|unique| unique.is_valid |= Some(unique.index) == index);
+    constraints.foreign_keys.iter_mut().filter(|key| key.name == name).for_each(|key| key.is_valid = is_valid);
+    constraints.global_unique.iter_mut().filter(|it| Some(it.index) == index).for_each(|it| it.is_valid = is_valid);
 }
 
 fn rename_constraint(table: &mut Table, from: &str, to: &str) {

@@ -1,4 +1,4 @@
-//! Finds the schema changes that builds before the formats 11, 13, 14 and 17 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11, 13, 14, 17 and 18 cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
 use crate::namespace::NamespaceChange;
@@ -7,7 +7,7 @@ use crate::program::CompiledExpression;
 use crate::schema::{Alteration, SchemaChange};
 use crate::sequence_change::{IdentityChange, SequenceChange};
 use crate::table::{Column, Generated};
-use crate::trigger::TriggerChange;
+use crate::trigger::{TriggerChange, TriggerSelection};
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::{HasTypes, TypeAlteration, TypeChange, UserType};
 
@@ -59,6 +59,18 @@ impl SchemaChange {
             Self::Sequence(SequenceChange::Identity { change: IdentityChange::Add { options, .. }, .. }) => {
                 options.is_ordered
             }
+            _ => false,
+        })
+    }
+
+    /// Whether this change, or a part of this batch, needs format 18.
+    pub fn needs_format_18(&self) -> bool {
+        self.parts().iter().any(|part| match part {
+            Self::AlterTable {
+                alteration: Alteration::Trigger(TriggerChange::SetEnabled { triggers, .. }), ..
+            } => *triggers == TriggerSelection::AllWithForeignKeys,
+            Self::AlterTable { alteration: Alteration::MarkNotValid { .. }, .. }
+            | Self::Type(TypeChange::Alter { alteration: TypeAlteration::RenameUsedLabel(_), .. }) => true,
             _ => false,
         })
     }

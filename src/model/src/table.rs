@@ -285,7 +285,7 @@ pub struct Table {
     pub rewrites: ColumnRewrites,
     #[serde(default, skip_serializing_if = "TableLocation::is_default")]
     pub location: TableLocation,
-    #[serde(default, skip_serializing_if = "Constraints::is_empty")]
+    #[serde(default, skip_serializing_if = "Constraints::is_unset")]
     pub constraints: Constraints,
     /// Ordered by name, which is the order in which they fire. Since format 13.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

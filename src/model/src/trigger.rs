@@ -82,8 +82,10 @@ pub enum TriggerChange {
 pub enum TriggerSelection {
     Named(String),
     User,
-    /// The same triggers as `User`. In PostgreSQL it also covers foreign keys, which cannot be disabled here.
+    /// ALL, where it leaves foreign keys as they are: the same triggers as `User`.
     All,
+    /// ALL with the table's end of each foreign key. The catalog sets `Constraints::disabled_below`. Since format 18.
+    AllWithForeignKeys,
 }
 
 impl TriggerTiming {

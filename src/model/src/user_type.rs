@@ -1,7 +1,8 @@
 //! The types that users define, their changes, and the places where other definitions have copies of them.
 
 use crate::domain::Domain;
-use crate::enums::EnumDefinition;
+use crate::enums::{EnumDefinition, Relabeling};
+use crate::expression::SqlExpression;
 use crate::index::KeyValue;
 use crate::program::Step;
 use crate::routine::Returns;
@@ -54,6 +55,36 @@ pub enum TypeAlteration {
         from: Box<Domain>,
         to: Box<Domain>,
     },
+    /// Renames a label also in the rows and the definitions that have it. Since format 18.
+    RenameUsedLabel(Box<LabelRename>),
+}
+
+/// The catalog does not parse SQL, so this has the new form of every stored text that may have the label.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LabelRename {
+    pub label: Relabeling,
+    pub texts: Vec<(StoredText, String)>,
+}
+
+/// An SQL text in the catalog, with what gives its names their types.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum StoredText {
+    /// The query of a view.
+    Query(String),
+    /// An expression over named values. A trigger's condition qualifies them with `old` and `new`.
+    Expression { text: String, inputs: Vec<(String, ColumnType)>, assigned_to: Option<ColumnType> },
+}
+
+impl StoredText {
+    pub fn of_step(step: &SqlExpression, assigned_to: Option<ColumnType>) -> Self {
+        let inputs = step.inputs().iter().enumerate().map(|(at, ty)| (SqlExpression::input_name(at), *ty)).collect();
+        Self::Expression { text: step.text().to_owned(), inputs, assigned_to }
+    }
+
+    pub fn text(&self) -> &str {
+        let (Self::Query(text) | Self::Expression { text, .. }) = self;
+        text
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -91,6 +122,11 @@ impl TypeChange {
             Self::Create(ty) => ty.name(),
             Self::Alter { name, .. } | Self::SetOwner { name, .. } | Self::Drop { name, .. } => name,
         }
+    }
+
+    /// Whether masters must check or rewrite the existing rows.
+    pub fn affects_rows(&self) -> bool {
+        self.adds_constraint() || matches!(self, Self::Alter { alteration: TypeAlteration::RenameUsedLabel(_), .. })
     }
 
     /// Whether existing rows may violate the new definition.
@@ -135,8 +171,12 @@ impl UserType {
                 definition.labels.insert(at, label.clone());
             }
             (Self::Enum(definition), A::RenameLabel { from, to }) => {
-                let at = definition.position(from)?;
+                let at = definition.position(from).map_err(|it| it.with_sqlstate(sqlstate::INVALID_PARAMETER_VALUE))?;
                 definition.labels[at].clone_from(to);
+            }
+            (_, A::RenameUsedLabel(rename)) => {
+                let Relabeling { from, to } = rename.label.clone();
+                return self.altered(&A::RenameLabel { from, to });
             }
             (Self::Domain(domain), A::ReplaceDomain { from, to }) if domain.is_same(from) => domain.clone_from(to),
             (other, A::ReplaceDomain { .. }) => return Err(changed_error(other.name())),

@@ -13,6 +13,9 @@ pub struct Validation {
     pub constraint: String,
     /// Whether the same change adds the constraint, which is then dropped again if a row violates it.
     pub is_new: bool,
+    /// Whether the same change converts one of its columns. It is then never dropped. Since format 18.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_converted: bool,
 }
 
 impl SchemaChange {
@@ -23,7 +26,12 @@ impl SchemaChange {
         for part in self.parts() {
             let table = part.object_name();
             let is = |known: &Validation, name: &str| known.table == table && known.constraint == name;
-            let entry = |name: &str, is_new| Validation { table: table.into(), constraint: name.into(), is_new };
+            let entry = |name: &str, is_new| Validation {
+                table: table.into(),
+                constraint: name.into(),
+                is_new,
+                is_converted: false,
+            };
             match part {
                 SchemaChange::DropTable { .. } => named.retain(|(known, _)| known.table != table),
                 SchemaChange::DropIndex { index, .. } => named.retain(|(known, _)| !is(known, index)),
@@ -35,6 +43,10 @@ impl SchemaChange {
                         Some((_, is_requested)) => *is_requested = true,
                         None => named.push((entry(name, false), true)),
                     },
+                    Alteration::MarkNotValid { name } => {
+                        named.retain(|(known, _)| !is(known, name));
+                        named.push((Validation { is_converted: true, ..entry(name, false) }, false));
+                    }
                     Alteration::DropForeignKey { name } => named.retain(|(known, _)| !is(known, name)),
                     Alteration::RenameTable { to } => {
                         let renamed = named.iter_mut().filter(|(known, _)| known.table == table);

@@ -4,8 +4,9 @@ use super::PathOverrides;
 use futures::future::BoxFuture;
 use light::statistics::TableStatistics;
 use model::domain::Domain;
+use model::enums::Relabeling;
 use model::namespace::{Namespaces, SearchPath};
-use model::user_type::UserType;
+use model::user_type::{StoredText, UserType};
 use model::{
     AccessChange, ColumnType, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Rights,
     Routine, SchemaChange, Sequence, ShuffleChoice, Table, TableId, TierName, Value, View,
@@ -65,6 +66,11 @@ pub trait TypeInference {
     ///
     /// Errors: name errors.
     fn argument_types(&self, probe: Query, placeholders: &[Type]) -> Result<BTreeMap<usize, Vec<Type>>>;
+
+    /// Returns the type that its context gives each of a query's `count` placeholders, if it gives one.
+    ///
+    /// Errors: name errors.
+    fn placeholder_types(&self, query: Query, count: usize) -> Result<Vec<Option<Type>>>;
 }
 
 /// One version of the schema and of the placement of data. It does not change while a statement holds it.
@@ -254,6 +260,12 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     }
     /// None for a schema that cannot have overloaded routines.
     fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
+        None
+    }
+
+    /// The stored SQL texts that may have a label of an enum, each with the name of its object. None if the labels in
+    /// use cannot be renamed, as before format 18.
+    fn texts_with_label(&self, _enum: &str, _: &Relabeling) -> Option<Result<Vec<(String, StoredText)>>> {
         None
     }
     /// Whether any procedure or function exists.

@@ -84,7 +84,12 @@ fn actions_of(parent: &TableEvent, schema: &dyn Schema) -> Vec<TableEvent> {
         return actions;
     }
     for child in table.constraints.referenced_by.iter().filter_map(|id| schema.table_by_id(*id)) {
-        for key in child.constraints.foreign_keys.iter().filter(|key| key.parent == table.id) {
+        for key in child
+            .constraints
+            .foreign_keys
+            .iter()
+            .filter(|key| key.parent == table.id && table.constraints.enforces(key))
+        {
             let event = match if is_deleted { key.on_delete } else { key.on_update } {
                 ReferentialAction::NoAction | ReferentialAction::Restrict => continue,
                 _ if !is_deleted && !key.parent_columns.iter().any(may_change) => continue,

@@ -5,10 +5,11 @@
 //! existing rows, and the change commits if all of them pass. None of these rewrites the table. Converting a
 //! column, adding one with a volatile default and changing the primary key do, as part of a batch.
 
-use crate::op::FORMAT_WITH_DDL_BATCHES;
+use crate::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_DRAFTS};
 use crate::schema::constraint_names::check_index_of_constraint;
 use crate::schema::{Schema, owned_sequence};
 use crate::state::State;
+use model::trigger::{TriggerChange, TriggerSelection};
 use model::{
     Alteration, Code, Column, ColumnType, Engine, Error, Format, Index, Result, SchemaChange, SequenceId, Table, Value,
     sqlstate,
@@ -22,7 +23,7 @@ impl State {
     /// `InUse`, `Unsupported`.
     pub(crate) fn validate_alteration(&self, table: &Table, alteration: &Alteration) -> Result<Alteration> {
         let mut completed = alteration.clone();
-        if let Alteration::DropColumn { column } | Alteration::Convert { column, .. } = alteration {
+        if let Alteration::DropColumn { column } = alteration {
             self.schema.check_column_not_in_foreign_or_global_key(table, column)?;
         }
         match &mut completed {
@@ -30,7 +31,10 @@ impl State {
             | Alteration::DropForeignKey { .. }
             | Alteration::AddGlobalUnique { .. }
             | Alteration::RequestValidation { .. }
-            | Alteration::MarkValid { .. } => self.schema.validate_constraint_alteration(table, &mut completed)?,
+            | Alteration::MarkNotValid { .. }
+            | Alteration::MarkValid { .. } => {
+                self.schema.validate_constraint_alteration(table, &mut completed, self.format)?
+            }
             Alteration::AddColumn { column } => validate_new_column(table, column)?,
             Alteration::AddFilledColumn { column, .. } => check_filled_column(table, column)?,
             Alteration::DropColumn { column } => check_unused_column(table, column)?,
@@ -50,7 +54,7 @@ impl State {
             }
             Alteration::SetDurability { .. } | Alteration::Trigger(_) => {}
             Alteration::SetType { column, ty, .. } => check_new_type(table, column, *ty)?,
-            Alteration::Convert { column, .. } => check_convertible(table, column)?,
+            Alteration::Convert { column, .. } => self.check_convertible(table, column)?,
             Alteration::AddPrimaryKey { name, .. } => {
                 check_can_add_key(table)?;
                 *name = name.take().or_else(|| self.numbered_primary_key_name(&table.name));
@@ -99,6 +103,28 @@ impl State {
         after.validate()?;
         self.schema.check_foreign_keys_still_valid(&after)?;
         Ok(completed)
+    }
+
+    fn check_convertible(&self, table: &Table, name: &str) -> Result<()> {
+        let at = table.require_column(name)?;
+        let (is_key, sequence) = (table.primary_key.contains(&at), owned_sequence(&table.columns[at]));
+        let is_old = self.format < FORMAT_WITH_DRAFTS;
+        if is_old {
+            self.schema.check_column_not_in_foreign_or_global_key(table, name)?;
+        }
+        if is_old && is_key || sequence.is_some_and(|it| is_old || !self.sequences.owners.contains_key(&it.id)) {
+            let message =
+                format!("column \"{name}\" is an identity column or part of the primary key, and can only be widened");
+            return Err(
+                Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it")
+            );
+        }
+        if is_key {
+            check_reshardable(table, "the primary key of a global or vinyl table can only be widened")?;
+            check_not_in_rules(table, at)?;
+        }
+        self.schema.check_related_tables_changeable(table, at)?;
+        check_unconstrained(table, at)
     }
 }
 
@@ -161,16 +187,13 @@ fn check_new_type(table: &Table, name: &str, ty: ColumnType) -> Result<()> {
     Err(Error::new(Code::SchemaChanged, message))
 }
 
-fn check_convertible(table: &Table, name: &str) -> Result<()> {
-    let at = table.require_column(name)?;
-    if table.primary_key.contains(&at) || owned_sequence(&table.columns[at]).is_some() {
-        let message =
-            format!("column \"{name}\" is an identity column or part of the primary key, and can only be widened");
-        return Err(
-            Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it")
-        );
-    }
-    check_unconstrained(table, at)
+/// Rules have values of the sharding key, which would not follow those of the rows.
+pub(super) fn check_not_in_rules(table: &Table, at: usize) -> Result<()> {
+    let is_sharding = table.sharding_key().is_some_and(|key| key.contains(&at));
+    let mut rules = table.location.present.iter().flat_map(|tiering| &tiering.rules);
+    let Some(rule) = rules.next().filter(|_| is_sharding) else { return Ok(()) };
+    let message = format!("rule \"{}\" places rows by column \"{}\"", rule.name, table.columns[at].name);
+    Err(Error::new(Code::InUse, message).with_hint("drop the rule first, and add it again afterwards"))
 }
 
 fn check_can_add_key(table: &Table) -> Result<()> {
@@ -189,7 +212,7 @@ fn check_can_drop_key(table: &Table) -> Result<()> {
     check_reshardable(table, "only a sharded table on memtx can lose its primary key")
 }
 
-fn check_reshardable(table: &Table, message: &str) -> Result<()> {
+pub(super) fn check_reshardable(table: &Table, message: &str) -> Result<()> {
     if !table.is_global() && table.engine == Engine::Memtx {
         return Ok(());
     }
@@ -309,6 +332,14 @@ impl Schema {
         }
         if let Alteration::Convert { column, .. } = alteration {
             self.move_column_comment(name, column);
+            self.follow_referenced_column(name, column, version);
+        }
+        if let Alteration::Trigger(TriggerChange::SetEnabled {
+            triggers: TriggerSelection::AllWithForeignKeys,
+            is_enabled,
+        }) = alteration
+        {
+            self.set_foreign_keys_enabled(name, *is_enabled, version);
         }
         let mut stopped = Vec::new();
         self.edit(name, version, |table| {

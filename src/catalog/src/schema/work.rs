@@ -29,7 +29,7 @@ pub struct PendingTableWork {
     /// The table whose place this one takes at the commit, with a new primary key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<TableId>,
-    /// For a step of a draft, the definition with which the existing rows are checked or copied.
+    /// For a step of a draft or a new label, the definition with which the existing rows are checked or copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_as: Option<Table>,
 }

@@ -153,6 +153,7 @@ impl State {
         let mut after = before.clone();
         let parts = after.run_change(&step)?;
         before.schema.check_truncations(&after.schema, &parts)?;
+        after.schema.check_converted_keys(&parts)?;
         let work = self.work_for_step(&before, &after, &parts, &request.written)?;
         step.successors = work.iter().filter_map(|work| Some((work.replaces?, work.table.id))).collect();
         step.successors.iter().for_each(|(old, new)| after.replace_table_id(*old, *new, version));
@@ -204,7 +205,7 @@ impl State {
                 None => {
                     id_last = id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
                     let [source, successor] = resharding::work_for_old_and_successor(old, table, id_last, is_emptied);
-                    all.push(PendingTableWork { read_as: Some(source.table), ..successor });
+                    all.push(PendingTableWork { read_as: successor.read_as.or(Some(source.table)), ..successor });
                 }
             }
         }
@@ -263,7 +264,7 @@ impl State {
 fn work_in_place(space: &Table, before: &Table, after: &Table, is_written: bool) -> Option<PendingTableWork> {
     let online = interim::work_for_altered_table(before, after, false);
     // Tarantool would build a unique index from the committed rows alone.
-    if resharding::has_new_key(before, after)
+    if resharding::needs_successor(before, after)
         || online.rows == ExistingRowsAction::Backfill
         || online.adds_unique && is_written
     {

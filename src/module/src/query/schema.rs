@@ -12,9 +12,10 @@ use catalog::{Setting, Shared, State, system};
 use light::statistics::TableStatistics;
 use model::access::{MONITOR, OPERATOR};
 use model::domain::Domain;
+use model::enums::Relabeling;
 use model::namespace::{Namespaces, SearchPath};
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
-use model::user_type::UserType;
+use model::user_type::{StoredText, UserType};
 use model::{
     AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, RoleId, Routine,
     SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName, TransactionId, View,
@@ -220,6 +221,10 @@ impl Schema for CatalogSchema {
 
     fn user_type(&self, name: &str) -> Option<UserType> {
         self.state.schema.user_type(name).cloned()
+    }
+
+    fn texts_with_label(&self, name: &str, label: &Relabeling) -> Option<Result<Vec<(String, StoredText)>>> {
+        self.supports_table_locks().then(|| self.state.schema.texts_with_label(name, label))
     }
 
     fn user_type_names(&self) -> Vec<String> {

@@ -106,6 +106,7 @@ pub(super) fn add_foreign_key(
         is_match_full: draft.is_match_full,
         deferral: draft.deferral,
         is_valid: false,
+        generation: table.constraints.disabled_below.max(parent.constraints.disabled_below),
     };
     changes.push(alter_table_change(&table.name, Alteration::AddForeignKey { key, parent: parent.name.clone() }));
     changes.extend(validates.then(|| alter_table_change(&table.name, Alteration::RequestValidation { name })));

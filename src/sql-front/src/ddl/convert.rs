@@ -1,16 +1,21 @@
 //! Translates ALTER COLUMN TYPE into catalog changes.
 
 use crate::ddl::function_calls;
+use crate::ddl::new_column::FillInputs;
 use crate::parse::ddl::check_text;
 use crate::program::{
-    AllowedSteps, ExprContext, Scope, columns_of, compile_with_cast, is_assignable, rules_of, type_class_of,
+    AllowedSteps, ExprContext, Scope, columns_of, compile_for_column, compile_with_cast, is_assignable, rules_of,
+    type_class_of,
 };
 use crate::statement::DeclaredType;
 use model::conversion::convert;
 use model::precision::{DIGITS_MAX, fit, rounded_digits};
 use model::program::Step;
+use model::seeded::SeededExpression;
 use model::types::TypeSpelling;
-use model::{Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Result, Table};
+use model::{
+    Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Generated, Result, Table, sqlstate,
+};
 use sql_cluster::Schema;
 use sql_syntax::parts::quoted;
 use sqlparser::ast::Expr;
@@ -26,12 +31,16 @@ pub(crate) fn type_change_alterations(
     at: usize,
     &DeclaredType { ty, spelling, ref domain }: &DeclaredType,
     using: Option<&Expr>,
+    fill: FillInputs<'_>,
     schema: &dyn Schema,
 ) -> Result<Vec<Alteration>> {
     let (column, form) = (&table.columns[at], AllowedSteps::for_rows_of(table, schema));
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
-    let mut using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let mut using = match using.filter(|_| schema.supports_table_locks()).and_then(|it| random_program(it, ty, scope)) {
+        Some(program) => seeded(program, ty, original, fill)?,
+        None => compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?,
+    };
     let digits = |spelling| rounded_digits(spelling).unwrap_or(DIGITS_MAX);
     let is_copy = column.ty == ty && using.steps == [Step::Column(at), Step::Convert { from: Some(ty), to: ty }];
     if !is_copy || digits(spelling) < digits(column.spelling) {
@@ -50,7 +59,9 @@ pub(crate) fn type_change_alterations(
     let mut after = table.clone();
     change.apply(&mut after)?;
     let mut alterations = vec![change];
-    if !is_widened && column.has_own_default() {
+    if !is_widened && matches!(column.generated, Some(Generated::Identity { .. })) {
+        alterations.extend(identity(column, ty)?);
+    } else if !is_widened && column.has_own_default() {
         alterations.extend(default(column, ty, spelling)?);
     }
     if domain.is_some() || column.domain.is_some() {
@@ -66,6 +77,46 @@ pub(crate) fn type_change_alterations(
         }
     }
     Ok(alterations)
+}
+
+/// Compiles a USING that has random values, such as `gen_random_uuid()`. Returns None for any other.
+fn random_program(using: &Expr, ty: ColumnType, scope: Scope<'_>) -> Option<CompiledExpression> {
+    let (program, _) =
+        compile_for_column(using, Some(ty), Scope { context: ExprContext::Default, columns: &[], ..scope }).ok()?;
+    program.steps.iter().any(|step| matches!(step, Step::NewUuid | Step::Random)).then_some(program)
+}
+
+/// Makes a random value the same each time that a row is converted.
+fn seeded(
+    program: CompiledExpression,
+    to: ColumnType,
+    table: &Table,
+    fill: FillInputs<'_>,
+) -> Result<CompiledExpression> {
+    let (text, seed, key) = (program.text.clone(), fill.cluster.random()?, table.primary_key.clone());
+    let seeded = Box::new(SeededExpression { program, now_us: fill.now_us, seed, key });
+    Ok(CompiledExpression { text, steps: vec![Step::Seeded(seeded), Step::Convert { from: None, to }] })
+}
+
+/// Returns the alterations that give a converted column its sequence back.
+fn identity(column: &Column, ty: ColumnType) -> Result<[Alteration; 2]> {
+    let (name, is_serial) = (column.name.clone(), column.spelling == Some(TypeSpelling::Serial));
+    if !ty.is_integer() {
+        let message = format!("column \"{name}\" is SERIAL or an identity column, and must have an integer type");
+        let state = if is_serial { sqlstate::DATATYPE_MISMATCH } else { sqlstate::INVALID_PARAMETER_VALUE };
+        return Err(Error::precise(Code::Unsupported, state, message).with_hint("DROP DEFAULT or DROP IDENTITY first"));
+    }
+    let mut generated = column.generated.clone();
+    if let Some(Generated::Identity { sequence, .. }) = &mut generated {
+        sequence.adjust_limits_to_type(column.ty.integer_range(), ty.integer_range());
+        sequence.set_type_of_column(ty);
+        sequence.validate()?;
+    }
+    Ok([
+        Alteration::SetDefault { column: name.clone(), default: None, generated, text: None },
+        // This passes the new limits on to the running sequence.
+        Alteration::SetType { column: name, ty, spelling: column.spelling },
+    ])
 }
 
 /// Returns the condition of a constraint. Returns None if its text compiles to other basic steps than the stored ones:

@@ -1,6 +1,7 @@
 //! Builds the schema changes that create an index. `model::index` describes how its expressions are stored.
 
 use crate::ddl::constraints::{add_global_unique, alter_table_change, version_checked_batch};
+use crate::ddl::converted_keys::{revalidation, revalidations};
 use crate::ddl::generated_columns::compile_immutable;
 use crate::names::NameResolver;
 use crate::parse::ddl::check_text;
@@ -81,8 +82,7 @@ pub(super) fn create(table: &Table, index: Index, names: NameResolver<'_>) -> Re
 /// Builds the batch for alterations that change the type of the column at `at`. It creates the indexes again whose
 /// expressions depend on the type.
 ///
-/// Errors: `InUse` for a global unique index, whose rows could be checked only after the change; those of the
-/// expressions.
+/// Errors: `InUse` for a global unique index before format 18; those of the expressions.
 pub(super) fn changes_around_type_change(
     table: &Table,
     at: usize,
@@ -91,6 +91,7 @@ pub(super) fn changes_around_type_change(
 ) -> Result<SchemaChange> {
     let mut after = table.clone();
     alterations.iter().try_for_each(|alteration| alteration.apply(&mut after))?;
+    let mut checks = revalidations(table, at, &alterations, names.schema);
     let mut changes: Vec<_> =
         alterations.into_iter().map(|alteration| alter_table_change(&table.name, alteration)).collect();
     for index in
@@ -103,13 +104,20 @@ pub(super) fn changes_around_type_change(
         if definition == index.to_definition() {
             continue;
         }
-        if table.global_unique(index).is_some() {
+        let is_global_unique = table.global_unique(index).is_some();
+        if is_global_unique && !names.schema.supports_table_locks() {
             return Err(refused(Error::new(Code::InUse, "it is unique across replicasets, and reads the column")));
         }
         changes.insert(0, SchemaChange::DropIndex { table: table.name.clone(), index: index.name.clone() });
-        let index = Index::from_definition(index.name.clone(), definition, index.unique);
-        changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
+        let index = Index::from_definition(index.name.clone(), definition, index.unique || is_global_unique);
+        if is_global_unique {
+            checks.extend(revalidation(table, &index.name));
+            changes.extend(add_global_unique(table, index));
+        } else {
+            changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
+        }
     }
+    changes.extend(checks);
     Ok(version_checked_batch(changes, names.schema))
 }
 

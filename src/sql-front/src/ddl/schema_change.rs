@@ -240,7 +240,8 @@ fn alter(
             generated_columns::check_type_may_change(table, at)?;
             let fixed = |using: &Expr| times::at_time(using, fill.now_us, names.schema.time_zone());
             let using = using.as_ref().map(fixed).transpose()?;
-            let alterations = convert::type_change_alterations(table, original, at, to, using.as_ref(), names.schema)?;
+            let alterations =
+                convert::type_change_alterations(table, original, at, to, using.as_ref(), fill, names.schema)?;
             return indexes::changes_around_type_change(table, at, alterations, names);
         }
         TableAlterationDraft::AddUnique { name, columns } => return add_unique(table, name.as_ref(), columns, names),

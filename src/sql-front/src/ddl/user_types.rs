@@ -9,6 +9,7 @@ use crate::parse::tokens::current_user::CURRENT_USER;
 use crate::program::parse_text;
 use crate::program::user_calls::parse_inlined;
 use crate::statement::Statement;
+use model::enums::Relabeling;
 use model::user_type::{TypeAlteration, TypeChange};
 use model::{Code, Error, Result, SchemaChange};
 use sql_cluster::Schema;
@@ -18,9 +19,14 @@ use sqlparser::ast::Expr;
 
 /// Builds the schema change for an enum or a domain.
 ///
-/// Errors: `InUse` if a stored cast names a type that is dropped, renamed or has a label renamed.
+/// Errors: `InUse` if a stored cast names a type that is dropped or renamed; those of `labels::rename`.
 pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: String) -> Result<SchemaChange> {
     use TypeAlteration::{Rename, RenameLabel};
+    if let TypeChange::Alter { name, alteration: RenameLabel { from, to } } = change
+        && let Some(renamed) = super::labels::rename(name, Relabeling { from: from.clone(), to: to.clone() }, schema)?
+    {
+        return Ok(renamed);
+    }
     let mut change = change.clone();
     match &mut change {
         TypeChange::SetOwner { to, .. } if to == CURRENT_USER => *to = user,

@@ -8,7 +8,7 @@ mod names;
 mod standard_forms;
 mod views;
 
-use crate::describe::{argument_types, describe};
+use crate::describe::{argument_types, describe, placeholder_types};
 use crate::parse::parse;
 use crate::queries::QueryEngine;
 use expressions::Printer;
@@ -52,6 +52,10 @@ impl Definitions {
 impl TypeInference for Definitions {
     fn argument_types(&self, probe: Query, placeholders: &[Type]) -> Result<BTreeMap<usize, Vec<Type>>> {
         argument_types(self.engine, &self.schema, probe, placeholders)
+    }
+
+    fn placeholder_types(&self, query: Query, count: usize) -> Result<Vec<Option<Type>>> {
+        placeholder_types(self.engine, &self.schema, query, count)
     }
 }
 

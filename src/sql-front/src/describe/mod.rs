@@ -112,6 +112,20 @@ pub(super) fn argument_types(
     Ok(inference.probed_calls)
 }
 
+/// See `TypeInference::placeholder_types`.
+pub(super) fn placeholder_types(
+    engine: &dyn QueryEngine,
+    schema: &Arc<dyn Schema>,
+    query: Query,
+    count: usize,
+) -> Result<Vec<Option<Type>>> {
+    let declared = vec![rules::UNTYPED; count];
+    let parts = StatementQueries::of(&Statement::Query(Box::new(query)), engine, schema, "", &declared)?;
+    let mut inference = Inference::new(engine, schema, Parameters::of_types(&declared));
+    parts.infer(&mut inference)?;
+    Ok(inference.parameters.types().iter().map(|ty| is_known(*ty).then_some(*ty)).collect())
+}
+
 /// Gives a column of the engine's result the type that PostgreSQL would infer, if its values can be sent as that.
 fn refined(planned: Field, inferred: InferredType) -> Field {
     match planned.ty {

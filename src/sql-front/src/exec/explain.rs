@@ -52,13 +52,16 @@ pub(crate) fn describe_remote_constraints(table: &Table, written: WrittenData<'_
     let gains = |columns: &[usize]| matches!(written, WrittenData::NewRows) || is_assigned(columns);
     let loses = |columns: &[usize]| matches!(written, WrittenData::DeletedRows) || is_assigned(columns);
     let mut lines = Vec::new();
-    for key in table.constraints.foreign_keys.iter().filter(|key| gains(&key.columns)) {
+    for key in
+        table.constraints.foreign_keys.iter().filter(|key| table.constraints.enforces(key) && gains(&key.columns))
+    {
         let parent = by_id(key.parent).filter(|parent| !parent.is_global() && !is_colocated(table, key, parent));
         lines.extend(parent.map(|parent| describe(key, parent)));
     }
     for child in table.constraints.referenced_by.iter().filter_map(|id| by_id(*id)) {
         let is_remote = |key: &&ForeignKey| {
             key.parent == table.id
+                && table.constraints.enforces(key)
                 && loses(&key.parent_columns)
                 && child.id != table.id
                 && !child.is_global()

@@ -52,6 +52,9 @@ impl Execution<'_> {
             actions if actions.iter().any(adds_numbered_column) => {
                 Box::pin(self.apply_with_numbered_columns(actions, deadline)).await?
             }
+            [action] if may_convert_key(action, &*self.cluster.schema()) => {
+                self.apply_as_batch(&schema.actions, deadline).await?
+            }
             [action] if may_request_validation(action) => {
                 self.context.began_writing.store(true, Ordering::Relaxed);
                 if let Some(change) =
@@ -324,6 +327,12 @@ impl Execution<'_> {
         }
         Ok(false)
     }
+}
+
+fn may_convert_key(action: &SchemaAction, schema: &dyn Schema) -> bool {
+    let SchemaAction::AlterTable { table, alteration, .. } = action else { return false };
+    matches!(**alteration, TableAlterationDraft::SetType { .. })
+        && schema.table(&table.text).is_some_and(|table| !table.constraints.is_empty())
 }
 
 fn may_request_validation(action: &SchemaAction) -> bool {

@@ -26,14 +26,22 @@ impl Execution<'_> {
         deadline: Instant,
     ) -> Result<u64> {
         let schema = self.cluster.schema();
+        let action_of = |change| {
+            let alteration = Box::new(TableAlterationDraft::Trigger(change));
+            SchemaAction::AlterTable { table: table.clone(), if_exists: false, alteration }
+        };
         match change {
+            &TriggerChange::SetEnabled { triggers: TriggerSelection::All, is_enabled }
+                if self.switches_foreign_keys(&table.text)? =>
+            {
+                let change = TriggerChange::SetEnabled { triggers: TriggerSelection::AllWithForeignKeys, is_enabled };
+                self.apply_schema_action(&action_of(change), None, deadline).await
+            }
             TriggerChange::Create { trigger, replace } => {
                 let found = table_of_triggers(table, change, NameResolver { schema: &*schema, text: self.text })?;
                 let trigger = Box::new(self.resolve_trigger(&found, trigger).await?);
                 let change = TriggerChange::Create { trigger, replace: *replace };
-                let alteration = Box::new(TableAlterationDraft::Trigger(change));
-                let action = SchemaAction::AlterTable { table: table.clone(), if_exists: false, alteration };
-                self.apply_schema_action(&action, None, deadline).await
+                self.apply_schema_action(&action_of(change), None, deadline).await
             }
             // A dump switches the triggers of every table, and most have none.
             TriggerChange::SetEnabled { triggers: TriggerSelection::User | TriggerSelection::All, .. }
@@ -43,6 +51,31 @@ impl Execution<'_> {
             }
             _ => self.apply_schema_action(action, None, deadline).await,
         }
+    }
+
+    fn may_switch_foreign_keys(&self) -> bool {
+        self.cluster.is_admin() && self.cluster.schema().supports_table_locks()
+    }
+
+    /// Whether ENABLE or DISABLE TRIGGER ALL applies to foreign keys of this table.
+    ///
+    /// Errors: `AccessDenied` unless the user is a superuser. But where schema changes commit by themselves, an owner's
+    /// existing migrations go on switching only triggers.
+    fn switches_foreign_keys(&self, table: &str) -> Result<bool> {
+        let schema = self.cluster.schema();
+        let Some(table) = schema.table(table).filter(has_foreign_keys) else { return Ok(false) };
+        if self.cluster.is_admin() || !schema.supports_table_locks() {
+            return Ok(self.may_switch_foreign_keys());
+        }
+        schema.require_ownership(&PrivilegeTarget::Table(table.name.clone()))?;
+        let client = self.cluster.client_session();
+        if table.constraints.disabled_below == 0
+            && client.is_none_or(|it| it.variables().current().commits_before_schema_change)
+        {
+            return Ok(false);
+        }
+        let message = format!("only a superuser can enable or disable the foreign keys of table \"{}\"", table.name);
+        Err(Error::new(Code::AccessDenied, message).with_hint("write TRIGGER USER"))
     }
 
     /// Looks up the names in a new trigger, and checks its condition.
@@ -67,7 +100,7 @@ impl Execution<'_> {
         Ok(trigger)
     }
 
-    /// Warns that DISABLE TRIGGER ALL leaves foreign keys in force, unlike in PostgreSQL. A notice would not do: the
+    /// Warns if DISABLE TRIGGER ALL has left foreign keys in force, unlike in PostgreSQL. A notice would not do: the
     /// dumps that use the statement hide notices.
     pub(super) fn with_trigger_warnings(
         &self,
@@ -75,13 +108,11 @@ impl Execution<'_> {
         statement: &SchemaStatement,
     ) -> StatementResult {
         let schema = self.cluster.schema();
-        let has_foreign_keys = |table: &Arc<Table>| {
-            !table.constraints.foreign_keys.is_empty() || !table.constraints.referenced_by.is_empty()
-        };
         let tables = statement.actions.iter().filter_map(table_with_all_disabled).filter_map(|name| schema.table(name));
         let warning =
             |table: Arc<Table>| format!("the foreign keys from and to table \"{}\" stay in force", table.name);
-        let messages: Vec<String> = tables.filter(has_foreign_keys).map(warning).collect();
+        let messages: Vec<String> =
+            tables.filter(|it| has_foreign_keys(it) && !self.may_switch_foreign_keys()).map(warning).collect();
         if self.cluster.client_session().is_some() {
             for message in messages {
                 self.send_notice(Severity::Warning, &Error::precise(Code::Unsupported, sqlstate::WARNING, message));
@@ -94,6 +125,10 @@ impl Execution<'_> {
             other => other,
         }
     }
+}
+
+fn has_foreign_keys(table: &Arc<Table>) -> bool {
+    !table.constraints.foreign_keys.is_empty() || !table.constraints.referenced_by.is_empty()
 }
 
 /// The table of DISABLE TRIGGER ALL.

@@ -11,8 +11,9 @@ use crate::exec::{Execution, is_transient};
 use crate::expand::views::walk_tables;
 use crate::queries::QueryRequest;
 use crate::statement::{SchemaAction, TableAlterationDraft};
+use model::constraints::TRAILING_SPACES_MAX;
 use model::validation::Validation;
-use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
+use model::{Alteration, Code, ColumnType, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::PUBLIC_SCHEMA;
 use sql_syntax::parts::{self, quoted_text};
@@ -95,7 +96,13 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         for validation in change.requested_validations() {
             let Ok(Some(probe)) = probe(&validation, after) else { continue };
-            let Some(query) = probe.query_before(change, &*schema)? else { continue };
+            let Some(query) = probe.query_before(change, &*schema)? else {
+                let table = table_by_id(&*schema, probe.tables[0].table.id).filter(|_| validation.is_converted);
+                match table {
+                    Some(table) if self.has_rows(&table.name).await? => return Err(unpredictable_error(&validation)),
+                    _ => continue,
+                }
+            };
             // A conversion reports its own errors, and may use a type that only the batch creates.
             if let Err(error) = self.run_probe(&probe, query, deadline).await
                 && (error.code == probe.code || is_interruption(error.code))
@@ -229,8 +236,19 @@ impl Execution<'_> {
                 return Some(format!("constraint \"{constraint}\" may still exist, as not valid: {}", error.message));
             }
         }
-        Some("the other changes of the statement stay applied".into())
+        let converted = validations.iter().filter(|validation| validation.is_converted);
+        let remarks = converted.map(|it| format!(", and constraint \"{}\" needs VALIDATE CONSTRAINT", it.constraint));
+        Some(format!("the other changes of the statement stay applied{}", remarks.collect::<String>()))
     }
+}
+
+fn unpredictable_error(validation: &Validation) -> Error {
+    let message = format!(
+        "constraint \"{}\" cannot be checked before this conversion, which could not be undone",
+        validation.constraint
+    );
+    Error::new(Code::Unsupported, message)
+        .with_hint("run it in a transaction with picodata.autocommit_before_ddl = off, or drop the constraint first")
 }
 
 /// Whether a query has failed for a reason other than its text and its rows.
@@ -275,7 +293,10 @@ fn probe(validation: &Validation, schema: &dyn Schema) -> Result<Option<Probe>> 
         Error::new(Code::NoSuchIndex, message)
     })?;
     if let Some(key) = table.foreign_key(constraint).filter(|key| !key.is_valid) {
-        return Ok(table_by_id(schema, key.parent).map(|parent| orphans(key, &table, &parent)));
+        // The catalog refuses a batch that leaves other types.
+        let fits =
+            |parent: &Arc<Table>| column_types(key, &table, parent).iter().all(|(own, its)| own.can_reference(*its));
+        return Ok(table_by_id(schema, key.parent).filter(fits).map(|parent| orphans(key, &table, &parent)));
     }
     let is_invalid = |index: &&Index| table.global_unique(index).is_some_and(|unique| !unique.is_valid);
     let index = table.indexes.iter().filter(is_invalid).find(|index| index.name == *constraint);
@@ -290,9 +311,35 @@ fn not_null(columns: &[String], operator: &str) -> String {
     columns.iter().map(|column| format!("{column} IS NOT NULL")).collect::<Vec<_>>().join(operator)
 }
 
+/// The type of each referencing column, and of the column that it references.
+fn column_types(key: &ForeignKey, child: &Table, parent: &Table) -> Vec<(ColumnType, ColumnType)> {
+    key.columns
+        .iter()
+        .zip(&key.parent_columns)
+        .map(|(own, its)| (child.columns[*own].ty, parent.columns[*its].ty))
+        .collect()
+}
+
+/// The condition under which the value `own` references `its`.
+fn reference_condition(own: &str, own_type: ColumnType, its: &str, its_type: ColumnType) -> String {
+    let trimmed = |value: &str| format!("rtrim(CAST({value} AS TEXT))");
+    if let Some(length) = own_type.loosely_referenced_length(its_type) {
+        let is_found =
+            format!("length({own}) = {length} OR length({own}) - length(rtrim({own})) <= {TRAILING_SPACES_MAX}");
+        return format!("{} = CASE WHEN {is_found} THEN rtrim({own}) END", trimmed(its));
+    }
+    match (own_type, its_type) {
+        (_, ColumnType::Char { .. }) if own_type != its_type => format!("{} = {}", trimmed(its), trimmed(own)),
+        (ColumnType::Char { .. }, _) if own_type != its_type => format!("{its} = {}", trimmed(own)),
+        _ => format!("{its} = {own}"),
+    }
+}
+
 fn orphans(key: &ForeignKey, child: &Table, parent: &Table) -> Probe {
     let (own, its) = (qualified("c", child, &key.columns), qualified("p", parent, &key.parent_columns));
-    let equal: Vec<String> = own.iter().zip(&its).map(|(own, its)| format!("{its} = {own}")).collect();
+    let pairs = own.iter().zip(&its).zip(column_types(key, child, parent));
+    let equal: Vec<_> =
+        pairs.map(|((own, its), (own_type, its_type))| reference_condition(own, own_type, its, its_type)).collect();
     // With MATCH FULL, a key that is partly NULL matches no parent, and so is found as a violation.
     let is_checked = not_null(&own, if key.is_match_full { " OR " } else { " AND " });
     let text = format!(

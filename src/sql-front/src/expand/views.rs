@@ -237,7 +237,7 @@ pub(crate) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     Ok(probe)
 }
 
-fn parse_view_query(view: &View) -> Result<Box<Query>> {
+pub(crate) fn parse_view_query(view: &View) -> Result<Box<Query>> {
     // Earlier releases stored the calls of a function that shadows a built-in one without the schema.
     let is_unqualified = |name: &&String| {
         is_callable_by_users(name)

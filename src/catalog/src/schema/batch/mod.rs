@@ -124,6 +124,7 @@ impl State {
         self.schema.check_batch(batch)?;
         let (after, parts) = self.dry_run(by, batch, 0, version)?;
         self.schema.check_truncations(&after.schema, &parts)?;
+        after.schema.check_converted_keys(&parts)?;
         let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
         let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant, step: None };
         let mut id_last = after.schema.table_id_last;
@@ -135,7 +136,7 @@ impl State {
             let truncates =
                 |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
             let is_truncated = parts.iter().any(truncates);
-            if resharding::has_new_key(before, &table) && self.format >= FORMAT_WITH_POSTGRES {
+            if resharding::needs_successor(before, &table) && self.format >= FORMAT_WITH_POSTGRES {
                 id_last = id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
                 staging.work.extend(resharding::work_for_old_and_successor(before, &table, id_last, is_truncated));
             } else {

@@ -1,5 +1,5 @@
-//! Adding or dropping the primary key of a table with rows. That changes the primary index and usually the buckets, so
-//! the rows are copied into a *successor*: a table with the new definition and a new id.
+//! Changes of a table's primary key, and of the enum labels in its rows. They can change the primary index and the
+//! buckets, so the rows are copied into a *successor*: a table with the new definition and a new id.
 //!
 //! While the batch is pending, the old table is frozen: it serves reads, and writes wait. The commit gives the successor
 //! the old table's place in the catalog, and masters drop the old space. After an abort they drop the successor's.
@@ -17,6 +17,28 @@ pub(crate) fn has_new_key(before: &Table, after: &Table) -> bool {
     before.primary_key != after.primary_key || before.sharding_key() != after.sharding_key()
 }
 
+pub(crate) fn needs_successor(before: &Table, after: &Table) -> bool {
+    has_new_key(before, after) || has_new_labels(after)
+}
+
+fn has_new_labels(table: &Table) -> bool {
+    table.rewrites.derived.values().any(|program| program.is_relabeling())
+}
+
+/// The definition that turns stored rows into those with new labels. Only the new expressions can read these.
+fn relabeling_source(before: &Table, after: &Table) -> Table {
+    let mut source = Table {
+        columns: after.columns.clone(),
+        rewrites: after.rewrites.clone(),
+        checks: Vec::new(),
+        ..before.clone()
+    };
+    // Each fill value must be renamed once: that of an old column by its program, that of a new one by the catalog.
+    source.columns.iter_mut().zip(&before.columns).for_each(|(new, old)| new.added.clone_from(&old.added));
+    source.rewrites.derived.retain(|at, program| *at < before.columns.len() || !program.is_relabeling());
+    source
+}
+
 /// Returns the work on the old table and on its successor, which gets the id `id`.
 pub(crate) fn work_for_old_and_successor(
     before: &Table,
@@ -31,6 +53,7 @@ pub(crate) fn work_for_old_and_successor(
     let mut successor = interim::work_for_new_table(&Table { id, ..after.clone() }, true);
     successor.table.rewrites.derived.clear();
     successor.replaces = Some(before.id);
+    successor.read_as = has_new_labels(after).then(|| relabeling_source(before, after));
     if !is_truncated {
         successor.rows = ExistingRowsAction::Reshard;
     }

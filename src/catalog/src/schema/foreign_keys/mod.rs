@@ -4,19 +4,27 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::schema::Schema;
+use crate::op::FORMAT_WITH_DRAFTS;
+use crate::schema::{PendingChange, Schema};
 use model::{
-    Alteration, Code, ColumnType, Constraints, Durability, Error, ForeignKey, Index, ReferentialAction, Result, Table,
-    TableId, sqlstate,
+    Alteration, Code, ColumnType, Constraints, Durability, Error, ForeignKey, Format, Index, ReferentialAction, Result,
+    SchemaChange, Table, TableId, sqlstate,
 };
 
 const DROP_IT_FIRST: &str = "drop the constraint first";
+/// Each such column multiplies the searches for the children of a parent: see `TRAILING_SPACES_MAX`.
+const LOOSE_COLUMNS_MAX: usize = 3;
 
 impl Schema {
     /// Validates an alteration that concerns a foreign key or a global unique index, and fills in the parent's id.
     ///
     /// Errors: `NoSuchTable`, `NoSuchIndex`, `AlreadyExists`, `InvalidStatement`, `WrongType`, `Unsupported`, `InUse`.
-    pub(super) fn validate_constraint_alteration(&self, table: &Table, alteration: &mut Alteration) -> Result<()> {
+    pub(super) fn validate_constraint_alteration(
+        &self,
+        table: &Table,
+        alteration: &mut Alteration,
+        format: Format,
+    ) -> Result<()> {
         match alteration {
             Alteration::AddForeignKey { key, parent } => {
                 let parent = self.changeable_table(parent)?;
@@ -24,6 +32,10 @@ impl Schema {
                 if table.has_constraint(&key.name) {
                     return Err(name_taken_error(table, &key.name));
                 }
+                check_columns(key, table, parent, false)?;
+                let fits =
+                    if format < FORMAT_WITH_DRAFTS { ColumnType::has_same_keys } else { ColumnType::can_reference };
+                check_types(key, table, parent, fits)?;
                 check_definition(key, table, parent)
             }
             Alteration::AddGlobalUnique { index } => {
@@ -39,8 +51,9 @@ impl Schema {
                 let key = table.foreign_key(name).ok_or_else(|| missing_error(table, "foreign key", name))?;
                 self.check_changeable([key.parent])
             }
-            Alteration::RequestValidation { name } | Alteration::MarkValid { name } => match table.has_constraint(name)
-            {
+            Alteration::RequestValidation { name }
+            | Alteration::MarkValid { name }
+            | Alteration::MarkNotValid { name } => match table.has_constraint(name) {
                 true => self.check_changeable(table.foreign_key(name).map(|key| key.parent)),
                 false => Err(missing_error(table, "constraint", name)),
             },
@@ -67,24 +80,86 @@ impl Schema {
         own.chain(incoming).collect()
     }
 
-    /// Errors: `InUse` if a foreign key from or to the table does not fit its new definition.
+    /// Errors: `InUse` if a foreign key from or to the table does not fit its new definition. Types are left to
+    /// `check_converted_keys`.
     pub(super) fn check_foreign_keys_still_valid(&self, after: &Table) -> Result<()> {
+        // A referenced key is not valid between a conversion and its check. But a dropped key needs a valid substitute.
+        let keeps_indexes = self.tables.get(&after.name).is_none_or(|before| {
+            before.indexes.len() == after.indexes.len() && before.has_hidden_key() == after.has_hidden_key()
+        });
         self.foreign_keys_of(after).into_iter().try_for_each(|(key, child, parent)| {
-            check_definition(key, child, parent).map_err(|error| {
+            let is_unchecked =
+                || self.table_by_id(parent.id).is_some_and(|it| it.unique_key_name(&key.parent_columns).is_none());
+            let checked = check_columns(key, child, parent, keeps_indexes || is_unchecked());
+            checked.and_then(|()| check_definition(key, child, parent)).map_err(|error| {
                 let message = format!("{} prevents the change: afterwards {}", describe(key, child), error.message);
                 Error::new(Code::InUse, message).with_hint(DROP_IT_FIRST)
             })
         })
     }
 
+    /// Checks the types of foreign keys at the end of a batch, which may convert both ends of one.
+    ///
+    /// Errors: `InUse`.
+    pub(crate) fn check_converted_keys(&self, parts: &[PendingChange]) -> Result<()> {
+        let converts = |part: &&PendingChange| {
+            matches!(part.change, SchemaChange::AlterTable { alteration: Alteration::Convert { .. }, .. })
+        };
+        let tables = parts.iter().filter(converts).filter_map(|part| self.table_by_id(part.table));
+        tables.flat_map(|table| self.foreign_keys_of(table)).try_for_each(|(key, child, parent)| {
+            check_types(key, child, parent, ColumnType::can_reference).map_err(|error| {
+                let message = format!("the column is used by {}: afterwards {}", describe(key, child), error.message);
+                Error::precise(Code::InUse, error.sqlstate(), message).with_hint(DROP_IT_FIRST)
+            })
+        })
+    }
+
+    /// Checks that the tables at the other ends of a column's foreign keys can get a new version now.
+    pub(super) fn check_related_tables_changeable(&self, table: &Table, at: usize) -> Result<()> {
+        self.check_changeable(
+            self.foreign_keys_on(table, at).iter().flat_map(|(_, child, parent)| [child.id, parent.id]),
+        )
+    }
+
+    /// Like `foreign_keys_of`, for those that have one column of the table.
+    fn foreign_keys_on<'a>(&'a self, table: &'a Table, at: usize) -> Vec<(&'a ForeignKey, &'a Table, &'a Table)> {
+        let mut keys = self.foreign_keys_of(table);
+        keys.retain(|(key, child, parent)| {
+            child.id == table.id && key.columns.contains(&at)
+                || parent.id == table.id && key.parent_columns.contains(&at)
+        });
+        keys
+    }
+
+    /// Gives foreign keys the position that a conversion is about to give a column. Transactions that have written
+    /// either end have checked the old values, so to them these are new keys.
+    pub(super) fn follow_referenced_column(&mut self, name: &str, column: &str, version: u64) {
+        let Some(table) = self.tables.get(name).cloned() else { return };
+        let Some(old) = table.column_position(column) else { return };
+        let ends: Vec<_> =
+            self.foreign_keys_on(&table, old).iter().flat_map(|(_, child, parent)| [child.id, parent.id]).collect();
+        for id in ends {
+            self.edit_by_id(id, version, |end| {
+                end.constraints.key_added_at = version;
+                let keys = end.constraints.foreign_keys.iter_mut().filter(|key| key.parent == table.id);
+                keys.flat_map(|key| &mut key.parent_columns)
+                    .filter(|at| **at == old)
+                    .for_each(|at| *at = table.columns.len());
+            });
+        }
+    }
+
+    /// ENABLE or DISABLE TRIGGER ALL, for the table's end of its present foreign keys.
+    pub(super) fn set_foreign_keys_enabled(&mut self, name: &str, is_enabled: bool, version: u64) {
+        let keys = self.tables.get(name).filter(|_| !is_enabled).map(|table| self.foreign_keys_of(table));
+        let bound = keys.iter().flatten().map(|(key, ..)| key.generation.saturating_add(1)).max();
+        self.edit(name, version, |table| table.constraints.disabled_below = bound.unwrap_or(0));
+    }
+
     /// Errors: `InUse` if a foreign key or a global unique index has the column.
     pub(super) fn check_column_not_in_foreign_or_global_key(&self, table: &Table, name: &str) -> Result<()> {
         let at = table.require_column(name)?;
-        let has_it = |(key, child, parent): &(&ForeignKey, &Table, &Table)| {
-            child.id == table.id && key.columns.contains(&at)
-                || parent.id == table.id && key.parent_columns.contains(&at)
-        };
-        if let Some((key, child, _)) = self.foreign_keys_of(table).into_iter().find(has_it) {
+        if let Some((key, child, _)) = self.foreign_keys_on(table, at).first() {
             let message = format!("column \"{name}\" is used by {}", describe(key, child));
             return Err(Error::new(Code::InUse, message).with_hint(DROP_IT_FIRST));
         }
@@ -185,9 +260,12 @@ fn assigns_columns(key: &ForeignKey) -> bool {
     matches!(key.on_update, Cascade | SetNull | SetDefault) || matches!(key.on_delete, SetNull | SetDefault)
 }
 
-/// Checks what must hold for as long as a foreign key exists.
-fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<()> {
-    let invalid = |message: String, hint: &str| Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
+fn invalid(message: String, hint: &str) -> Result<()> {
+    Err(Error::new(Code::InvalidStatement, message).with_hint(hint))
+}
+
+/// Checks that a foreign key references a unique key. With `may_be_unchecked`, that need not be valid.
+fn check_columns(key: &ForeignKey, child: &Table, parent: &Table, may_be_unchecked: bool) -> Result<()> {
     if key.columns.len() != key.parent_columns.len() {
         let (name, own, its) = (&key.name, key.columns.len(), key.parent_columns.len());
         let message = format!("foreign key \"{name}\" has {own} referencing and {its} referenced columns");
@@ -195,24 +273,26 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
     }
     child.validate_key("foreign key", &key.columns)?;
     parent.validate_key("referenced key", &key.parent_columns)?;
-    if parent.unique_key_name(&key.parent_columns).is_none() {
+    let is_referenced = |index: &Index| {
+        index.columns.len() == key.columns.len() && index.columns.iter().all(|at| key.parent_columns.contains(at))
+    };
+    let has_key = parent.unique_key_name(&key.parent_columns).is_some()
+        || may_be_unchecked && parent.unique_indexes().any(is_referenced);
+    if !has_key {
         let message = format!("table \"{}\" has no valid unique key on the referenced columns", parent.name);
         return invalid(message, "reference its primary key, or add a UNIQUE constraint with an earlier statement");
     }
+    Ok(())
+}
+
+/// Checks what else must hold for as long as a foreign key exists.
+fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<()> {
     let sets_default = |part: usize| {
         let is_set_on_delete = key.delete_set_parts.is_empty() || key.delete_set_parts.contains(&part);
         key.on_update == ReferentialAction::SetDefault
             || key.on_delete == ReferentialAction::SetDefault && is_set_on_delete
     };
-    for (part, (own, its)) in key.columns.iter().zip(&key.parent_columns).enumerate() {
-        let (own, its) = (&child.columns[*own], &parent.columns[*its]);
-        if !are_comparable(own.ty, its.ty) {
-            let message = format!(
-                "column \"{}\" of type {} cannot reference column \"{}\" of type {}",
-                own.name, own.ty, its.name, its.ty
-            );
-            return Err(Error::new(Code::WrongType, message).with_hint("give both columns the same type"));
-        }
+    for (part, own) in key.columns.iter().map(|at| &child.columns[*at]).enumerate() {
         if own.expression.is_some() && assigns_columns(key) {
             let message =
                 format!("an action of foreign key \"{}\" would set generated column \"{}\"", key.name, own.name);
@@ -235,14 +315,28 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
     Ok(())
 }
 
-/// Whether a value of one type is either the same value in the other type, or out of its range.
-fn are_comparable(own: ColumnType, its: ColumnType) -> bool {
-    let is_text = |ty| matches!(ty, ColumnType::Text | ColumnType::Varchar { .. });
-    let scale = |ty: ColumnType| match ty {
-        ColumnType::Decimal { scale, .. } => Some(scale),
-        _ => ty.is_integer().then_some(0),
-    };
-    own == its || scale(own).is_some() && scale(own) == scale(its) || is_text(own) && is_text(its)
+/// Checks that each column of a foreign key `fits` the one that it references.
+fn check_types(
+    key: &ForeignKey,
+    child: &Table,
+    parent: &Table,
+    fits: fn(ColumnType, ColumnType) -> bool,
+) -> Result<()> {
+    let positions = key.columns.iter().zip(&key.parent_columns);
+    let pairs = positions.filter_map(|(own, its)| child.columns.get(*own).zip(parent.columns.get(*its)));
+    if let Some((own, its)) = pairs.clone().find(|(own, its)| !fits(own.ty, its.ty)) {
+        let message = format!(
+            "column \"{}\" of type {} cannot reference column \"{}\" of type {}",
+            own.name, own.ty, its.name, its.ty
+        );
+        return Err(Error::new(Code::WrongType, message).with_hint("give both columns the same type"));
+    }
+    if pairs.filter_map(|(own, its)| own.ty.loosely_referenced_length(its.ty)).count() > LOOSE_COLUMNS_MAX {
+        let message =
+            format!("at most {LOOSE_COLUMNS_MAX} TEXT or VARCHAR columns of a foreign key can reference a CHAR");
+        return Err(Error::new(Code::Unsupported, message).with_hint("give both columns the same type"));
+    }
+    Ok(())
 }
 
 fn describe(key: &ForeignKey, child: &Table) -> String {

@@ -46,6 +46,7 @@ fn drop_index(table: &str, index: &str) -> SchemaChange {
 /// Adds the foreign key "fk" to the table "child".
 fn reference(column: usize, parent: &str, parent_column: usize) -> SchemaChange {
     let key = ForeignKey {
+        generation: 0,
         delete_set_parts: Vec::new(),
         name: "fk".into(),
         columns: vec![column],
@@ -181,7 +182,7 @@ fn requested_validations_follow_renames_and_need_format_9() {
         alter("child", Alteration::RequestValidation { name: "fk".into() }),
         alter("child", Alteration::RenameTable { to: "kid".into() }),
     ]);
-    let expected = Validation { table: "kid".into(), constraint: "fk".into(), is_new: true };
+    let expected = Validation { table: "kid".into(), constraint: "fk".into(), is_new: true, is_converted: false };
     assert_eq!(change.requested_validations(), [expected]);
     assert_eq!(prepare(change).format(), FORMAT_WITH_TRANSACTIONS);
     assert_eq!(reference(0, "parent", 0).requested_validations(), []);

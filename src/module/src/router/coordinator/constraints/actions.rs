@@ -10,7 +10,6 @@ use crate::router::coordinator::locking::yield_between_chunks;
 use crud::change::{RowChange, coerce_to_column};
 use model::{Code, Error, LockMode, ReferentialAction, Result, TableId, Value};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use transactions::cascade::convert_exactly;
 use transactions::protocol::ChangedRow;
 
 /// The most children of deleted parents that are fetched from a replicaset at a time.
@@ -95,7 +94,8 @@ impl StatementScope {
                     }
                 }
             }
-            let children = self.search(&relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
+            let children =
+                self.search_children(relation, &relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
             if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
                 return Err(relation.violation(values, true));
             }
@@ -141,8 +141,10 @@ impl StatementScope {
         deadline: Deadline,
     ) -> Result<(Vec<RowChange>, Vec<usize>)> {
         let keys: Vec<_> = parents.iter().map(|parent| parent.old.clone()).collect();
-        let (found, mut changes) =
-            (self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?, Vec::new());
+        let (found, mut changes) = (
+            self.search_children(relation, &relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?,
+            Vec::new(),
+        );
         for (parent, children) in parents.iter().zip(&found).filter(|(_, children)| !children.is_empty()) {
             relation.check_fires_no_trigger(parent)?;
             let assignments = relation.assignments(parent)?;
@@ -183,7 +185,8 @@ impl Relation<'_> {
             let value = match (action, new) {
                 (ReferentialAction::Cascade, Some(new)) => {
                     // With a key that the assignment has altered, a child would reference another parent or none.
-                    let (assigned, exact) = (assign(new[part].clone())?, convert_exactly(&new[part], column.ty));
+                    let exact = self.child_spellings(part, &new[part]).into_iter().next();
+                    let assigned = assign(exact.clone().unwrap_or_else(|| new[part].clone()))?;
                     exact.filter(|it| hash_of([it]) == hash_of([&assigned])).ok_or_else(|| self.violation(old, true))?
                 }
                 (ReferentialAction::SetDefault, _) => assign(column.default.clone().unwrap_or(Value::Null))?,

@@ -9,6 +9,7 @@
 
 mod actions;
 mod groups;
+mod spellings;
 mod triggered;
 
 use super::StatementScope;
@@ -307,7 +308,8 @@ impl StatementScope {
                 false => rounds.references.push(reference),
             }
         };
-        for (key, parent) in constraints.foreign_keys.iter().filter_map(|key| Some((key, layout_of(key.parent)?))) {
+        let enforced = constraints.foreign_keys.iter().filter(|key| constraints.enforces(key));
+        for (key, parent) in enforced.filter_map(|key| Some((key, layout_of(key.parent)?))) {
             let relation = Relation { key, child: layout, parent };
             for (values, cause) in child_references(layout, rows, key)? {
                 if is_complete(&values) {
@@ -318,7 +320,13 @@ impl StatementScope {
             }
         }
         for child in constraints.referenced_by.iter().filter_map(|child| layout_of(*child)) {
-            for key in child.table.constraints.foreign_keys.iter().filter(|key| key.parent == table) {
+            for key in child
+                .table
+                .constraints
+                .foreign_keys
+                .iter()
+                .filter(|key| key.parent == table && constraints.enforces(key))
+            {
                 let relation = Relation { key, child, parent: layout };
                 let unsettled = self.run_actions(&relation, rows, &mut rounds.actions, deadline)?;
                 unsettled.into_iter().for_each(|values| refer(&relation, values, Cause::LostParent));
@@ -403,13 +411,14 @@ impl StatementScope {
             }
             let relation = Relation { key, child, parent: &routes.table_by_id(key.parent)?.layout };
             for values in all.chunks(ROWS_PER_CHUNK.get()) {
-                self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;
+                let keys = relation.referenced_keys(values, cause)?;
+                self.lock_global_parents(&relation, keys.iter(), LockMode::KeyShare, deadline)?;
                 let (table, lock) = (&relation.parent.table, Some(LockMode::KeyShare));
                 let parents = self.search(
                     &Search {
                         table,
                         columns: &key.parent_columns,
-                        values,
+                        values: &keys,
                         rows_max: 1,
                         lock,
                         requires_rows: cause == Cause::NewChild,
@@ -424,7 +433,11 @@ impl StatementScope {
                     .map(|(it, _)| it.clone())
                     .collect();
                 // A missing parent is a violation only if its child still exists: that may have changed or gone since.
-                let children = self.search(&relation.children(&missing, 1, LockMode::KeyShare), deadline)?;
+                let search = relation.children(&missing, 1, LockMode::KeyShare);
+                let children = match cause {
+                    Cause::LostParent => self.search_children(&relation, &search, deadline)?,
+                    Cause::NewChild | Cause::RekeyedChild => self.search(&search, deadline)?,
+                };
                 if let Some((values, _)) = missing.iter().zip(children).find(|(_, children)| !children.is_empty()) {
                     // A global child has no lock, so the parent's action may have changed it since it was read.
                     if !relation.child.is_sharded() {

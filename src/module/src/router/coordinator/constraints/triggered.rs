@@ -102,7 +102,11 @@ impl StatementScope {
     ) -> Result<()> {
         let child = relation.child;
         let keys: Vec<_> = parents.iter().map(|parent| parent.old.clone()).collect();
-        let found = self.search(&relation.children(&keys, CHILDREN_MAX + 1, LockMode::NoKeyUpdate), deadline)?;
+        let found = self.search_children(
+            relation,
+            &relation.children(&keys, CHILDREN_MAX + 1, LockMode::NoKeyUpdate),
+            deadline,
+        )?;
         if rows.len() + found.iter().map(Vec::len).sum::<usize>() > CHILDREN_MAX {
             let (name, table) = (&relation.key.name, &child.table.name);
             let message = format!("foreign key \"{name}\" changes more than {CHILDREN_MAX} rows of table \"{table}\"");

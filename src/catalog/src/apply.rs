@@ -101,11 +101,12 @@ impl State {
         }
         self.index = index;
         let before = self.transactions.drafts().next().map(|_| (self.schema.arc(), self.access.arc()));
-        match self
-            .check_guard(entry)
-            .and_then(|()| self.check_table_locks(entry))
-            .and_then(|()| self.apply_op(index, &entry.op))
-        {
+        let applied = self.within(entry.database, |state| {
+            state.check_guard(entry)?;
+            state.check_table_locks(entry)?;
+            state.apply_op(index, &entry.op)
+        });
+        match applied {
             Ok(mut changes) => {
                 if let CasGuard::Migration { role, .. } = &entry.guard {
                     self.record_migration_step(role, &entry.op);

@@ -88,6 +88,7 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::CreateRoutine { routine, .. } => format!("create {} {}", routine.kind, routine.name),
         SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
+        SchemaChange::Database(change) => change.to_string(),
         SchemaChange::Type(change) => format!("change type {}", change.name()),
         SchemaChange::Namespace(NamespaceChange::Create { name, .. } | NamespaceChange::CreateTemporary { name }) => {
             format!("create schema {name}")

@@ -68,15 +68,16 @@ impl GlobalCommits {
 impl State {
     pub(crate) fn record_global_write(&mut self, table: TableId, index: u64) {
         if self.format >= crate::op::FORMAT_WITH_TRANSACTIONS {
-            let (commits, schema) = (self.global_commits.make_mut(), &self.schema);
-            commits.last_writes.retain(|table, _| schema.table_by_id(*table).is_some());
-            commits.last_writes.insert(table, index);
+            let mut last_writes = std::mem::take(&mut self.global_commits.make_mut().last_writes);
+            last_writes.retain(|table, _| self.table_by_id(*table).is_some());
+            last_writes.insert(table, index);
+            self.global_commits.make_mut().last_writes = last_writes;
         }
     }
 
     /// A schema change may empty global tables without changing their definitions.
     pub(crate) fn record_schema_commit(&mut self, index: u64) {
-        let tables: Vec<_> = self.schema.tables.values().filter(|it| it.is_global()).map(|it| it.id).collect();
+        let tables: Vec<_> = self.all_tables().filter(|it| it.is_global()).map(|it| it.id).collect();
         if self.format >= crate::op::FORMAT_WITH_TRANSACTIONS {
             self.global_commits.make_mut().last_writes = tables.into_iter().map(|table| (table, index)).collect();
         }

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod apply;
+pub mod databases;
 mod display;
 pub mod global_commits;
 pub mod op;

@@ -13,8 +13,8 @@ use crate::transactions::{Action, TransactionOp};
 use model::TransactionId;
 use model::access::ADMIN;
 use model::{
-    AccessChange, Code, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result, RoleId,
-    SchemaChange, SequenceId, TableId, TierName, Value,
+    AccessChange, Code, DatabaseId, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result,
+    RoleId, SchemaChange, SequenceId, TableId, TierName, Value,
 };
 use replication::MemberPosition;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ pub const FORMAT_WITH_TLS: Format = Format(15);
 pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
 /// Cluster format version 17. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_17: Format = Format(17);
-/// The first format with table locks, and with schema changes in transactions.
+/// The first format with table locks, schema changes in transactions, and several databases.
 pub const FORMAT_WITH_DRAFTS: Format = Format(18);
 
 /// One change of the cluster's state.
@@ -302,7 +302,8 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
-            Op::Transaction(_) => FORMAT_WITH_DRAFTS,
+            Op::Transaction(_) | Op::SchemaPrepare { change: SchemaChange::Database(_), .. } => FORMAT_WITH_DRAFTS,
+            Op::ChangeAccess { change, .. } if change.needs_databases() => FORMAT_WITH_DRAFTS,
             Op::SequenceSet { .. } => FORMAT_WITH_POSTGRES,
             Op::Restore(RestoreOp::Cancel { .. }) => FORMAT_12,
             Op::Restore(_) => FORMAT_WITH_OPERATIONS,
@@ -381,6 +382,9 @@ pub enum CasGuard {
 pub struct Entry {
     pub op: Op,
     pub guard: CasGuard,
+    /// The database in which the names of the operation are resolved. Since format 18.
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
 }
 
 /// Maximum nesting depth of an encoded entry. The decoder recurses, and a fiber's stack is small.
@@ -388,18 +392,23 @@ pub(crate) const DEPTH_MAX: usize = 48;
 
 impl Entry {
     pub fn new(op: Op) -> Self {
-        Self { op, guard: CasGuard::None }
+        Self::guarded(op, CasGuard::None)
     }
 
     pub fn guarded(op: Op, guard: CasGuard) -> Self {
-        Self { op, guard }
+        Self { op, guard, database: DatabaseId::MAIN }
+    }
+
+    /// The first format with this entry.
+    pub fn format(&self) -> Format {
+        self.op.format().max(if self.database.is_main() { Format::FIRST } else { FORMAT_WITH_DRAFTS })
     }
 
     /// Encodes the entry for the log: a format byte, then MessagePack with field names.
     ///
     /// Errors: `Internal` if encoding fails, which cannot happen for any entry.
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
-        encode(self, self.op.format())
+        encode(self, self.format())
     }
 
     /// Decodes the output of `to_bytes`. `reads` is the newest format that this build supports.
@@ -407,7 +416,7 @@ impl Entry {
     /// Errors: `Corrupted` for invalid bytes; for a newer format the message says so.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let entry: Self = decode("a log entry", bytes, reads)?;
-        entry.op.format().check_readable("a log entry", reads)?;
+        entry.format().check_readable("a log entry", reads)?;
         Ok(entry)
     }
 }

@@ -49,6 +49,8 @@ pub struct State {
     pub restores: Shared<crate::restore::Restores>,
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     pub transactions: Shared<crate::transactions::OpenTransactions>,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub databases: Shared<crate::databases::Databases>,
 }
 
 fn has_no_global_commits(commits: &Shared<crate::global_commits::GlobalCommits>) -> bool {
@@ -101,14 +103,14 @@ impl State {
         let sequences = Shared::new(self.sequences.without_next_values());
         let programs = Shared::new(self.programs.without_files());
         let (global_commits, restores) = (Shared::default(), Shared::new(self.restores.without_uploaded_catalog()));
+        let databases = Shared::new(self.databases.without_next_values());
         let comparable =
-            Self { index: 0, sequences, programs, global_commits, restores, ..self.without_transactions() };
+            Self { index: 0, databases, sequences, programs, global_commits, restores, ..self.without_transactions() };
         Ok(xxh3_64(&comparable.to_bytes()?))
     }
 
     /// Checks the invariants between the parts, which hold in every state that `apply` produces.
     pub(crate) fn check(&self) -> std::result::Result<(), String> {
-        let ensure = |holds: bool, what: &dyn Fn() -> String| if holds { Ok(()) } else { Err(what()) };
         let topology = &self.topology;
         for (name, instance) in &topology.instances {
             let keyed = instance.name == *name && instance.raft_id <= topology.raft_id_last;
@@ -134,7 +136,13 @@ impl State {
             let known = entry.map.ranges().iter().all(|range| topology.replicasets.contains_key(&range.replicaset));
             ensure(known, &|| format!("buckets of \"{tier}\" belong to an unknown replicaset"))?;
         }
+        self.database_ids().into_iter().try_for_each(|id| self.in_database(id).check_definitions())
+    }
+
+    /// Checks the invariants within the current database.
+    fn check_definitions(&self) -> std::result::Result<(), String> {
         for (name, table) in &self.schema.tables {
+            ensure(table.location.database == self.database(), &|| format!("table \"{name}\" has a wrong database"))?;
             ensure(table.name == *name, &|| format!("table \"{name}\" has a wrong name"))?;
             let sequences = table.columns.iter().filter_map(|column| column.generated.as_ref()?.sequence());
             let mut running = sequences.map(|sequence| self.sequences.running.contains_key(&sequence.id));
@@ -153,4 +161,8 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn ensure(holds: bool, what: &dyn Fn() -> String) -> std::result::Result<(), String> {
+    if holds { Ok(()) } else { Err(what()) }
 }

@@ -196,6 +196,7 @@ fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChan
                 verifier: None,
                 if_not_exists: b > 199,
                 valid_until_us: None,
+                can_create_databases: None,
             }
         }
         2 => AccessChange::DropRoles { names: vec![role(a)], if_exists: false },

@@ -89,7 +89,7 @@ impl<'a> TierBalance<'a> {
 
     /// Whether there is nothing to copy: no table, and no task.
     pub fn has_no_tables(&self) -> bool {
-        !self.view.state.schema.tables.values().any(|table| table.tiers().contains(&&self.tier.name))
+        !self.view.state.all_tables().any(|table| table.tiers().contains(&&self.tier.name))
     }
 
     /// Splits a bucket range into its measured subranges (cells), and returns each with its size and request rate, if

@@ -2,6 +2,7 @@
 //!
 //! As in PostgreSQL, a user is a role that can log in.
 
+use crate::database::DatabaseAlteration;
 use crate::default_privileges::DefaultPrivilegesChange;
 use crate::namespace::PUBLIC_SCHEMA;
 use crate::session_defaults::SessionDefaultsChange;
@@ -158,7 +159,7 @@ pub enum PrivilegeTarget {
     AllOfRole(String),
     /// The schema `public`.
     Schema,
-    /// The database, which is the cluster.
+    /// The database in which the change is made.
     Database,
     /// Another schema than `public`. From format 13 on, as is the next.
     NamedSchema(String),
@@ -287,6 +288,9 @@ pub enum AccessChange {
         /// VALID UNTIL: the Unix time at which the password expires. From format 17 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         valid_until_us: Option<i64>,
+        /// CREATEDB or NOCREATEDB. From format 18 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        can_create_databases: Option<bool>,
     },
     AlterRole {
         name: String,
@@ -296,6 +300,9 @@ pub enum AccessChange {
         /// None keeps the expiry, and `NO_EXPIRY_US` removes it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         valid_until_us: Option<i64>,
+        /// CREATEDB or NOCREATEDB. From format 18 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        can_create_databases: Option<bool>,
     },
     SetAudit {
         name: String,
@@ -356,13 +363,24 @@ pub enum AccessChange {
     Batch(Vec<AccessChange>),
     /// ALTER ROLE ... SET and ALTER DATABASE ... SET. From format 14 on.
     SetSessionDefaults(SessionDefaultsChange),
+    /// A change of the privileges on a named database, or of its parameters. From format 18 on, as is the next.
+    InDatabase {
+        name: String,
+        change: Box<AccessChange>,
+    },
+    AlterDatabase {
+        name: String,
+        alteration: DatabaseAlteration,
+    },
 }
 
 impl AccessChange {
     /// Returns all role names in the change, except new ones.
     pub fn names_mut(&mut self) -> Vec<&mut String> {
         match self {
-            AccessChange::CreateRole { .. } => Vec::new(),
+            AccessChange::InDatabase { change, .. } => change.names_mut(),
+            AccessChange::AlterDatabase { alteration: DatabaseAlteration::Owner(to), .. } => vec![to],
+            AccessChange::CreateRole { .. } | AccessChange::AlterDatabase { .. } => Vec::new(),
             AccessChange::AlterRole { name, .. }
             | AccessChange::SetAudit { name, .. }
             | AccessChange::RenameRole { name, .. } => vec![name],
@@ -386,6 +404,25 @@ impl AccessChange {
         match self {
             Self::CreateRole { valid_until_us, .. } | Self::AlterRole { valid_until_us, .. } => *valid_until_us,
             _ => None,
+        }
+    }
+
+    /// The value of CREATEDB.
+    pub fn can_create_databases(&self) -> Option<bool> {
+        match self {
+            Self::CreateRole { can_create_databases, .. } | Self::AlterRole { can_create_databases, .. } => {
+                *can_create_databases
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the change needs the format that has several databases.
+    pub fn needs_databases(&self) -> bool {
+        match self {
+            Self::InDatabase { .. } | Self::AlterDatabase { .. } => true,
+            Self::Batch(changes) => changes.iter().any(Self::needs_databases),
+            _ => self.can_create_databases() == Some(true),
         }
     }
 
@@ -443,12 +480,15 @@ impl AccessChange {
             Some(NO_EXPIRY_US) => " valid until infinity".to_owned(),
             Some(time_us) => format!(" valid until {}", crate::Value::TimestampTz(time_us)),
         };
+        let creates = self.can_create_databases().map_or("", |can| if can { " createdb" } else { " nocreatedb" });
         match self {
+            AccessChange::InDatabase { name, change } => format!("in database {name}: {}", change.describe()),
+            AccessChange::AlterDatabase { name, alteration } => format!("alter database {name} {alteration}"),
             AccessChange::CreateRole { name, can_log_in, verifier, .. } => {
-                format!("create role {name}{}{expiry}", login_options(Some(*can_log_in), verifier.as_ref()))
+                format!("create role {name}{}{creates}{expiry}", login_options(Some(*can_log_in), verifier.as_ref()))
             }
             AccessChange::AlterRole { name, can_log_in, verifier, .. } => {
-                format!("alter role {name}{}{expiry}", login_options(*can_log_in, verifier.as_ref()))
+                format!("alter role {name}{}{creates}{expiry}", login_options(*can_log_in, verifier.as_ref()))
             }
             AccessChange::SetAudit { name, audited } => format!("alter role {name} set audit '{audited}'"),
             AccessChange::RenameRole { name, to } => format!("rename role {name} to {to}"),

@@ -1,5 +1,6 @@
 //! Tier placement: the rules that assign a table's rows to tiers, and the statements that change tiers and rules.
 
+use crate::DatabaseId;
 use crate::ids::{BucketId, TableId, TierName};
 use crate::temporal::MICROS_PER_DAY;
 use crate::{Code, ColumnType, Comparand, Error, Result, Value, text};
@@ -200,7 +201,7 @@ impl Tiering {
     }
 }
 
-/// The tier placement of a sharded table's rows, including a relocation in progress.
+/// The database of a table, and the tier placement of its rows, including a relocation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableLocation {
     /// The table's current tier placement; None if it has always been in the cluster's first tier.
@@ -217,6 +218,9 @@ pub struct TableLocation {
     /// The id that the table was created with, if a new primary key has moved its rows to a space with another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original_id: Option<TableId>,
+    /// Since format 18.
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
 }
 
 impl TableLocation {

@@ -2,6 +2,7 @@
 
 use crate::comment::CommentTarget;
 use crate::constraints::{ForeignKey, GlobalUnique};
+use crate::database::DatabaseChange;
 use crate::domain::Domain;
 use crate::error::{Code, Error, Result};
 use crate::extension::Extension;
@@ -107,6 +108,8 @@ pub enum SchemaChange {
         view: String,
         to: String,
     },
+    /// Never part of a batch or a draft. Since format 18.
+    Database(DatabaseChange),
 }
 
 /// One change of a table's definition.
@@ -267,6 +270,7 @@ impl SchemaChange {
             SchemaChange::DropView { view, .. } | SchemaChange::RenameView { view, .. } => view,
             SchemaChange::Sequence(change) => change.object_name(),
             SchemaChange::Type(change) => change.name(),
+            SchemaChange::Database(change) => change.name(),
             SchemaChange::Namespace(change) => change.name(),
             SchemaChange::CreateRoutine { routine, .. } => &routine.name,
             SchemaChange::CreateSequence { name, .. }

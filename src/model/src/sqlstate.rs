@@ -84,6 +84,7 @@ pub const UNDEFINED_PARAMETER: &str = "42P02";
 pub const RESERVED_SCHEMA_NAME: &str = "42939";
 pub const DUPLICATE_CURSOR: &str = "42P03";
 pub const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
+pub const DUPLICATE_DATABASE: &str = "42P04";
 pub const DUPLICATE_SCHEMA: &str = "42P06";
 pub const DUPLICATE_TABLE: &str = "42P07";
 pub const INVALID_COLUMN_REFERENCE: &str = "42P10";

@@ -3,6 +3,7 @@
 
 use crate::objects::{Class, ClassKind};
 use crate::snapshot::Catalog;
+use catalog::Access;
 use catalog::Identity;
 use catalog::access::{GrantedRights, Object, Role};
 use model::access::{ADMIN, PUBLIC};
@@ -58,6 +59,29 @@ fn acl_name(name: &str) -> String {
         true => name.to_owned(),
         false => format!("\"{}\"", name.replace('"', "\"\"")),
     }
+}
+
+/// The privileges on an object: the owner's, those that everybody has by default, and the granted ones.
+pub(crate) fn grants(access: &Access, object: &Object) -> Vec<Grant> {
+    let rights = applicable(object);
+    let owner = access.owner(object);
+    let of_owner =
+        |grantee, rights| Grant { grantor: owner, grantee, held: GrantedRights { rights, grantable: Rights::NONE } };
+    let mut grants = vec![of_owner(owner, rights.and(access.owner_rights(object)))];
+    let public = access.identity(PUBLIC).map_or(Rights::NONE, |public| access.rights(&public, object));
+    let by_default = public.and(Rights::USAGE.with(Rights::CONNECT).with(Rights::TEMPORARY));
+    if matches!(object, Object::Schema | Object::Database) && !by_default.is_empty() {
+        grants.push(of_owner(PUBLIC, by_default));
+    }
+    for role in access.roles.values() {
+        for (grantor, held) in role.grants.get(object).into_iter().flatten() {
+            match grants.iter_mut().find(|known| (known.grantor, known.grantee) == (*grantor, role.id)) {
+                Some(known) => known.held = GrantedRights { rights: known.held.rights.with(held.rights), ..*held },
+                None => grants.push(Grant { grantor: *grantor, grantee: role.id, held: *held }),
+            }
+        }
+    }
+    grants
 }
 
 impl Catalog {
@@ -121,30 +145,8 @@ impl Catalog {
         self.state.access.rights(&self.by, &Object::Routine(routine.id)).has(Rights::EXECUTE)
     }
 
-    /// The privileges on an object: the owner's, those that everybody has by default, and the granted ones.
     pub(crate) fn grants(&self, object: &Object) -> Vec<Grant> {
-        let (access, rights) = (&self.state.access, applicable(object));
-        let owner = access.owner(object);
-        let of_owner = |grantee, rights| Grant {
-            grantor: owner,
-            grantee,
-            held: GrantedRights { rights, grantable: Rights::NONE },
-        };
-        let mut grants = vec![of_owner(owner, rights.and(access.owner_rights(object)))];
-        let public = access.identity(PUBLIC).map_or(Rights::NONE, |public| access.rights(&public, object));
-        let by_default = public.and(Rights::USAGE.with(Rights::CONNECT).with(Rights::TEMPORARY));
-        if matches!(object, Object::Schema | Object::Database) && !by_default.is_empty() {
-            grants.push(of_owner(PUBLIC, by_default));
-        }
-        for role in access.roles.values() {
-            for (grantor, held) in role.grants.get(object).into_iter().flatten() {
-                match grants.iter_mut().find(|known| (known.grantor, known.grantee) == (*grantor, role.id)) {
-                    Some(known) => known.held = GrantedRights { rights: known.held.rights.with(held.rights), ..*held },
-                    None => grants.push(Grant { grantor: *grantor, grantee: role.id, held: *held }),
-                }
-            }
-        }
-        grants
+        grants(&self.state.access, object)
     }
 
     /// The items of an object's access control list; None if its owner has all privileges, and nobody else any.
@@ -176,16 +178,15 @@ impl Catalog {
     ///
     /// Errors: `Argument` for a privilege that is not known.
     pub(crate) fn has_privilege(
-        &self,
+        access: &Access,
         by: &Identity,
         object: Option<&Object>,
         list: &str,
         known: &str,
     ) -> Result<bool> {
-        let access = &self.state.access;
         let is_owner = by.is_admin() || object.is_some_and(|object| by.has_role(access.owner(object)));
         let rights = object.map_or(Rights::SELECT, |object| access.rights(by, object));
-        let grants = object.map_or_else(Vec::new, |object| self.grants(object));
+        let grants = object.map_or_else(Vec::new, |object| grants(access, object));
         let mut has_any = false;
         for written in list.split(',').map(str::trim) {
             let upper = written.to_ascii_uppercase();

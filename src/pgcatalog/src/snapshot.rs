@@ -36,9 +36,11 @@ pub trait SqlFrontEnd: Send + Sync {
     fn view_types(&self, view: &View) -> Result<Vec<(Type, i32)>>;
 }
 
-/// Keeps the `Version` that was used last.
+const CACHED_DATABASES_MAX: usize = 8;
+
+/// Keeps the last `Version` of a few databases, with the newest first.
 #[derive(Default)]
-pub struct Cache(Mutex<Option<Arc<Version>>>);
+pub struct Cache(Mutex<Vec<Arc<Version>>>);
 
 type Converted = Arc<dyn Any + Send + Sync>;
 
@@ -68,16 +70,19 @@ impl Version {
 
 impl Cache {
     pub const fn new() -> Self {
-        Self(Mutex::new(None))
+        Self(Mutex::new(Vec::new()))
     }
 
     fn version(&self, state: &State, estimates: &RowEstimates) -> Arc<Version> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(version) = last.as_ref().filter(|version| version.is_current(state, estimates)) {
+        if let Some(version) = last.iter().find(|version| version.is_current(state, estimates)) {
             return Arc::clone(version);
         }
         let (state, estimates, objects) = (state.clone(), Arc::clone(estimates), Objects::of(state));
-        Arc::clone(last.insert(Arc::new(Version { state, estimates, objects, converted: Mutex::default() })))
+        last.retain(|version| version.state.database() != state.database());
+        last.truncate(CACHED_DATABASES_MAX - 1);
+        last.insert(0, Arc::new(Version { state, estimates, objects, converted: Mutex::default() }));
+        Arc::clone(&last[0])
     }
 }
 
@@ -171,7 +176,7 @@ impl Catalog {
     }
 
     pub(crate) fn database(&self) -> &str {
-        self.state.cluster.as_ref().map_or("", |cluster| &cluster.name)
+        self.state.database_name(self.state.database())
     }
 
     pub(crate) fn estimated_rows(&self, table: &Table) -> u64 {

@@ -24,8 +24,6 @@ pub struct ServerOptions {
     pub address: SocketAddr,
     /// With a certificate, logins without TLS are refused.
     pub certificate: Option<Certificate>,
-    /// The name of the only database.
-    pub database: String,
     pub sessions_max: usize,
     /// The limit on connections that have not logged in yet.
     pub pending_max: usize,
@@ -55,8 +53,7 @@ impl Server {
             listen(options.address)?
         };
         let connections = Connections::new(options.sessions_max, options.pending_max);
-        let context =
-            LoginContext { backend, certificate: options.certificate, database: options.database, connections };
+        let context = LoginContext { backend, certificate: options.certificate, connections };
         let (context, phase) = (Arc::new(context), watch::Sender::new(Phase::Starting));
         runtime.spawn(accept_all(listener, Arc::clone(&context), phase.subscribe()));
         Ok(Self { _runtime: runtime, context, phase })

@@ -8,12 +8,12 @@ use model::access::{ADMIN, MONITOR, READ_ALL, WRITE_ALL};
 use model::namespace::NamespaceId;
 use model::table::ROW_ID;
 use model::temporary::is_temporary;
-use model::{Extension, RoleId, RoutineId, SequenceId, Table};
+use model::{DatabaseId, Extension, RoleId, RoutineId, SequenceId, Table};
 
 pub const PG_CATALOG: u32 = 11;
 pub const PUBLIC: u32 = 2200;
 pub const INFORMATION_SCHEMA: u32 = 13_207;
-/// The only database. PostgreSQL's OIDs for users' objects begin here.
+/// The main database. PostgreSQL's OIDs for users' objects begin here.
 pub const DATABASE: u32 = 16_384;
 
 /// Each table has a block of OIDs, for itself, its row type and its indexes.
@@ -35,6 +35,10 @@ const END: u32 = 0x8000_0000;
 /// Maps a number to the start of a block within a range.
 fn block(number: u64, size: u32, range: std::ops::Range<u32>) -> u32 {
     range.start + (number % u64::from((range.end - range.start) / size)) as u32 * size
+}
+
+pub fn of_database(id: DatabaseId) -> u32 {
+    if id == DatabaseId::EMPTY_TEMPLATE { 1 } else { DATABASE.wrapping_add(id.0) }
 }
 
 pub fn of_table(table: &Table) -> u32 {

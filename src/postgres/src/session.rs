@@ -12,6 +12,7 @@ use crate::sequence_values::SequenceValues;
 use crate::table_locks::TableLocks;
 use crate::temporary::TemporarySchema;
 use crate::variables::{Command, Outcome, Variables};
+use model::DatabaseId;
 use model::TransactionId;
 use model::sqlstate::NO_ACTIVE_SQL_TRANSACTION;
 use model::{Code, Error, Result};
@@ -19,9 +20,6 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
-
-/// The name that tools connect to when they are given none. It is an alias of the only database.
-pub const DEFAULT_DATABASE: &str = "postgres";
 
 /// The current time, in microseconds since 1970.
 pub fn now_us() -> i64 {
@@ -60,6 +58,7 @@ pub struct SessionIdentity {
     pub pid: i32,
     pub user: String,
     pub database: String,
+    pub database_id: DatabaseId,
     pub peer: SocketAddr,
     pub port: Port,
 }
@@ -158,6 +157,15 @@ impl ClientSession {
     /// Queues a notice, which the client receives before the running statement's result.
     pub fn notify(&self, notice: Notice) {
         self.report(notice.severity, Error::precise(Code::Procedure, notice.sqlstate, notice.message));
+    }
+
+    /// Tells the client that a schema change has committed its transaction. That is a warning unless each one does.
+    pub fn notify_of_early_commit(&self) {
+        let (severity, sqlstate) = match self.variables().current().commits_before_schema_change {
+            true => (Severity::Notice, model::sqlstate::SUCCESSFUL_COMPLETION),
+            false => (Severity::Warning, model::sqlstate::WARNING),
+        };
+        self.notify(Notice { severity, sqlstate, message: crate::control::COMMITTED_BEFORE_SCHEMA_CHANGE.to_owned() });
     }
 
     /// Like `notify`, for a notice that may have a detail, a hint or other fields of an error.

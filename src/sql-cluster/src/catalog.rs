@@ -1,6 +1,7 @@
 //! Changing the catalog: definitions, users and privileges, tiers and placement rules.
 
 use async_trait::async_trait;
+use model::database::DatabaseChange;
 use model::{AccessChange, PlacementChange, RequiredRights, Result, SchemaChange};
 use std::time::Instant;
 
@@ -12,6 +13,11 @@ pub trait CatalogWriter: Send + Sync {
 
     /// Changes users, roles or privileges as the caller; returns when every instance has applied the change.
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()>;
+
+    /// Creates or drops a database. With `force`, a drop ends the sessions that are in its way.
+    async fn change_database(&self, _: DatabaseChange, _force: bool, _deadline: Instant) -> Result<()> {
+        Err(model::Error::new(model::Code::Unsupported, "only a cluster can have several databases"))
+    }
 
     /// Takes the weak locks on the tables that a statement's privileges refer to. Returns whether it had to wait, after
     /// which the names may mean other tables.

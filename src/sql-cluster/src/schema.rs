@@ -3,6 +3,7 @@
 use super::PathOverrides;
 use futures::future::BoxFuture;
 use light::statistics::TableStatistics;
+use model::DatabaseId;
 use model::domain::Domain;
 use model::enums::Relabeling;
 use model::namespace::{Namespaces, SearchPath};
@@ -153,6 +154,18 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
             // Without the catalog, this word is a keyword before the name of a table.
             && !self.has_relation("only")
             && !self.has_catalog_namesakes()
+    }
+    /// The database whose objects it has. Versions belong to the cluster, so the key of a cache needs this too.
+    fn database(&self) -> DatabaseId {
+        DatabaseId::MAIN
+    }
+    /// The database that the caller would connect to by this name.
+    fn find_database(&self, name: &str) -> Option<DatabaseId> {
+        (name == self.database_name() || name == model::database::MAIN_ALIAS).then_some(DatabaseId::MAIN)
+    }
+    /// Whether the cluster has another database than the main one.
+    fn has_several_databases(&self) -> bool {
+        false
     }
     /// The name of the database that the caller has connected to.
     fn database_name(&self) -> &str {

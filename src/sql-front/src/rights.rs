@@ -69,7 +69,7 @@ impl PrivilegeCollector<'_> {
             Statement::Channel(_) => Ok(()),
             // Any of several privileges will do, so the execution checks them.
             Statement::LockTables { .. } => Ok(()),
-            Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
+            Statement::Access(_) | Statement::Database(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
                 for name in overloads::admitted_procedures(call, self.schema) {
                     self.add(PrivilegeTarget::Routine(name), Rights::EXECUTE);

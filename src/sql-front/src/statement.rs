@@ -10,6 +10,7 @@ pub(super) mod traversal;
 
 pub use compound::{Compound, Part};
 
+use model::database::DatabaseChange;
 use model::domain::Domain;
 use model::index::{IndexMethod, KeyOptions};
 use model::namespace::NamespaceChange;
@@ -57,6 +58,7 @@ pub enum Statement {
     /// LISTEN, UNLISTEN or NOTIFY.
     Channel(ChannelAction),
     Access(AccessStatement),
+    Database(DatabaseStatement),
     Placement(PlacementStatement),
     Call(Call),
     /// `DO $$ ... $$`: an anonymous procedure.
@@ -207,6 +209,16 @@ pub struct RoutineName {
     pub types: Option<Vec<WrittenParameter>>,
 }
 
+/// CREATE DATABASE or DROP DATABASE.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DatabaseStatement {
+    pub change: DatabaseChange,
+    pub if_exists: bool,
+    pub force: bool,
+    /// A requested locale other than C.
+    pub ignored_locale: Option<String>,
+}
+
 /// A change of users, roles or privileges.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccessStatement {
@@ -221,8 +233,8 @@ pub struct AccessStatement {
     pub routines: Vec<RoutineName>,
     /// The privileges that the statement lists beside others, and that cannot be granted.
     pub ignored_privileges: Vec<String>,
-    /// The names by which it calls the database.
-    pub databases: Vec<String>,
+    /// The lists of databases that `change` and its parts name, in their order.
+    pub databases: Vec<Vec<String>>,
     /// SET ... FROM CURRENT: `change` lacks the value, which is that of the session.
     pub takes_current_value: bool,
 }
@@ -691,6 +703,7 @@ impl Statement {
             Statement::Call(_) => "CALL",
             Statement::Do(_) => "DO",
             Statement::Placement(_) => "a change of tiers or rules",
+            Statement::Database(_) => "CREATE DATABASE or DROP DATABASE",
             Statement::Access(_) => "a change of users or rights",
             Statement::Schema(schema) => match schema.actions.first() {
                 None => "SET SCHEMA",

@@ -11,5 +11,5 @@ pub(super) fn as_task_insert<'s>(statement: &'s Statement, schema: &dyn Schema) 
 }
 
 pub(super) fn is_task_insert(insert: &Insert, schema: &dyn Schema) -> bool {
-    insert.table.text == TASK_VIEW_NAME && schema.table(TASK_VIEW_NAME).is_none()
+    insert.table.text == TASK_VIEW_NAME && schema.table(TASK_VIEW_NAME).is_none() && schema.database().is_main()
 }

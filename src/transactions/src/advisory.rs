@@ -7,6 +7,7 @@
 //! renewal; the table frees them `TABLE_LEASE_NS` after it received that renewal. A new leader *recovers* first: it
 //! restores the claims that processes report, until all have reported or the leases of the earlier term have expired.
 
+use model::DatabaseId;
 use model::{RaftId, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,21 @@ pub const TABLE_LEASE_NS: u64 = 5_000_000_000;
 pub enum Key {
     One(i64),
     Two(i32, i32),
+    /// The same forms outside the main database. Since format 18.
+    OneIn(DatabaseId, i64),
+    TwoIn(DatabaseId, i32, i32),
+}
+
+impl Key {
+    pub const MIN: Self = Self::One(i64::MIN);
+    pub const MAX: Self = Self::TwoIn(DatabaseId(u32::MAX), i32::MAX, i32::MAX);
+
+    pub fn database(self) -> DatabaseId {
+        match self {
+            Self::One(_) | Self::Two(..) => DatabaseId::MAIN,
+            Self::OneIn(database, _) | Self::TwoIn(database, ..) => database,
+        }
+    }
 }
 
 /// A transaction, or a session. Sessions have ids of the same type, so that one graph of waits can have both.

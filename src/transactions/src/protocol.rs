@@ -2,6 +2,7 @@
 
 use crate::commit::Holdings;
 use crate::deadlock::Wait;
+use model::DatabaseId;
 use model::{BucketId, Code, Error, InstanceName, LockMode, LockWait, ReplicasetName, Result, TableId};
 use model::{Timestamp, TransactionId};
 use serde::de::DeserializeOwned;
@@ -252,6 +253,8 @@ pub struct LockInfo {
     pub mode: LockMode,
     /// None for a lock that is granted.
     pub blockers: Option<Vec<TransactionId>>,
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
 }
 
 /// One row of `_pico_transaction`.

@@ -178,6 +178,9 @@ impl State {
     ///
     /// Errors: `AccessDenied`.
     pub fn check_table_privileges(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
+        if table.location.database != self.database() {
+            return self.in_database(table.location.database).check_table_privileges(by, table, rights);
+        }
         table.check_public()?;
         self.check_usage(by, self.schema_of(&table.name))?;
         let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
@@ -200,7 +203,7 @@ impl State {
             PrivilegeTarget::Sequence(name) => format!("SEQUENCE {}", qualified(name)),
             PrivilegeTarget::NamedSchema(name) => format!("SCHEMA {}", quoted(name)),
             PrivilegeTarget::Database => {
-                format!("DATABASE {}", quoted(self.cluster.as_ref().map_or("", |it| &it.name)))
+                format!("DATABASE {}", quoted(self.database_name(self.database())))
             }
             PrivilegeTarget::Routine(name) if self.programs.exports(name) => {
                 format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))

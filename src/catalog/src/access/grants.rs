@@ -256,14 +256,7 @@ impl State {
         objects: impl IntoIterator<Item = Object>,
         to: &str,
     ) -> Result<()> {
-        let new = access.role(to)?.id;
-        if new == PUBLIC {
-            return Err(Error::new(Code::InvalidStatement, "PUBLIC cannot own objects"));
-        }
-        if !by.is_admin() && !by.has_role(new) {
-            let message = format!("only members of \"{to}\" may make it the owner of an object");
-            return Err(Error::new(Code::AccessDenied, message));
-        }
+        let new = access.new_owner(by, to)?;
         let mut objects: BTreeSet<Object> = objects.into_iter().collect();
         self.add_owned_sequences(&mut objects, new)?;
         if objects.iter().any(|object| matches!(object, Object::Program(_))) {
@@ -274,17 +267,7 @@ impl State {
             let given = self.schema.routines.values().filter(|routine| objects.contains(&Object::Routine(routine.id)));
             given.into_iter().try_for_each(|routine| check_may_own(&owner, routine))?;
         }
-        for object in objects {
-            let old = access.owner(&object);
-            access.set_owner(object.clone(), new);
-            for role in access.roles.values_mut() {
-                let Some(held) = role.grants.get(&object).and_then(|grants| grants.get(&old)).copied() else {
-                    continue;
-                };
-                set_grant(role, &object, old, GrantedRights::default());
-                role.make_mut().grants.entry(object.clone()).or_default().entry(new).or_default().add(held);
-            }
-        }
+        objects.iter().for_each(|object| access.transfer_ownership(object, new));
         Ok(())
     }
 
@@ -301,6 +284,12 @@ impl State {
             let owned = access.owners.iter().filter(|(_, owner)| **owner == old).map(|(object, _)| object.clone());
             let owned: Vec<Object> = owned.collect();
             self.change_owner(access, by, owned, to)?;
+            access.in_other_databases_of(old, |other| {
+                if other.owner(&Object::Database) == old {
+                    other.set_database_owner(other.new_owner(by, to)?);
+                }
+                Ok(())
+            })?;
         }
         Ok(())
     }
@@ -353,6 +342,31 @@ impl State {
     }
 }
 
+impl Access {
+    /// Looks up the role that `by` wants to make an owner.
+    pub(crate) fn new_owner(&self, by: &Identity, to: &str) -> Result<RoleId> {
+        let new = self.role(to)?.id;
+        if new == PUBLIC {
+            return Err(Error::new(Code::InvalidStatement, "PUBLIC cannot own objects"));
+        }
+        if !by.is_admin() && !by.has_role(new) {
+            let message = format!("only members of \"{to}\" may make it the owner of an object");
+            return Err(Error::new(Code::AccessDenied, message));
+        }
+        Ok(new)
+    }
+
+    pub(super) fn transfer_ownership(&mut self, object: &Object, new: RoleId) {
+        let old = self.owner(object);
+        self.set_owner(object.clone(), new);
+        for role in self.roles.values_mut() {
+            let Some(held) = role.grants.get(object).and_then(|grants| grants.get(&old)).copied() else { continue };
+            set_grant(role, object, old, GrantedRights::default());
+            role.make_mut().grants.entry(object.clone()).or_default().entry(new).or_default().add(held);
+        }
+    }
+}
+
 /// Revokes all privileges of these roles on all objects, and the default privileges that they give or get.
 ///
 /// Errors: `AccessDenied`, `NoSuchRole`; `InUse` when they were passed on.
@@ -364,14 +378,18 @@ pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) ->
             return Err(Error::new(Code::AccessDenied, message));
         }
         default_privileges::remove_role(access, id);
-        let Some(role) = access.roles.get_mut(&id) else { continue };
-        let grants = std::mem::take(&mut role.make_mut().grants);
-        for (object, grants) in grants {
-            let lost = grants.values().fold(Rights::NONE, |lost, held| lost.with(held.grantable));
-            if !lost.is_empty() {
-                revoke_dependent_grants(access, &object, lost, &PrivilegeTarget::AllTables, true)?;
-            }
-        }
+        revoke_all_on(access, id, |_| true)?;
+        access.in_other_databases_of(id, |other| revoke_all_on(other, id, |object| *object == Object::Database))?;
+    }
+    Ok(())
+}
+
+fn revoke_all_on(access: &mut Access, id: RoleId, is_selected: fn(&Object) -> bool) -> Result<()> {
+    let Some(role) = access.roles.get_mut(&id) else { return Ok(()) };
+    let revoked: Vec<_> = role.make_mut().grants.extract_if(.., |object, _| is_selected(object)).collect();
+    for (object, grants) in revoked {
+        let lost = grants.values().fold(Rights::NONE, |lost, held| lost.with(held.grantable));
+        revoke_dependent_grants(access, &object, lost, &PrivilegeTarget::AllTables, true)?;
     }
     Ok(())
 }

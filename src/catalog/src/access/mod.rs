@@ -5,6 +5,7 @@
 //! `admin` and its members have all privileges.
 
 mod authorize;
+mod databases;
 mod default_privileges;
 mod grants;
 mod roles;
@@ -16,19 +17,21 @@ use crate::apply::{Change, Changes};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
+use databases::DatabaseAccess;
 use grants::RevokeOptions;
 use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, READ_ALL, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
 use model::namespace::{NamespaceId, PUBLIC_SCHEMA, missing_error};
 use model::routine::Language;
 use model::trigger::TriggerChange;
 use model::{
-    AccessChange, Alteration, AuditScope, Code, CommentTarget, Error, Generated, PasswordVerifier, PrivilegeTarget,
-    RequiredRights, Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
+    AccessChange, Alteration, AuditScope, Code, CommentTarget, DatabaseId, Error, Generated, PasswordVerifier,
+    PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use authorize::AuthorizedTables;
+pub use databases::Database;
 pub use default_privileges::{DefaultPrivileges, DefaultScope};
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 pub use session_defaults::{SessionDefaults, SessionScope};
@@ -72,6 +75,9 @@ pub struct GrantedRights {
     pub grantable: Rights,
 }
 
+/// The privileges granted directly to a role, by object and grantor.
+pub type Grants = BTreeMap<Object, BTreeMap<RoleId, GrantedRights>>;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
     pub id: RoleId,
@@ -80,13 +86,16 @@ pub struct Role {
     pub verifier: Option<PasswordVerifier>,
     /// The roles that this one is a member of; for each grantor, whether it was granted WITH ADMIN OPTION.
     pub member_of: BTreeMap<RoleId, BTreeMap<RoleId, bool>>,
-    /// The privileges granted directly to this role, by object and grantor.
-    pub grants: BTreeMap<Object, BTreeMap<RoleId, GrantedRights>>,
+    /// Those in the current database.
+    pub grants: Grants,
     #[serde(default, skip_serializing_if = "AuditScope::is_none")]
     pub audited: AuditScope,
     /// The Unix time at which the password expires. From format 17 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until_us: Option<i64>,
+    /// From format 18 on.
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub can_create_databases: bool,
 }
 
 /// All users and roles, and the owners of objects that `admin` does not own.
@@ -113,6 +122,11 @@ pub struct Access {
     /// The privileges that were revoked from the owners of objects. From format 17 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     revoked_from_owners: Shared<BTreeMap<Object, Rights>>,
+    /// The current database. From format 18 on, as is the next.
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    pub database: Database,
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    other_databases: BTreeMap<DatabaseId, Shared<DatabaseAccess>>,
 }
 
 impl Default for Access {
@@ -126,6 +140,7 @@ impl Default for Access {
             grants: BTreeMap::new(),
             audited: AuditScope::default(),
             valid_until_us: None,
+            can_create_databases: false,
         };
         Self {
             version: 0,
@@ -138,6 +153,8 @@ impl Default for Access {
             defaults: Shared::default(),
             session_defaults: Shared::default(),
             revoked_from_owners: Shared::default(),
+            database: Database::default(),
+            other_databases: BTreeMap::new(),
         }
     }
 }
@@ -453,6 +470,7 @@ impl State {
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),
+            SchemaChange::Database(_) => return Err(model::database::in_transaction_error()),
             SchemaChange::Namespace(change) => PrivilegeTarget::of_schema(change.name()),
             SchemaChange::Sequence(change) => return self.authorize_sequence_change(&by, change),
             SchemaChange::Type(change) => return self.authorize_type_change(&by, change),
@@ -547,7 +565,7 @@ impl State {
     pub fn access_after(&self, by: RoleId, change: &AccessChange) -> Result<Access> {
         let mut access = Access::clone(&self.access);
         self.apply_access_change(&self.caller_identity(by)?, change, &mut access)?;
-        Ok(access)
+        access.check_changes_are_stored().map(|()| access)
     }
 
     /// Authorizes each change by the privileges that the earlier ones have left to the role.
@@ -585,15 +603,19 @@ impl State {
 
     fn apply_access_change(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
         match change {
-            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists, valid_until_us } => {
-                let valid_until_us = valid_until_us.filter(|_| access.find_role(name).is_none());
+            AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists, .. } => {
+                let is_new = access.find_role(name).is_none();
                 roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)?;
-                roles::set_expiry(access, by, name, valid_until_us)
+                if is_new { roles::set_attributes(access, by, name, change) } else { Ok(()) }
             }
-            AccessChange::AlterRole { name, can_log_in, verifier, valid_until_us } => {
+            AccessChange::AlterRole { name, can_log_in, verifier, .. } => {
                 roles::alter(access, by, name, *can_log_in, verifier.as_ref())?;
-                roles::set_expiry(access, by, name, *valid_until_us)
+                roles::set_attributes(access, by, name, change)
             }
+            AccessChange::InDatabase { name, change } => {
+                self.access_after_change_in(by.role, name, change).map(|after| *access = after)
+            }
+            AccessChange::AlterDatabase { name, alteration } => self.alter_database(access, by, name, alteration),
             AccessChange::SetAudit { name, audited } => roles::set_audit(access, by, name, *audited),
             AccessChange::RenameRole { name, to } => roles::rename(access, by, name, to),
             AccessChange::DropRoles { names, if_exists } => self.drop_roles(access, by, names, *if_exists),

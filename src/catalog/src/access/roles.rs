@@ -116,6 +116,7 @@ pub(super) fn create(
         grants: BTreeMap::new(),
         audited: AuditScope::default(),
         valid_until_us: None,
+        can_create_databases: false,
     };
     access.roles.insert(id, Shared::new(role));
     check_logins(access)
@@ -152,8 +153,17 @@ pub(super) fn alter(
     check_logins(access)
 }
 
-/// Applies VALID UNTIL, if the statement has it.
-pub(super) fn set_expiry(access: &mut Access, by: &Identity, name: &str, valid_until_us: Option<i64>) -> Result<()> {
+/// Applies CREATEDB and VALID UNTIL, if the statement has them.
+pub(super) fn set_attributes(access: &mut Access, by: &Identity, name: &str, change: &AccessChange) -> Result<()> {
+    let role = access.role(name)?.arc();
+    if let Some(can_create) = change.can_create_databases().filter(|it| *it != role.can_create_databases) {
+        require_admin(by, "change who may create databases")?;
+        access.roles.entry(role.id).and_modify(|role| role.make_mut().can_create_databases = can_create);
+    }
+    set_expiry(access, by, name, change.valid_until_us())
+}
+
+fn set_expiry(access: &mut Access, by: &Identity, name: &str, valid_until_us: Option<i64>) -> Result<()> {
     let (role, expiry_us) = (access.role(name)?.arc(), valid_until_us.filter(|time_us| *time_us != NO_EXPIRY_US));
     if valid_until_us.is_none() || role.valid_until_us == expiry_us {
         return Ok(());
@@ -220,8 +230,24 @@ impl State {
                 return Err(invalid("a user cannot drop itself"));
             }
             self.check_owns_nothing(access, id, name)?;
-            drop(access, id);
+            access.in_other_databases_of(id, |other| self.remove_from_other_database(other, id))?;
+            if let Some(role) = access.roles.remove(&id) {
+                access.names.make_mut().remove(&role.name);
+            }
+            remove_references(access, id);
         }
+        Ok(())
+    }
+
+    fn remove_from_other_database(&self, access: &mut Access, id: RoleId) -> Result<()> {
+        if access.owners.values().any(|owner| *owner == id) {
+            let (name, database) = (access.name_of(id), self.database_name(access.database.id));
+            let message = format!("\"{name}\" cannot be dropped: it owns database \"{database}\", or objects in it");
+            let hint = format!("run REASSIGN OWNED BY {} TO ... in that database", quoted(name));
+            return Err(Error::new(Code::InUse, message).with_hint(hint));
+        }
+        access.roles.entry(id).and_modify(|role| role.make_mut().grants.clear());
+        remove_references(access, id);
         Ok(())
     }
 
@@ -242,10 +268,8 @@ impl State {
     }
 }
 
-fn drop(access: &mut Access, id: RoleId) {
-    if let Some(role) = access.roles.remove(&id) {
-        access.names.make_mut().remove(&role.name);
-    }
+/// Removes a role from the memberships, and from the privileges and parameters of the current database.
+fn remove_references(access: &mut Access, id: RoleId) {
     super::default_privileges::remove_role(access, id);
     super::session_defaults::remove_role(access, id);
     let owners = access.owners.arc();

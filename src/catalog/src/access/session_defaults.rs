@@ -2,7 +2,7 @@
 //!
 //! The catalog does not know the parameters: the statement checks a value before it is proposed.
 
-use super::{Access, Identity};
+use super::{Access, Identity, Object};
 use crate::shared::Shared;
 use model::access::{ADMIN, ROLE_ID_FIRST};
 use model::session_defaults::{Assignment, SessionDefaultsChange};
@@ -64,7 +64,8 @@ pub(super) fn change(access: &mut Access, by: &Identity, change: &SessionDefault
     if let Some(id) = role.filter(|id| *id < ROLE_ID_FIRST && *id != ADMIN) {
         return denied(format!("\"{}\" is a predefined role that cannot log in", access.name_of(id)));
     }
-    if !by.is_admin() && role != Some(by.role) {
+    let is_of_own_database = role.is_none() && change.is_in_database && by.has_role(access.owner(&Object::Database));
+    if !by.is_admin() && role != Some(by.role) && !is_of_own_database {
         return denied("only admin may change the run-time parameters of the database and of other users".into());
     }
     let scope = SessionScope { role, is_in_database: change.is_in_database };

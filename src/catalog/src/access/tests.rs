@@ -52,6 +52,7 @@ impl Cluster {
             verifier: None,
             if_not_exists: false,
             valid_until_us: None,
+            can_create_databases: None,
         };
         self.change(ADMIN, change).unwrap();
     }
@@ -291,6 +292,7 @@ fn invalid_access_changes_are_refused() {
         verifier: Some(PasswordVerifier { chap_sha1: Some("x".into()), scram_sha_256: None }),
         if_not_exists: false,
         valid_until_us: None,
+        can_create_databases: None,
     };
     let to_public = AccessChange::GrantRoles { roles: vec!["u0".into()], to: vec!["public".into()], grantable: false };
     for (change, code) in [
@@ -313,6 +315,7 @@ fn invalid_access_changes_are_refused() {
                 can_log_in: Some(false),
                 verifier: None,
                 valid_until_us: None,
+                can_create_databases: None,
             },
             Code::AccessDenied,
         ),

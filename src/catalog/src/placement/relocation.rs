@@ -261,9 +261,10 @@ impl State {
     }
 
     fn edit_relocating(&mut self, version: u64, edit: impl Fn(&mut Table)) {
-        let names: Vec<_> =
-            self.schema.tables.values().filter(|table| table.is_relocating()).map(|t| t.name.clone()).collect();
-        names.iter().for_each(|name| self.edit_location(name, version, &edit));
+        let tables: Vec<_> = self.all_tables().filter(|table| table.is_relocating()).cloned().collect();
+        for table in tables {
+            self.within(table.location.database, |state| state.edit_location(&table.name, version, &edit));
+        }
     }
 
     pub(crate) fn cancel_relocation(&mut self, tables: &[String], version: u64) -> Changes {

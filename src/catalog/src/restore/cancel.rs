@@ -28,7 +28,8 @@ impl State {
         if self.restores.require_in_progress(id)?.table.is_some() {
             return Err(conflict("the restore of a table is cancelled by dropping the table".into()));
         }
-        let epochs = self.sequences.running.values().map(|running| running.epoch.saturating_add(1));
+        let all: Vec<_> = self.database_ids().into_iter().map(|id| self.in_database(id).sequences).collect();
+        let epochs = all.iter().flat_map(|it| it.running.values()).map(|running| running.epoch.saturating_add(1));
         let cancelled = CancelledRestores {
             id,
             table_id_last: self.schema.table_id_last,
@@ -37,6 +38,7 @@ impl State {
         };
         self.restores = Shared::new(Restores { cancelled: Some(cancelled), ..Restores::default() });
         self.sequences = Shared::new(crate::Sequences { id_last: self.sequences.id_last, ..Default::default() });
+        self.databases = Shared::default();
         self.schema.make_mut().remove_all_objects(self.version + 1);
         Ok(vec![Change::RestoreCancelled])
     }

@@ -183,7 +183,13 @@ impl State {
     pub fn plan_restore(&self, request: &RestoreRequest, catalog: &[u8]) -> Result<(Vec<RestoreOp>, State)> {
         let steps = match &request.table {
             Some((name, new_name)) => {
-                let table = self.plan_table(&self.decode_backup(catalog)?, name, new_name, &request.tiers)?;
+                let backup = self.decode_backup(catalog)?;
+                let ((from, name), (to, new_name)) = (backup.split_table_path(name), self.split_table_path(new_name));
+                if let Some((database, _)) = new_name.split_once('/').filter(|_| to.is_main() && !from.is_main()) {
+                    return Err(model::database::missing_error(database).with_hint("create it first, or use --as"));
+                }
+                let table =
+                    self.in_database(to).plan_table(&backup.in_database(from), name, new_name, &request.tiers)?;
                 vec![RestoreOp::BeginTable(request.clone(), Box::new(table))]
             }
             None => {
@@ -227,7 +233,7 @@ impl State {
             RestoreOp::Begin(request) => self.begin_cluster_restore(request)?,
             RestoreOp::BeginTable(request, table) => {
                 self.check_no_restore()?;
-                let id = self.add_restored_table(table)?;
+                let id = self.within(table.definition.location.database, |state| state.add_restored_table(table))?;
                 self.record_restore(request, Some(id));
             }
             RestoreOp::Loaded { id, file } => self.edit_restore(*id, |restore| _ = restore.loaded.insert(*file))?,
@@ -253,7 +259,7 @@ impl State {
     pub(crate) fn reconcile_restores(&mut self) {
         let is_obsolete = |restore: &Restore| {
             let (Some(id), Some((_, name))) = (restore.table, &restore.request.table) else { return false };
-            self.schema.table_by_id(id).is_none_or(|table| restore.is_finished && table.name != *name)
+            self.table_by_id(id).is_none_or(|table| restore.is_finished && self.table_path(table) != *name)
         };
         if self.restores.last.as_ref().is_some_and(is_obsolete) {
             self.restores.make_mut().last = None;
@@ -280,6 +286,8 @@ impl State {
             "has or had sequences"
         } else if !schema.views.is_empty() || !schema.routines.is_empty() {
             "has views or routines"
+        } else if self.database_ids().len() > 1 {
+            "has several databases"
         } else if !schema.namespaces.has_only_public() {
             "has other schemas than public"
         } else if self.access.roles.len() > Access::default().roles.len() {
@@ -340,18 +348,25 @@ impl State {
         let place = |(name, table): (&String, &Shared<model::Table>)| {
             Ok((name.clone(), Shared::new(model::Table { version, ..mapping.place(table)? })))
         };
-        let tables = backup.schema.tables.iter().map(place).collect::<Result<_>>()?;
-        self.version = version - 1;
+        let place_all =
+            |(id, saved): (_, &crate::Schema)| Ok((id, saved.tables.iter().map(place).collect::<Result<_>>()?));
+        let placed: Vec<(_, BTreeMap<_, _>)> = backup.schemas().map(place_all).collect::<Result<_>>()?;
+        (self.version, self.databases) = (version - 1, backup.databases.clone());
         let (schema, saved) = (self.schema.make_mut(), &backup.schema);
-        (schema.tables, schema.types) = (tables, saved.types.clone());
+        schema.types = saved.types.clone();
         (schema.views, schema.routines) = (saved.views.clone(), saved.routines.clone());
         (schema.comments, schema.index_id_last) = (saved.comments.clone(), saved.index_id_last.clone());
         (schema.object_comments, schema.extensions) = (saved.object_comments.clone(), saved.extensions.clone());
         (schema.table_id_last, schema.routine_id_last) = (saved.table_id_last, saved.routine_id_last);
         schema.namespaces = saved.namespaces.clone();
         self.sequences = backup.sequences.clone();
-        self.name_all_column_sequences();
-        self.supersede_cancelled_restores(version);
+        for (database, tables) in placed {
+            self.within(database, |state| {
+                state.schema.make_mut().tables = tables;
+                state.name_all_column_sequences();
+                state.supersede_cancelled_restores(version);
+            });
+        }
         let keys = backup.programs.schedules.iter().filter_map(|(name, schedule)| {
             backup.schedule_key(schedule).map(|(table, key)| (name.clone(), (table, ByteBuf::from(key))))
         });

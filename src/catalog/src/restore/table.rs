@@ -50,7 +50,7 @@ impl State {
             definition.primary_key_name = self.numbered_primary_key_name(new_name);
         }
         definition.rewrites.version_min = 0;
-        definition.location.original_id = None;
+        (definition.location.original_id, definition.location.database) = (None, self.database());
         let global_unique = std::mem::take(&mut definition.constraints.global_unique);
         definition.constraints = Constraints { global_unique, ..Constraints::default() };
         definition.triggers.retain(|trigger| trigger.functions().all(|name| self.has_function_of(backup, name)));
@@ -137,12 +137,13 @@ impl State {
     }
 
     fn check_restored_table(&self, table: &Table) -> Result<()> {
+        self.check_database_is_stored()?;
         table.check_public()?;
         table.validate()?;
         crate::system::check_names(&SchemaChange::CreateTable { table: table.clone() })?;
         self.check_new_name(&table.name).map_err(|error| error.with_hint("give it another name with --as"))?;
         self.sequences.check_capacity()?;
-        if self.schema.tables.len() >= TABLES_MAX {
+        if self.table_count() >= TABLES_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
         }
         let has_tier =

@@ -104,6 +104,7 @@ fn auditing_and_revocations_of_the_new_cluster_stay() {
         verifier: None,
         if_not_exists: false,
         valid_until_us: None,
+        can_create_databases: None,
     };
     apply(&mut backup, Op::ChangeAccess { change, by: ADMIN }).unwrap();
     let (on, from) = (vec![PrivilegeTarget::Database], vec!["public".into()]);

@@ -64,7 +64,8 @@ impl<'a> TierMapping<'a> {
     /// Errors: `Config` when a tier is missing or cannot store rows yet.
     pub fn place(&self, table: &Table) -> Result<Table> {
         let mut table = table.clone();
-        let TableLocation { present: saved, original_id, .. } = std::mem::take(&mut table.location);
+        let TableLocation { present: saved, original_id, database, .. } = std::mem::take(&mut table.location);
+        table.location.database = database;
         let is_internal = table.is_internal();
         let Distribution::Sharded { tier, .. } = &mut table.distribution else { return Ok(table) };
         let rest = match initial_tier(self.cluster).filter(|_| is_internal) {
@@ -79,7 +80,7 @@ impl<'a> TierMapping<'a> {
         }
         let is_default = tiering.rest.offset == 0 && tiering.rules.is_empty();
         let present = (!is_default).then(|| tiering.into());
-        table.location = TableLocation { present, original_id, ..TableLocation::default() };
+        table.location = TableLocation { present, original_id, database, ..TableLocation::default() };
         Ok(table)
     }
 

@@ -1,4 +1,4 @@
-//! The tables, views and routines of the cluster, and the pending schema change.
+//! The tables, views and routines of a database, and the pending schema change.
 //!
 //! A change is prepared, then committed or aborted. Every master builds new tables and indexes while the change is
 //! pending, and drops them after an abort. Tables, indexes and rows are destroyed only after the commit, so that an
@@ -31,14 +31,16 @@ use crate::schema::extensions::Extensions;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
+use model::database::DatabaseChange;
 use model::error::unknown_name_error;
 use model::namespace::Namespaces;
 use model::{
-    Alteration, Code, ColumnRewrites, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId,
-    SchemaChange, SequenceId, Table, TableId, TableState, View,
+    Alteration, Code, ColumnRewrites, DatabaseId, Distribution, Error, Generated, Index, Result, RoleId, Routine,
+    RoutineId, SchemaChange, SequenceId, Table, TableId, TableState, View,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::mem::swap;
 use std::sync::Arc;
 
 /// Counts schema changes; never reused.
@@ -68,6 +70,9 @@ pub struct PendingChange {
     /// The validated DDL batch; None for a single change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging: Option<Shared<StagedBatch>>,
+    /// The database of its objects; for CREATE DATABASE, the template.
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
 }
 
 /// All tables, views and routines, by name.
@@ -209,7 +214,18 @@ impl Schema {
         (self.finished, self.prepared) = (other.finished.clone(), other.prepared.clone());
     }
 
-    fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
+    /// Exchanges the fields that all databases share.
+    pub(crate) fn swap_cluster_fields(&mut self, other: &mut Schema) {
+        swap(&mut self.version, &mut other.version);
+        swap(&mut self.pending, &mut other.pending);
+        swap(&mut self.finished, &mut other.finished);
+        swap(&mut self.prepared, &mut other.prepared);
+        swap(&mut self.truncated, &mut other.truncated);
+        swap(&mut self.id_last, &mut other.id_last);
+        swap(&mut self.table_id_last, &mut other.table_id_last);
+    }
+
+    pub(crate) fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
         self.pending = None;
         self.finished.insert(id, reason);
         while self.finished.len() > FINISHED_MAX {
@@ -281,11 +297,11 @@ impl State {
         timeout_ms: u64,
         version: u64,
     ) -> Changes {
-        self.authorize_schema_change(by, change)?;
-        if let Some(pending) = &self.schema.pending {
-            let message = format!("another schema change, of \"{}\", is under way", pending.change.object_name());
-            return Err(conflict(message));
+        if let SchemaChange::Database(change) = change {
+            return self.prepare_database_change(by, change, timeout_ms, version);
         }
+        self.authorize_schema_change(by, change)?;
+        self.check_no_pending_change()?;
         let staging = change.is_batch().then(|| self.stage_batch(by, change, version)).transpose()?.map(Shared::new);
         let (change, table) =
             if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
@@ -304,7 +320,8 @@ impl State {
                 self.apply_pending_change(&change, table, version);
             }
         }
-        self.schema.make_mut().pending = Some(PendingChange { id, change, table, index, timeout_ms, staging });
+        self.schema.make_mut().pending =
+            Some(PendingChange { id, change, table, index, timeout_ms, staging, database: self.database() });
         if is_instant {
             return self.schema_commit(id, version);
         }
@@ -313,6 +330,11 @@ impl State {
             changes.extend(self.abort_moves(|_| true, version));
         }
         Ok(changes)
+    }
+
+    pub(crate) fn check_no_pending_change(&self) -> Result<()> {
+        let Some(pending) = &self.schema.pending else { return Ok(()) };
+        Err(conflict(format!("another schema change, of \"{}\", is under way", pending.change.object_name())))
     }
 
     /// The timeout of a change; 0 requests that of the settings.
@@ -351,6 +373,7 @@ impl State {
 
     /// Checks a change against the schema and fills in the ids.
     pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+        self.check_database_is_stored()?;
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.check_schema_of_new_name(change)?;
@@ -365,6 +388,7 @@ impl State {
         }
         match change {
             SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "DDL batches cannot be nested")),
+            SchemaChange::Database(_) => Err(model::database::in_transaction_error()),
             SchemaChange::CreateExtension { .. } | SchemaChange::DropExtension { .. } => Ok((change.clone(), 0)),
             SchemaChange::Comment { on, comment } => {
                 self.validate_comment(on, comment.as_ref()).map(|()| (change.clone(), 0))
@@ -467,10 +491,10 @@ impl State {
     fn validate_new_table(&self, table: &Table, version: u64) -> Result<Table> {
         table.validate()?;
         self.check_new_name(&table.name)?;
-        if self.schema.tables.len() >= TABLES_MAX {
+        if self.table_count() >= TABLES_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
         }
-        let mut location = model::TableLocation::default();
+        let mut location = model::TableLocation { database: self.database(), ..Default::default() };
         if let Distribution::Sharded { tier, .. } = &table.distribution {
             let tier = self.tier_of_new_table(tier)?;
             location.present = (!tier.is_initial()).then(|| model::Tiering::new(tier.buckets()).into());
@@ -527,6 +551,19 @@ impl State {
 
     pub(crate) fn schema_commit(&mut self, id: SchemaChangeId, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
+        self.within(pending.database, |state| state.commit_pending(pending, version))
+    }
+
+    fn commit_pending(&mut self, pending: PendingChange, version: u64) -> Changes {
+        let id = pending.id;
+        if let (SchemaChange::Database(DatabaseChange::Create(new)), Some(staging)) =
+            (&pending.change, &pending.staging)
+        {
+            let created = self.commit_copy(new, staging, version).inspect(|()| self.schema.make_mut().finish(id, None));
+            return created
+                .map(|()| vec![Change::Access])
+                .or_else(|error| self.schema_abort(id, &error.to_string(), version));
+        }
         if let Some((transaction, step)) = pending.staging.as_ref().and_then(|batch| batch.step.as_ref()) {
             let appended = self.append_step(*transaction, step).inspect(|_| self.schema.make_mut().finish(id, None));
             return appended.or_else(|error| self.schema_abort(id, &error.to_string(), version));
@@ -629,6 +666,7 @@ impl State {
             SchemaChange::CreateExtension { .. }
             | SchemaChange::Comment { .. }
             | SchemaChange::Batch { .. }
+            | SchemaChange::Database(_)
             | SchemaChange::RenameView { .. }
             | SchemaChange::Namespace(_)
             | SchemaChange::Type(_)
@@ -656,8 +694,13 @@ impl State {
 
     pub(crate) fn schema_abort(&mut self, id: SchemaChangeId, reason: &str, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
-        let reason: String = reason.chars().take(1000).collect();
-        let schema = self.schema.make_mut();
+        self.within(pending.database, |state| {
+            state.abort_pending(pending, reason.chars().take(1000).collect(), version)
+        })
+    }
+
+    fn abort_pending(&mut self, pending: PendingChange, reason: String, version: u64) -> Changes {
+        let (id, schema) = (pending.id, self.schema.make_mut());
         let is_step = schema.pending_step().is_some();
         schema.finish(id, Some(reason.clone()));
         if is_step {
@@ -689,7 +732,7 @@ impl State {
 
     /// Only validates the write: the module stores the rows.
     pub(crate) fn validate_global_write(&self, table: TableId, table_version: u64) -> Changes {
-        let Some(table) = self.schema.table_by_id(table).filter(|table| table.state == TableState::Operable) else {
+        let Some(table) = self.table_by_id(table).filter(|table| table.state == TableState::Operable) else {
             return Err(Error::new(Code::SchemaChanged, "the table was dropped while the statement ran"));
         };
         if !table.is_global() {

@@ -6,6 +6,7 @@
 use crate::access::{Identity, Object};
 use crate::op::FORMAT_14;
 use crate::state::State;
+use model::DatabaseId;
 use model::access::ADMIN;
 use model::namespace::{NamespaceChange, exists_error, missing_error};
 use model::sequence_change::SequenceChange;
@@ -228,11 +229,24 @@ impl State {
     /// Errors: those of a drop, such as `InUse` while a temporary table is moving to another tier.
     pub fn without_temporary_schemas(&self) -> Result<State> {
         let mut after = self.clone();
-        for schema in self.schema.namespaces.temporary() {
-            for change in after.drops_of_temporary_schema(schema) {
-                after.prepare_and_commit(ADMIN, &change, 0, self.version)?;
-            }
+        for (id, _) in self.schemas().filter(|(_, schema)| schema.namespaces.temporary().next().is_some()) {
+            after.within(id, State::drop_temporary_schemas)?;
         }
         Ok(after)
+    }
+
+    /// Drops those of the current database, in a copy of the state.
+    pub(crate) fn drop_temporary_schemas(&mut self) -> Result<()> {
+        for schema in self.schema.namespaces.clone().temporary() {
+            for change in self.drops_of_temporary_schema(schema) {
+                self.prepare_and_commit(ADMIN, &change, 0, self.version)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The temporary schemas of all databases.
+    pub fn temporary_schemas(&self) -> impl Iterator<Item = (DatabaseId, &str)> {
+        self.schemas().flat_map(|(id, schema)| schema.namespaces.temporary().map(move |name| (id, name)))
     }
 }

@@ -5,6 +5,7 @@ use crate::schema::Schema;
 use crate::state::State;
 use model::{Alteration, Index, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 
 /// The work needed on existing rows, in increasing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,13 +52,24 @@ impl PendingTableWork {
 }
 
 impl Schema {
+    /// Whether a unique index is being built on the table's rows.
+    pub fn is_building_unique_index(&self, table: TableId) -> bool {
+        self.pending.as_ref().is_some_and(|pending| match (&pending.staging, &pending.change) {
+            (Some(staging), _) => staging.work.iter().any(|work| work.table.id == table && work.adds_unique),
+            (None, SchemaChange::CreateIndex { index, .. }) => index.unique && pending.table == table,
+            _ => false,
+        })
+    }
+}
+
+impl State {
     /// The work for the pending change; empty if it only drops or truncates.
-    pub fn pending_table_work(&self) -> Vec<PendingTableWork> {
-        let Some(pending) = &self.pending else { return Vec::new() };
+    pub fn pending_table_work(&self) -> Cow<'_, [PendingTableWork]> {
+        let Some(pending) = &self.schema.pending else { return Cow::default() };
         if let Some(staging) = &pending.staging {
-            return staging.work.clone();
+            return Cow::Borrowed(&staging.work);
         }
-        let Some(table) = self.table_by_id(pending.table) else { return Vec::new() };
+        let Some(table) = self.table_by_id(pending.table) else { return Cow::default() };
         let mut work = PendingTableWork::new(Table::clone(table));
         match &pending.change {
             SchemaChange::CreateTable { .. } => {}
@@ -72,27 +84,16 @@ impl Schema {
                     work.rows = ExistingRowsAction::Check;
                 }
             }
-            _ => return Vec::new(),
+            _ => return Cow::default(),
         }
-        vec![work]
+        Cow::Owned(vec![work])
     }
 
-    /// Whether a unique index is being built on the table's rows.
-    pub fn is_building_unique_index(&self, table: TableId) -> bool {
-        self.pending.as_ref().is_some_and(|pending| match (&pending.staging, &pending.change) {
-            (Some(staging), _) => staging.work.iter().any(|work| work.table.id == table && work.adds_unique),
-            (None, SchemaChange::CreateIndex { index, .. }) => index.unique && pending.table == table,
-            _ => false,
-        })
-    }
-}
-
-impl State {
     /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
     /// Nor do the copies move that a draft has made.
     pub fn schema_change_blocks_moves(&self) -> bool {
         let reads_buckets = |work: &PendingTableWork| work.rows != ExistingRowsAction::None && !work.table.is_global();
-        self.format >= FORMAT_WITH_DDL_BATCHES && self.schema.pending_table_work().iter().any(reads_buckets)
+        self.format >= FORMAT_WITH_DDL_BATCHES && self.pending_table_work().iter().any(reads_buckets)
             || self.transactions.drafts().any(|(_, draft)| draft.has_copied_rows())
     }
 }

@@ -247,7 +247,7 @@ impl State {
             table.tiers().contains(&tier)
                 || table.location.shadow.iter().flat_map(|shadow| shadow.tiers()).any(|of| of.tier == *tier)
         };
-        self.schema.public_tables().filter(uses).map(|table| table.name.as_str()).collect()
+        self.all_public_tables().filter(uses).map(|table| table.name.as_str()).collect()
     }
 
     /// The number of members that must be in sync for a replicaset to accept writes.

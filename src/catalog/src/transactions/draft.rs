@@ -10,7 +10,7 @@ use crate::schema::Schema;
 use crate::schema::sequences::{SequenceState, Sequences};
 use crate::shared::Shared;
 use crate::state::State;
-use model::{Result, SequenceId, Table, TableId, TransactionId};
+use model::{DatabaseId, Result, SequenceId, Table, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -33,6 +33,10 @@ pub struct Draft {
 }
 
 impl Draft {
+    pub fn database(&self) -> DatabaseId {
+        self.access.database.id
+    }
+
     /// The latest definitions of the tables that it has created or changed, also of those that it has dropped since.
     pub fn tables(&self) -> BTreeMap<TableId, &Shared<Table>> {
         self.steps.iter().flat_map(|step| &step.tables).map(|table| (table.id, table)).collect()
@@ -49,22 +53,22 @@ impl Draft {
 }
 
 impl State {
-    /// The catalog as a transaction sees it.
+    /// The catalog as a transaction sees it: in the database of its draft, if it has one.
     pub fn view(&self, id: TransactionId) -> State {
         let Some(draft) = self.transactions.draft_of(id) else { return self.clone() };
-        let mut sequences = draft.sequences.clone();
+        let (committed, mut sequences) = (self.in_database(draft.database()), draft.sequences.clone());
         for (id, known) in &draft.sequences.running {
-            if let Some(now) = draft.position(*id).or(self.sequences.running.get(id)).filter(|now| *now != known) {
+            if let Some(now) = draft.position(*id).or(committed.sequences.running.get(id)).filter(|now| *now != known) {
                 sequences.make_mut().running.insert(*id, now.clone());
             }
         }
-        State { schema: draft.schema.clone(), access: draft.access.clone(), sequences, ..self.clone() }
+        State { schema: draft.schema.clone(), access: draft.access.clone(), sequences, ..committed }
     }
 
     /// The definitions that the spaces of masters must have: the committed ones, and what drafts have added to them.
     pub fn spaces(&self) -> BTreeMap<TableId, &Table> {
         let drafted = self.transactions.drafts().flat_map(|(_, draft)| &draft.steps).flat_map(|step| &step.spaces);
-        self.schema.tables.values().map(|table| &**table).chain(drafted).map(|table| (table.id, table)).collect()
+        self.all_tables().map(|table| &**table).chain(drafted).map(|table| (table.id, table)).collect()
     }
 
     /// The transaction that has created or altered a sequence.
@@ -74,16 +78,20 @@ impl State {
 
     /// The catalog as those see it who may take the values of a sequence.
     pub fn view_with_sequence(&self, sequence: SequenceId) -> State {
-        self.drafter_of_sequence(sequence).map_or_else(|| self.clone(), |id| self.view(id))
+        let committed = || self.in_database(self.sequences_with(sequence).map_or(self.database(), |(id, _)| id));
+        self.drafter_of_sequence(sequence).map_or_else(committed, |id| self.view(id))
     }
 
     /// The state from which the values of a sequence are taken.
     pub fn running_sequence(&self, id: SequenceId) -> Option<&SequenceState> {
-        self.transactions.drafts().find_map(|(_, draft)| draft.position(id)).or_else(|| self.sequences.running.get(&id))
+        self.transactions
+            .drafts()
+            .find_map(|(_, draft)| draft.position(id))
+            .or_else(|| self.sequences_with(id)?.1.running.get(&id))
     }
 
     pub(crate) fn running_sequence_mut(&mut self, id: SequenceId) -> Option<&mut SequenceState> {
-        let Some(owner) = self.drafter_of_sequence(id) else { return self.sequences.make_mut().running.get_mut(&id) };
+        let Some(owner) = self.drafter_of_sequence(id) else { return self.committed_sequence_mut(id) };
         let open = self.transactions.make_mut().all.iter_mut().find(|open| open.id == owner)?;
         open.draft.as_mut()?.make_mut().positions.get_mut(&id)?.last_mut().map(|(_, state)| state)
     }
@@ -145,7 +153,11 @@ impl State {
 
     /// Makes the definitions of a draft the committed ones.
     pub(super) fn install_draft(&mut self, id: TransactionId, version: u64) -> Vec<Change> {
-        let Some(draft) = self.transactions.draft_of(id) else { return Vec::new() };
+        let Some(draft) = self.transactions.find(id).and_then(|open| open.draft.clone()) else { return Vec::new() };
+        self.within(draft.database(), |state| state.install_view(id, &draft, version))
+    }
+
+    fn install_view(&mut self, id: TransactionId, draft: &Draft, version: u64) -> Vec<Change> {
         let (mut view, changed) = (self.view(id), draft.tables());
         view.set_last_ids(self.last_ids());
         let schema = view.schema.make_mut();

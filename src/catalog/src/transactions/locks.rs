@@ -128,7 +128,9 @@ impl State {
     /// Whether a schema change outside any transaction is under way on a table.
     pub fn is_changed_online(&self, target: LockTarget) -> bool {
         let (LockTarget::Table(id), Some(pending)) = (target, &self.schema.pending) else { return false };
-        let is_named = |part: &SchemaChange| self.schema.tables.get(part.object_name()).is_some_and(|it| it.id == id);
+        let is_named = |part: &SchemaChange| {
+            self.schema_in(pending.database).tables.get(part.object_name()).is_some_and(|it| it.id == id)
+        };
         self.schema.pending_step().is_none()
             && (pending.change.parts().iter().any(is_named)
                 || pending.staging.iter().flat_map(|batch| &batch.work).any(|work| work.table.id == id))
@@ -173,7 +175,8 @@ impl State {
         if !holders.is_empty() {
             return holders;
         }
-        let fits_after = |id| self.view(id).run_parts(by, change, 0, self.version + 1).is_ok();
+        let fits_after =
+            |id| self.view(id).in_database(self.database()).run_parts(by, change, 0, self.version + 1).is_ok();
         let blocking =
             self.transactions.drafts().filter(|(id, it)| after.with_steps(&it.steps).is_err() || !fits_after(*id));
         blocking.map(|(id, _)| id).collect()

@@ -146,7 +146,9 @@ impl State {
         let changes = match action {
             Action::Lock { target, mode, may_grant } => after.request_lock(id, command, *target, *mode, *may_grant)?,
             Action::Adopt { from } => after.adopt_locks(id, *from)?,
-            Action::Stage(request) => after.stage_step(id, command, request, version)?,
+            Action::Stage(request) => {
+                after.within(request.database, |it| it.stage_step(id, command, request, version))?
+            }
             Action::RollBack { to } => {
                 after.transactions.make_mut().edit(id, |open| open.command_min = command);
                 after.roll_back_transaction(id, *to, version)?

@@ -4,7 +4,7 @@
 //! the table gets a *successor*: a new space, filled with the rows that the transaction sees.
 
 use super::locks::{differs_only_in_version, is_truncated};
-use super::{busy_error, limit_error};
+use super::{Draft, busy_error, limit_error};
 use crate::apply::{Change, Changes, conflict};
 use crate::op::Op;
 use crate::schema::batch::{StagedBatch, interim, resharding};
@@ -16,7 +16,7 @@ use crate::state::State;
 use model::namespace::NamespaceId;
 use model::table_lock::{LockTarget, TableLockMode};
 use model::{
-    AccessChange, Code, Error, Index, Result, RoleId, RoutineId, SchemaChange, SequenceId, Table, TableId,
+    AccessChange, Code, DatabaseId, Error, Index, Result, RoleId, RoutineId, SchemaChange, SequenceId, Table, TableId,
     TransactionId, sqlstate,
 };
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,8 @@ impl DraftChange {
 pub struct StepRequest {
     pub change: DraftChange,
     pub by: RoleId,
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
     /// The tables in which the transaction may have uncommitted rows.
     pub written: Vec<TableId>,
 }
@@ -64,6 +66,8 @@ pub struct Step {
     pub(super) command: u32,
     pub change: DraftChange,
     by: RoleId,
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    database: DatabaseId,
     version: u64,
     ids: LastIds,
     /// The names and versions that the tables had which it changes or drops.
@@ -117,8 +121,11 @@ impl State {
         }
     }
 
+    /// Enters the database of a step, and applies the step.
+    ///
     /// Errors: those of its change; `Conflict` if it would now change other tables than the masters have prepared.
     pub(super) fn replay(&mut self, step: &Step) -> Result<()> {
+        self.enter(step.database);
         let is_kept =
             |(name, version): &(String, u64)| self.schema.tables.get(name).is_some_and(|it| it.version == *version);
         let is_based = step.based_on.iter().all(is_kept);
@@ -137,7 +144,7 @@ impl State {
         Ok(())
     }
 
-    /// Tries the next step of a transaction.
+    /// Tries the next step of a transaction, in the current database.
     ///
     /// Errors: those of the change; `InvalidStatement` if it changes a global table; `LimitExceeded`.
     pub fn plan_step(&self, id: TransactionId, command: u32, request: &StepRequest) -> Result<PlannedStep> {
@@ -148,8 +155,20 @@ impl State {
         }
         let (change, by, ids) = (request.change.clone(), request.by, self.last_ids());
         let (based_on, successors, copies_rows, tables, spaces, sequences) = Default::default();
-        let mut step =
-            Step { command, change, by, version, ids, based_on, successors, copies_rows, tables, spaces, sequences };
+        let mut step = Step {
+            command,
+            change,
+            by,
+            database: self.database(),
+            version,
+            ids,
+            based_on,
+            successors,
+            copies_rows,
+            tables,
+            spaces,
+            sequences,
+        };
         let mut after = before.clone();
         let parts = after.run_change(&step)?;
         before.schema.check_truncations(&after.schema, &parts)?;
@@ -196,7 +215,10 @@ impl State {
                 continue;
             }
             let Some((old, space)) = before.schema.table_by_id(table.id).zip(spaces.get(&table.id)) else {
-                all.push(interim::work_for_new_table(table, spaces.values().any(|it| it.name == table.name)));
+                all.push(interim::work_for_new_table(
+                    table,
+                    spaces.values().any(|it| (it.location.database, &it.name) == (self.database(), &table.name)),
+                ));
                 continue;
             };
             match work_in_place(space, old, table, written.contains(&table.id)).filter(|_| !is_emptied) {
@@ -217,7 +239,12 @@ impl State {
         let own = self.transactions.draft_of(id).map_or(&[][..], |draft| &draft.steps);
         let fits_after =
             |other| self.view(other).with_steps(own).and_then(|mut both| both.replay(&planned.step)).is_ok();
-        let others = self.transactions.drafts().filter(|(other, _)| *other != id);
+        // Databases share only users and roles.
+        let has_access_change =
+            |steps: &[Shared<Step>]| steps.iter().any(|it| matches!(it.change, DraftChange::Access(_)));
+        let is_shared = has_access_change(own) || matches!(planned.step.change, DraftChange::Access(_));
+        let may_meet = |it: &Draft| is_shared || it.database() == planned.step.database || has_access_change(&it.steps);
+        let others = self.transactions.drafts().filter(|(other, it)| *other != id && may_meet(it));
         let blocking = others.filter(|(other, it)| planned.after.with_steps(&it.steps).is_err() || !fits_after(*other));
         blocking.map(|(other, _)| other).collect()
     }
@@ -251,7 +278,8 @@ impl State {
         let (index, timeout_ms) = (self.index, UNTIL_CANCELLED);
         let schema = self.schema.make_mut();
         let id = schema.next_change_id(index);
-        schema.pending = Some(PendingChange { id, change, table: 0, index, timeout_ms, staging });
+        schema.pending =
+            Some(PendingChange { id, change, table: 0, index, timeout_ms, staging, database: request.database });
         let mut changes = vec![Change::Draft];
         if self.schema_change_blocks_moves() {
             changes.extend(self.abort_moves(|_| true, version));

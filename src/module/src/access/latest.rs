@@ -53,7 +53,7 @@ impl AccessView {
     ///
     /// Errors: `Unreachable` for a sharded table while the privileges may be stale.
     pub fn check_up_to_date_for(&self, table: TableId) -> Result<()> {
-        let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
+        let is_global = || self.state.table_by_id(table).is_some_and(|table| table.is_global());
         if self.is_up_to_date || is_global() {
             return Ok(());
         }
@@ -116,7 +116,7 @@ pub fn latest_access_view() -> Result<AccessView> {
     }
     let state = node.state();
     Ok(match fetch_from_masters(node, &state)? {
-        Some(access) => AccessView { state: Arc::new(State { access, ..State::clone(&state) }), is_up_to_date: true },
+        Some(access) => AccessView { state: Arc::new(state.with_access(access)), is_up_to_date: true },
         None => AccessView { state, is_up_to_date: false },
     })
 }

@@ -255,7 +255,8 @@ pub fn has_only_verifier(state: &State, name: &str) -> bool {
 /// Like `log_in_with_scram`, with the errors of `log_in`, so that they do not tell which kind of password a user has.
 pub fn log_in_with_verifier(name: &str, proven: Option<&ScramVerifier>, peer: SocketAddr) -> Result<RoleId> {
     let denied = |message: String| Error::new(Code::AccessDenied, message);
-    let id = log_in_with_scram(name, proven, peer).map_err(|error| denied(error.to_string()))?;
+    let id = log_in_with_scram(name, model::database::MAIN_ALIAS, proven, peer)
+        .map_err(|error| denied(error.to_string()))?;
     id.ok_or_else(|| denied("the user name or the password is wrong".into()))
 }
 
@@ -263,7 +264,12 @@ pub fn log_in_with_verifier(name: &str, proven: Option<&ScramVerifier>, peer: So
 /// if the user or the password is wrong. Yields.
 ///
 /// Errors: `LimitExceeded` while too many logins are delayed; `AccessDenied` without the CONNECT privilege.
-pub fn log_in_with_scram(name: &str, proven: Option<&ScramVerifier>, peer: SocketAddr) -> Result<Option<RoleId>> {
+pub fn log_in_with_scram(
+    name: &str,
+    database: &str,
+    proven: Option<&ScramVerifier>,
+    peer: SocketAddr,
+) -> Result<Option<RoleId>> {
     let peer = peer.to_string();
     let decide = || {
         let exists = login_role(&node::get()?.state(), name).is_some();
@@ -275,7 +281,11 @@ pub fn log_in_with_scram(name: &str, proven: Option<&ScramVerifier>, peer: Socke
         // Look the user up again: it may have changed during the SCRAM exchange or the login delay.
         let state = latest::access_view()?.state;
         match login_role(&state, name).filter(|role| proven.is_some() && scram_of(role).as_ref() == proven) {
-            Some(role) => check_connect(&state, role).map(|()| Some(role.id)),
+            Some(role) => {
+                // An unknown database is reported after the login.
+                let known = state.database_for_user(database, name);
+                known.map_or(Ok(()), |id| state.in_database(id).check_connect(role.id)).map(|()| Some(role.id))
+            }
             None => Ok(None),
         }
     };
@@ -326,7 +336,7 @@ pub fn is_still_valid(state: &State, user: RoleId, hash: &str) -> bool {
 /// Like `is_still_valid`, after `log_in_with_scram`.
 pub fn is_verifier_still_valid(state: &State, user: RoleId, verifier: &ScramVerifier) -> bool {
     let role = state.access.roles.get(&user).filter(|role| accepts_password(role));
-    role.is_some_and(|role| scram_of(role).as_ref() == Some(verifier) && check_connect(state, role).is_ok())
+    role.is_some_and(|role| scram_of(role).as_ref() == Some(verifier) && state.check_connect(role.id).is_ok())
 }
 
 /// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom
@@ -379,14 +389,7 @@ fn is_managed(role: &catalog::access::Role) -> bool {
 
 fn check_role(state: &State, role: &catalog::access::Role, hash: &str) -> Result<()> {
     match accepts_password(role) && hash_of(role).is_some_and(|known| known == hash) {
-        true => check_connect(state, role),
+        true => state.check_connect(role.id),
         false => Err(Error::new(Code::AccessDenied, "the password was changed, or the user may not log in any more")),
     }
-}
-
-fn check_connect(state: &State, role: &catalog::access::Role) -> Result<()> {
-    if state.access.may_connect(role.id) {
-        return Ok(());
-    }
-    Err(Error::new(Code::AccessDenied, format!("user \"{}\" has no CONNECT privilege on the database", role.name)))
 }

@@ -115,8 +115,7 @@ impl Caller {
         if state.access.version >= self.view.state.access.version {
             return authorize(state, &state.access.identity(self.identity.role).ok_or_else(dropped_user_error)?);
         }
-        let access = self.view.state.access.clone();
-        authorize(&State { access, ..State::clone(state) }, &self.identity)
+        authorize(&state.with_access(self.view.state.access.clone()), &self.identity)
     }
 
     /// Returns the role whose privileges apply instead of the caller's, such as a routine's owner. None for `admin`.

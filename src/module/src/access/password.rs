@@ -37,6 +37,7 @@ pub fn apply_configured(node: &Node) -> Result<()> {
             can_log_in: None,
             verifier: Some(made),
             valid_until_us: None,
+            can_create_databases: None,
         };
         change::propose_and_wait(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
         log::info!("users: the password of admin was set from this instance's configuration");

@@ -72,7 +72,7 @@ pub fn serve_sizes(call: &mut Call<'_>) -> Result<()> {
     let may_see = |table: &&Table| {
         restricted.as_ref().is_none_or(|by| state.check_table_privileges(&by.identity, table, Rights::SELECT).is_ok())
     };
-    let visible: Vec<&Table> = state.schema.public_tables().filter(may_see).collect();
+    let visible: Vec<&Table> = state.all_public_tables().filter(may_see).collect();
     let (mut masters, mut entries) = (Vec::new(), Vec::new());
     for replicaset in state.topology.replicasets.values().filter(|it| state.placement.holds_rows(&it.name)) {
         let master = replicaset.master.as_ref().and_then(|name| state.topology.instances.get(name));
@@ -85,7 +85,7 @@ pub fn serve_sizes(call: &mut Call<'_>) -> Result<()> {
     }
     for (master, sizes) in masters.iter().zip(collect(node, &masters, SIZES_RPC, local_sizes)?) {
         let by_name = |sizes: Sizes| {
-            let known = visible.iter().filter_map(|table| Some((&table.name, sizes.get(&table.id)?)));
+            let known = visible.iter().filter_map(|table| Some((state.table_path(table), sizes.get(&table.id)?)));
             json!({"tables": known.collect::<BTreeMap<_, _>>()})
         };
         entries.push(entry(master.replicaset.as_str(), sizes.map(by_name)));
@@ -152,7 +152,7 @@ fn local_load(node: &Node) -> Result<Load> {
 }
 
 fn local_sizes(node: &Node) -> Result<Sizes> {
-    let ids: Vec<TableId> = node.state().schema.public_tables().map(|table| table.id).collect();
+    let ids: Vec<TableId> = node.state().all_public_tables().map(|table| table.id).collect();
     let mut sizes = Sizes::new();
     for ids in ids.chunks(TABLES_PER_CALL) {
         sizes.extend(decode::<Sizes>(&LUA.call_msgpack("space_sizes", &encode(&[ids])?)?)?);

@@ -35,11 +35,12 @@ fn drop_table(node: &'static Node, restore: u64, deadline: Deadline) -> Result<S
     loop {
         node.wait_for(deadline, "another schema change to end", |state| state.schema.pending.is_none().then_some(()))?;
         let state = node.state();
-        let table = state.restores.require_in_progress(restore).ok().and_then(|it| state.schema.table_by_id(it.table?));
-        let name = table.ok_or_else(no_restore_error)?.name.clone();
-        match schema_change::drop_table_at(node, state.version, name.clone(), deadline) {
+        let table = state.restores.require_in_progress(restore).ok().and_then(|it| state.table_by_id(it.table?));
+        let table = table.ok_or_else(no_restore_error)?;
+        let drop = || schema_change::drop_table_at(node, state.version, table.name.clone(), deadline);
+        match crate::node::propose::in_database(table.location.database, drop) {
             Err(error) if error.code == Code::Conflict && !deadline.has_passed() => node.catch_up(deadline)?,
-            outcome => return outcome.map(|()| name),
+            outcome => return outcome.map(|()| state.table_path(table).into_owned()),
         }
     }
 }

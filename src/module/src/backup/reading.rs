@@ -14,6 +14,7 @@ use model::options::{Options, items};
 use model::{Code, Error, InstanceName, Result, TableId};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
+use std::borrow::Cow;
 use std::sync::Arc;
 use wire::message::encode;
 
@@ -34,7 +35,8 @@ struct Begun<'a> {
 #[derive(Serialize)]
 struct TableEntry<'a> {
     id: TableId,
-    name: &'a str,
+    /// See `State::table_path`.
+    name: Cow<'a, str>,
 }
 
 pub fn serve_backup_step(call: &mut Call<'_>) -> Result<()> {
@@ -69,16 +71,16 @@ fn begin(statement: &StatementScope, options: &Options<'_>, deadline: Deadline) 
     let with_rows = options.flag("digests_only")? != Some(true);
     let scans = statement.open_backup_scans(only, with_rows, deadline)?;
     let mut state = Arc::new(scans.state.without_transactions());
-    if state.schema.namespaces.temporary().next().is_some() {
+    if state.temporary_schemas().next().is_some() {
         state = Arc::new(bridge::run(deadline, async move { state.without_temporary_schemas() })?);
     }
     if let Some(restore) = state.restores.unfinished().filter(|_| with_rows) {
         return Err(restore.unfinished_error());
     }
-    let tables = state.schema.tables.values().filter(|table| only.is_none_or(|only| only == table.id));
+    let tables = state.all_tables().filter(|table| only.is_none_or(|only| only == table.id));
     encode(&Begun {
         sources: &scans.instances,
-        tables: tables.map(|table| TableEntry { id: table.id, name: &table.name }).collect(),
+        tables: tables.map(|table| TableEntry { id: table.id, name: state.table_path(table) }).collect(),
         format: state.format.0,
         catalog: if with_rows { state.to_bytes()?.into() } else { ByteBuf::new() },
     })

@@ -83,8 +83,8 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
         if request.table.is_none() && state.restores.cancelled.is_some() {
             cancelling::await_cleared(node, &state, deadline)?;
         }
-        let mut restored = after.schema.tables.values().filter(|table| !state.schema.tables.contains_key(&table.name));
-        restored.try_for_each(|table| check_space_is_free(table, &state))?;
+        let mut restored = after.all_tables().filter(|table| state.table_named_like(table).is_none());
+        restored.try_for_each(|table| check_space_is_free(table, &state.in_database(table.location.database)))?;
         for step in steps {
             match step {
                 RestoreOp::Begin(_) => propose_begin(node, &step, &state, deadline)?,
@@ -102,9 +102,11 @@ fn begin(node: &'static Node, options: &Options<'_>, deadline: Deadline) -> Resu
 }
 
 fn table_remarks(backup: &State, name: &str, state: &State, new_name: &str) -> Result<Vec<String>> {
+    let ((from, name), (to, new_name)) = (backup.split_table_path(name), state.split_table_path(new_name));
+    let backup = &backup.in_database(from);
     let saved = backup.schema.table(name)?;
     let mut statements = pgcatalog::dependents::dependent_statements(backup, saved);
-    if let Some(restored) = state.schema.tables.get(new_name) {
+    if let Some(restored) = state.schema_in(to).tables.get(new_name) {
         statements.extend(pgcatalog::dependents::missing_triggers(backup, saved, restored));
     }
     let title = (!statements.is_empty()).then(|| format!("not restored with table \"{name}\":"));

@@ -31,8 +31,8 @@ struct HttpConsole {
 pub async fn open(user: User, peer: SocketAddr, port: Port, block: Block) -> Result<Box<dyn Console>> {
     let register = move || {
         check_logged_in(&user)?;
-        let database = node::get()?.config.cluster.clone();
-        let registration = activity::register(user.id, user.name.clone(), database, peer, port)?;
+        let state = node::get()?.state();
+        let registration = activity::register(user.id, user.name.clone(), &state, peer, port)?;
         registration.client.variables().set("application_name", Some(APPLICATION_NAME), false)?;
         let client = audit::is_open().then(|| Client::new(&user.name, &peer.to_string()));
         let session = Session::new(user.id, SessionOrigin { id: user.session, client, function_caller: None });

@@ -23,7 +23,7 @@ impl CancellableChange {
     /// Like `schema_change::propose_and_wait`.
     pub fn run(&self, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
         let node = node::get()?;
-        check(&change, &node.state())?;
+        check(&change, &node.state().in_database(node::propose::current_database()))?;
         self.is_running.store(true, Relaxed);
         let result = self.carry_out(node, &change, by, deadline);
         self.may_be_applied.fetch_or(result.as_ref().err().is_none_or(|error| error.code == Code::Unknown), Relaxed);

@@ -251,7 +251,7 @@ impl Node {
     pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::ProposalResult> {
         crate::node::propose::propose(
             self,
-            &Entry::guarded(op, propose::current_cas_guard()),
+            &propose::entry_of(op),
             deadline,
             deadline.min(self.raft.leader_wait_deadline()),
         )

@@ -62,7 +62,7 @@ fn check_table(name: &str, state: &State) -> Result<()> {
     check_printable("a table", name)?;
     // The space of a table that was just dropped or renamed may still have the name.
     let is_foreign = |space: TableId| !state.schema.is_allocated_table_id(space);
-    if !space_named(name)?.is_some_and(is_foreign) {
+    if !state.database().is_main() || !space_named(name)?.is_some_and(is_foreign) {
         return Ok(());
     }
     let message = format!("the name \"{name}\" is taken by a space of Tarantool");

@@ -193,7 +193,7 @@ fn error(node: &Node) -> Option<String> {
     }
     let (table, waited_s) = node.raft.oldest_deferred_write().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
     let state = node.state();
-    let name = state.schema.table_by_id(table).map_or_else(|| table.to_string(), |table| format!("\"{}\"", table.name));
+    let name = state.table_by_id(table).map_or_else(|| table.to_string(), |table| format!("\"{}\"", table.name));
     let cause = "for its definition, which comes from the replicaset's master, or for memory";
     Some(format!("the rows of the global table {name} have waited for {waited_s:.0} s {cause}"))
 }

@@ -10,7 +10,7 @@ use crate::node::{self, Node, progress, stopping_peers};
 use boot::Address;
 use catalog::{CasGuard, Entry, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
-use model::{Code, Error, Format, Result};
+use model::{Code, DatabaseId, Error, Format, Result};
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -43,6 +43,8 @@ pub struct ProposalResult {
 tx_local! {
     /// The precondition attached to each fiber's Raft proposals, by fiber id.
     static GUARDS: RefCell<BTreeMap<usize, CasGuard>> = const { RefCell::new(BTreeMap::new()) };
+    /// The database of each fiber's proposals, by fiber id.
+    static DATABASES: RefCell<BTreeMap<usize, DatabaseId>> = const { RefCell::new(BTreeMap::new()) };
     /// The number of proposals of other instances that wait for their outcome here.
     static FORWARDED: Cell<usize> = const { Cell::new(0) };
 }
@@ -55,13 +57,31 @@ pub fn with_cas_guard<T>(guard: Option<CasGuard>, work: impl FnOnce() -> Result<
     result
 }
 
-pub(super) fn current_cas_guard() -> CasGuard {
-    GUARDS.with_borrow(|guards| guards.get(&fiber::id()).cloned().unwrap_or_default())
+/// Runs `work` so that the names in whatever it proposes are those of this database.
+pub fn in_database<T>(database: DatabaseId, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let outer = DATABASES.with_borrow_mut(|all| all.insert(fiber::id(), database));
+    let result = catch_panic(work);
+    DATABASES.with_borrow_mut(|all| match outer {
+        Some(outer) => all.insert(fiber::id(), outer),
+        None => all.remove(&fiber::id()),
+    });
+    result
+}
+
+/// The database of the running fiber's proposals.
+pub fn current_database() -> DatabaseId {
+    DATABASES.with_borrow(|all| all.get(&fiber::id()).copied().unwrap_or_default())
+}
+
+/// The entry for an operation that the running fiber proposes.
+pub(super) fn entry_of(op: Op) -> Entry {
+    let guard = GUARDS.with_borrow(|guards| guards.get(&fiber::id()).cloned().unwrap_or_default());
+    Entry { op, guard, database: current_database() }
 }
 
 /// Proposes an entry and waits until it is applied on this instance. Waits for a leader only until `leader_by`.
 pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadline) -> Result<ProposalResult> {
-    let (bytes, needed) = (entry.to_bytes()?, entry.op.format());
+    let (bytes, needed) = (entry.to_bytes()?, entry.format());
     if needed > node.state().format && !matches!(entry.op, Op::RaiseFormat { .. }) {
         await_format(node, needed, deadline)?;
     }

@@ -29,7 +29,7 @@ const FIBERS_MAX: usize = 32;
 /// Errors: the catalog's rejections; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
 /// when the deadline passed after that.
 pub fn propose_and_wait(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
-    check(&change, &node::get()?.state())?;
+    check(&change, &node::get()?.state().in_database(propose::current_database()))?;
     carry_out(change, by, deadline)
 }
 
@@ -44,7 +44,8 @@ pub fn check(change: &SchemaChange, state: &catalog::State) -> Result<()> {
 
 /// Like `propose_and_wait`, but creates one of picodata's system tables.
 pub fn create_system_table(table: Table, deadline: Deadline) -> Result<()> {
-    carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline)
+    let create = || carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline);
+    propose::in_database(model::DatabaseId::MAIN, create)
 }
 
 /// Drops a table, provided that the catalog still has the version in which the caller has found its name.

@@ -14,7 +14,7 @@ pub fn serve_table_exists(call: &mut Call<'_>) -> Result<()> {
     reader.array_len()?;
     let id = reader.uint()?;
     let state = node.state();
-    let exists = TableId::try_from(id).is_ok_and(|id| state.schema.table_by_id(id).is_some());
+    let exists = TableId::try_from(id).is_ok_and(|id| state.table_by_id(id).is_some());
     let mut reply = Vec::new();
     write_bool(&mut reply, exists);
     call.reply(&reply)

@@ -3,7 +3,7 @@
 
 use super::{BATCH_BYTES, Published};
 use crate::host::clock;
-use model::{Code, Error, sqlstate};
+use model::{Code, DatabaseId, Error, sqlstate};
 use postgres::notifications::{Batch, Received, queue_usage};
 use postgres::session::ClientSession;
 use std::cell::RefCell;
@@ -83,20 +83,25 @@ pub fn disconnect_older(time_ns: u64, cause: &str) {
     older.iter().for_each(|client| disconnect(client, cause));
 }
 
-/// The sessions that listen on any of these channels.
-fn sessions_of(names: &HashSet<&str>) -> Vec<Arc<ClientSession>> {
+/// The sessions of a database that listen on any of these channels.
+fn sessions_of(database: DatabaseId, names: &HashSet<&str>) -> Vec<Arc<ClientSession>> {
     let pids: BTreeSet<i32> = CHANNELS
         .with_borrow(|channels| names.iter().filter_map(|name| channels.get(*name)).flatten().copied().collect());
     SESSIONS.with_borrow(|sessions| {
-        pids.iter().filter_map(|pid| sessions.get(pid)).map(|it| Arc::clone(&it.client)).collect()
+        let clients = pids.iter().filter_map(|pid| sessions.get(pid)).map(|it| &it.client);
+        clients.filter(|client| client.identity.database_id == database).cloned().collect()
     })
 }
 
 /// Queues notifications for the sessions of their channels.
 pub fn deliver(published: &[Published]) {
-    if !exist() {
-        return;
+    if exist() {
+        published.chunk_by(|a, b| a.database == b.database).for_each(|run| deliver_in(run[0].database, run));
+        disconnect_slowest();
     }
+}
+
+fn deliver_in(database: DatabaseId, published: &[Published]) {
     let (mut batch, mut bytes, mut doubtful) = (Vec::new(), 0, BTreeMap::new());
     for item in published {
         let channel = item.notification.channel.as_str();
@@ -107,22 +112,21 @@ pub fn deliver(published: &[Published]) {
             batch.push(item);
         }
         if bytes >= BATCH_BYTES {
-            enqueue(&batch);
+            enqueue(database, &batch);
             (batch, bytes) = (Vec::new(), 0);
         }
     }
-    enqueue(&batch);
+    enqueue(database, &batch);
     for (channel, time_ns) in doubtful {
-        for client in sessions_of(&HashSet::from([channel])) {
+        for client in sessions_of(database, &HashSet::from([channel])) {
             if client.listener.since_ns(channel).is_some_and(|since_ns| since_ns <= time_ns) {
                 disconnect(&client, "the outcome of a transaction that notified one of its channels is unknown");
             }
         }
     }
-    disconnect_slowest();
 }
 
-fn enqueue(items: &[&Published]) {
+fn enqueue(database: DatabaseId, items: &[&Published]) {
     if items.is_empty() {
         return;
     }
@@ -132,7 +136,7 @@ fn enqueue(items: &[&Published]) {
         committed_by_ns: item.committed_by_ns,
     };
     let batch = Batch::new(items.iter().map(received).collect());
-    for client in sessions_of(&items.iter().map(|item| item.notification.channel.as_str()).collect()) {
+    for client in sessions_of(database, &items.iter().map(|item| item.notification.channel.as_str()).collect()) {
         client.listener.push(Arc::clone(&batch));
     }
 }

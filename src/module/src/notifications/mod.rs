@@ -21,6 +21,7 @@ pub use outbox::{NOTIFICATIONS_RPC, close, serve};
 pub use pending::PendingActions;
 pub use sources::on_catalog_change;
 
+use model::DatabaseId;
 use postgres::notifications::Notification;
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ const BATCH_BYTES: usize = 256 << 10;
 #[derive(Clone)]
 struct Published {
     notification: Arc<Notification>,
+    database: DatabaseId,
     pid: i32,
     /// The latest time at which it may have been committed, on this instance's clock.
     committed_by_ns: u64,

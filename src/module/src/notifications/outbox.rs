@@ -6,6 +6,7 @@
 use super::{BATCH_BYTES, Published};
 use crate::host::{Call, Deadline, Event, clock, drain, random};
 use crate::node;
+use model::DatabaseId;
 use model::{InstanceName, Result};
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, OnceCell, RefCell};
@@ -57,6 +58,8 @@ pub struct Entry {
     pub pid: i32,
     pub age_ns: u64,
     pub is_in_doubt: bool,
+    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
+    pub database: DatabaseId,
 }
 
 #[derive(Default)]
@@ -192,6 +195,7 @@ impl Log {
             }
             bytes += item.notification.size_bytes();
             entries.push(Entry {
+                database: item.database,
                 channel: item.notification.channel.clone(),
                 payload: item.notification.payload.clone(),
                 pid: item.pid,

@@ -4,7 +4,7 @@
 
 use super::{Published, listeners, outbox, sources};
 use crate::host::clock;
-use model::{Code, Error, Result};
+use model::{Code, DatabaseId, Error, Result};
 use postgres::notifications::{ChannelAction, Notification};
 use postgres::session::ClientSession;
 use std::cell::RefCell;
@@ -20,6 +20,7 @@ pub struct PendingActions(RefCell<Option<Box<Actions>>>);
 
 #[derive(Default)]
 struct Actions {
+    database: DatabaseId,
     client: Option<Arc<ClientSession>>,
     /// In the order of their commands.
     actions: Vec<(u32, ChannelAction)>,
@@ -36,9 +37,16 @@ impl PendingActions {
     /// Adds actions, except the notifications that the transaction already has.
     ///
     /// Errors: `Unsupported` for LISTEN and UNLISTEN without a session; `LimitExceeded`.
-    pub fn add(&self, command: u32, client: Option<&Arc<ClientSession>>, actions: Vec<ChannelAction>) -> Result<()> {
+    pub fn add(
+        &self,
+        command: u32,
+        database: DatabaseId,
+        client: Option<&Arc<ClientSession>>,
+        actions: Vec<ChannelAction>,
+    ) -> Result<()> {
         let mut slot = self.0.borrow_mut();
         let pending = slot.get_or_insert_default();
+        pending.database = database;
         pending.client = pending.client.take().or_else(|| client.cloned());
         actions.into_iter().try_for_each(|action| pending.add(command, action))
     }
@@ -157,7 +165,13 @@ impl Actions {
         let mut published = Vec::with_capacity(self.notifications.len());
         for (_, action) in &self.actions {
             if let ChannelAction::Notify(notification) = action {
-                published.push(Published { notification: Arc::clone(notification), pid, committed_by_ns, is_in_doubt });
+                published.push(Published {
+                    notification: Arc::clone(notification),
+                    database: self.database,
+                    pid,
+                    committed_by_ns,
+                    is_in_doubt,
+                });
             }
         }
         listeners::deliver(&published);

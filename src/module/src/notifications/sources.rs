@@ -184,7 +184,8 @@ impl Source {
         }
         self.position.set(Some(Position { number: known.number.max(start.number + entries.len() as u64), ..known }));
         self.closed_incarnation.update(|known| known.or(closed_incarnation));
-        let published = |Entry { channel, payload, pid, age_ns, is_in_doubt }: Entry| Published {
+        let published = |Entry { channel, payload, pid, age_ns, is_in_doubt, database }: Entry| Published {
+            database,
             notification: Arc::new(Notification { channel, payload }),
             pid,
             committed_by_ns: latest_time_ns(now_ns, age_ns),

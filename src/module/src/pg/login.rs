@@ -6,8 +6,7 @@ use crate::bridge::FiberLimit;
 use crate::host::audit::{self, Client};
 use crate::host::session::SessionOrigin;
 use crate::host::{Session, random};
-use crate::node;
-use crate::query::activity;
+use crate::query::{activity, databases};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::access::ADMIN;
@@ -40,10 +39,11 @@ impl LoginBackend for InstanceLogins {
     fn log_in(
         &self,
         user: String,
+        database: String,
         proven: Option<ScramVerifier>,
         peer: SocketAddr,
     ) -> BoxFuture<'static, Result<Option<RoleId>>> {
-        run(move || logins::log_in_with_scram(&user, proven.as_ref(), peer)).boxed()
+        run(move || logins::log_in_with_scram(&user, &database, proven.as_ref(), peer)).boxed()
     }
 
     fn open_session(&self, new: NewSession) -> BoxFuture<'static, Result<OpenedSession>> {
@@ -70,11 +70,15 @@ async fn run<T: Send + 'static>(step: impl FnOnce() -> Result<T> + Send + 'stati
 
 fn open_session(new: NewSession) -> Result<OpenedSession> {
     let NewSession { role, user, database, peer, port, parameters } = new;
-    let is_admin = role == ADMIN || node::get()?.state().access.identity(role).is_some_and(|it| it.is_admin());
+    let state = databases::connect(&database, role)?;
+    let is_admin = role == ADMIN || state.access.identity(role).is_some_and(|it| it.is_admin());
     let audited = audit::is_open().then(|| Client::new(&user, &peer.to_string()));
-    let registration = activity::register(role, user, database, peer, port)?;
+    let registration = activity::register(role, user, &state, peer, port)?;
+    if !is_admin {
+        databases::check_connection_limit(&state)?;
+    }
     let (client, secret) = (Arc::clone(&registration.client), registration.secret);
-    for (scope, (name, value)) in node::get()?.state().access.session_defaults_of(role) {
+    for (scope, (name, value)) in state.access.session_defaults_of(role) {
         // A value that is no longer valid, such as a time zone that this machine lacks, must not lock the user out.
         let applied = client.variables().set_stored_default(name, value, scope.source());
         if let Err(error) = applied {

@@ -52,7 +52,6 @@ pub fn start(config: &Config) -> Result<()> {
         let options = ServerOptions {
             address,
             certificate,
-            database: config.cluster.clone(),
             sessions_max,
             pending_max: PENDING_MAX.min(open_files / PENDING_SHARE_OF_OPEN_FILES),
             threads: pg.threads,

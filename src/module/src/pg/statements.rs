@@ -88,7 +88,7 @@ impl InstanceSession {
 
 impl SessionBackend for InstanceSession {
     fn schema_version(&self) -> u64 {
-        schema::of_client(Some(&self.registration.client)).map_or(0, |schema| schema.state.schema.version)
+        schema::of_client(&self.registration.client).map_or(0, |schema| schema.state.schema.version)
     }
 
     fn supports_transactional_ddl(&self) -> bool {
@@ -309,7 +309,7 @@ fn check_table_locks(session: &Session, scope: TransactionScope) -> Result<()> {
         client.table_locks.clear();
         return Ok(());
     }
-    let Some(schema) = schema::current() else { return Ok(()) };
+    let Some(schema) = schema::of_database(client.identity.database_id) else { return Ok(()) };
     let stamp_of =
         |name: &str| schema.table(name).map(|table| TableStamp::new(&table, schema.last_truncation(table.id)));
     client.table_locks.check(schema.definitions_version(), stamp_of)

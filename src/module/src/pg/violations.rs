@@ -23,7 +23,7 @@ pub fn with_key_as_detail(error: Error, session: &Session, style: &Style) -> Err
 /// Splits the stored name of the error's table, which clients expect in two fields.
 fn with_schema_of_table(mut error: Error, session: &Session) -> Error {
     if let Some(details) = error.details.as_mut().filter(|details| details.schema.is_none())
-        && let Some((current, stored)) = schema::of_client(session.client_session()).zip(details.table.take())
+        && let Some((current, stored)) = schema::of_session(session).zip(details.table.take())
     {
         let (schema, table) = current.state.schema.namespaces.split_name(&stored);
         (details.schema, details.table) = (Some(schema.to_owned()), Some(table.to_owned()));
@@ -33,7 +33,7 @@ fn with_schema_of_table(mut error: Error, session: &Session) -> Error {
 
 /// Returns the text of the DETAIL; None if there is nothing to say, or if a table has been dropped meanwhile.
 fn detail(key: &ViolatedKey, session: &Session, style: &Style) -> Option<String> {
-    let current = schema::of_client(session.client_session())?;
+    let current = schema::of_session(session)?;
     let schema = &current.state.schema;
     let table = schema.table_by_id(key.table)?;
     let shown = access::check(session, table, Rights::SELECT).ok().and_then(|()| key_text(key, table, style));

@@ -166,8 +166,11 @@ fn no_leader() -> Error {
 
 /// Returns the catalog as it would be after an operation. Errors: those of the operation.
 pub fn state_after(state: &State, op: Op) -> Result<State> {
-    let mut after = state.clone();
-    after.apply(state.index + 1, &Entry::new(op)).into_result().map(|_| after)
+    let (database, mut after) = (state.database(), state.in_database(model::DatabaseId::MAIN));
+    after
+        .apply(state.index + 1, &Entry { database, ..Entry::new(op) })
+        .into_result()
+        .map(|_| after.in_database(database))
 }
 
 pub fn serve_placement_plan(call: &mut Call<'_>) -> Result<()> {

@@ -110,7 +110,7 @@ fn remaining_transfer(
 /// Returns a warning for each destination that lacks memory for this catalog's relocation. Returns none if some rows go
 /// to vinyl.
 fn memory_warnings(state: &State, shipments: &[ExpectedMove]) -> Vec<String> {
-    if state.schema.public_tables().any(|table| table.is_relocating() && table.engine == Engine::Vinyl) {
+    if state.all_public_tables().any(|table| table.is_relocating() && table.engine == Engine::Vinyl) {
         return Vec::new();
     }
     let known = super::latest_report(state).bytes;
@@ -129,7 +129,7 @@ fn memory_warnings(state: &State, shipments: &[ExpectedMove]) -> Vec<String> {
 fn estimate_relocation(node: &'static Node, state: &State, deadline: Deadline) -> Result<Vec<ExpectedMove>> {
     let Some(relocation) = &state.placement.relocation else { return Ok(Vec::new()) };
     let tierings: Vec<_> =
-        state.schema.public_tables().filter_map(|table| Some((table.id, table.location.shadow.as_ref()?))).collect();
+        state.all_public_tables().filter_map(|table| Some((table.id, table.location.shadow.as_ref()?))).collect();
     let args = encode(&(tierings, (deadline.left_s() * 1e3) as u64))?;
     let ask = |from: &ReplicasetName| -> Task<Result<Vec<ExpectedMove>>> {
         let (from, master, args) = (from.to_string(), state.topology.tenure(from), args.clone());

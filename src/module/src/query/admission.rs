@@ -5,10 +5,10 @@
 //! differently is rejected.
 
 use super::schema::{self, CatalogSchema};
-use crate::access::Caller;
-use crate::access::temporary;
+use crate::access::{self, Caller, temporary};
+use crate::host::Session;
 use catalog::access::{AuthorizedTables, Identity};
-use model::{Code, Error, RequiredRights, Result, Rights, TableId, TransactionId};
+use model::{Code, DatabaseId, Error, RequiredRights, Result, Rights, TableId, TransactionId};
 use postgres::session::ClientSession;
 use sql::cluster::{BodyOptions, PathOverrides, RequiredPrivilegesFn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Default)]
 pub struct StatementAuthorization {
     user: Option<Caller>,
+    pub database: DatabaseId,
     /// The session of a PostgreSQL client, which determines the system tables that the statement sees.
     client: Option<Arc<ClientSession>>,
     /// The transaction of a fragment, whose schema changes it sees.
@@ -55,22 +56,26 @@ fn check_owners(schema: &CatalogSchema, needs: RequiredPrivilegesFn<'_>, client:
 }
 
 impl StatementAuthorization {
-    /// Creates the state for a statement of a user; None stands for a caller that may do everything.
-    pub fn of(user: Option<Caller>) -> Self {
-        Self { user, ..Self::default() }
+    /// Creates the state for a statement of a session.
+    ///
+    /// Errors: `AccessDenied` when its user was dropped.
+    pub fn of_session(session: &Session) -> Result<Self> {
+        let (user, client) = (access::caller(session)?, session.client_session().cloned());
+        Ok(Self { user, client, database: session.database(), ..Self::default() })
     }
 
-    pub fn of_fragment(transaction: Option<TransactionId>) -> Self {
-        Self { transaction, ..Self::default() }
+    pub fn of_fragment(database: DatabaseId, transaction: Option<TransactionId>) -> Self {
+        Self { database, transaction, ..Self::default() }
+    }
+
+    /// The state for another statement of the same session. None stands for a user that may do everything.
+    fn for_user(&self, user: Option<Caller>) -> Self {
+        Self { user, client: self.client.clone(), database: self.database, ..Self::default() }
     }
 
     fn newest(&self) -> Result<Arc<CatalogSchema>> {
-        let newest = schema::of_transaction(|| self.transaction.or_else(|| *self.client.as_ref()?.draft()));
-        newest.ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
-    }
-
-    pub fn with_client(self, client: Option<Arc<ClientSession>>) -> Self {
-        Self { client, ..self }
+        let draft = || self.transaction.or_else(|| *self.client.as_ref()?.draft());
+        schema::of_transaction(self.database, draft).ok_or_else(schema::not_ready_error)
     }
 
     pub fn with_trigger_depth(self, trigger_depth: usize) -> Self {
@@ -84,7 +89,7 @@ impl StatementAuthorization {
 
     /// Returns the state for another statement of the same user, which leaves this one's permits as they are.
     pub fn for_next_statement(&self) -> Self {
-        Self::of(self.user.clone()).with_client(self.client.clone())
+        self.for_user(self.user.clone())
     }
 
     pub fn user(&self) -> Option<&Caller> {
@@ -183,6 +188,6 @@ impl StatementAuthorization {
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(&self, role: &str) -> Result<Self> {
-        Ok(Self::of(Caller::acting_as(&self.newest()?.state, role)?).with_client(self.client.clone()))
+        Ok(self.for_user(Caller::acting_as(&self.newest()?.state, role)?))
     }
 }

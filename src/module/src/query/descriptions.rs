@@ -25,8 +25,8 @@ tx_local! {
 ///
 /// Errors: syntax and name errors, missing privileges, and most type errors of a statement that returns rows.
 pub fn describe(session: &Session, text: &str, given: &[Type]) -> Result<Description> {
-    let (version, access_version) = schema::of_client(session.client_session())
-        .map_or((0, 0), |schema| (schema.state.schema.version, schema.state.access.version));
+    let (version, access_version) =
+        schema::of_session(session).map_or((0, 0), |schema| (schema.state.schema.version, schema.state.access.version));
     let key = |kind: &mut dyn Iterator<Item = char>, text: &str| key(session, access_version, given, kind, text);
     let cached = |key: &String| DESCRIPTIONS.with_borrow_mut(|cache| cache.get(key, version).map(|it| (**it).clone()));
     let general_key =

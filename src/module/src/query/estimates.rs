@@ -199,7 +199,7 @@ pub fn serve_row_counts(call: &mut Call<'_>) -> Result<()> {
     let Some(schema) = schema::current() else { return call.reply(&[0x90]) };
     let (counts, _) = local_counts()?;
     let is_of_tier = |table: &TableId| {
-        let distribution = schema.state.schema.table_by_id(*table).map(|table| &table.distribution);
+        let distribution = schema.state.table_by_id(*table).map(|table| &table.distribution);
         matches!(distribution, Some(Distribution::Sharded { tier: of, .. }) if *of == tier)
     };
     let of_tier: Vec<_> = counts.iter().filter(|(table, _)| is_of_tier(table)).collect();

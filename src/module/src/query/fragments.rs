@@ -5,6 +5,7 @@
 //! connection closes. The consumers of a shuffle pull their partitions with the same calls.
 
 use super::cluster::{ClusterAdapter, UnreplicatedReads};
+use super::databases;
 use super::replicas::{ReplicaChoice, reader_of};
 use super::{SqlRuntime, read_views, schema};
 use crate::bridge;
@@ -14,6 +15,7 @@ use crate::node::{self, Recipient};
 use crate::router;
 use async_trait::async_trait;
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
+use model::DatabaseId;
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_nil, write_str, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use sql::cluster::{FRAME_BYTES_MAX, FragmentFrames, QueryKey};
@@ -110,6 +112,7 @@ pub fn on_disconnect(connection: u64) {
 /// Starts a fragment at the master of a replicaset, or at its chosen replica. Called on a worker thread.
 pub async fn start(
     to: &ReplicasetName,
+    database: DatabaseId,
     request: Vec<u8>,
     context: impl FnOnce() -> Result<Option<Context>> + Send + 'static,
     replicas: Option<Arc<ReplicaChoice>>,
@@ -122,7 +125,8 @@ pub async fn start(
     // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);
-    write_array_len(&mut args, 4 + if replicas.is_some() { 2 } else { usize::from(context.is_some()) });
+    let optional = if replicas.is_some() { 2 } else { usize::from(context.is_some()) };
+    databases::begin_arguments(&mut args, database, 4 + optional);
     write_key(&mut args, &frames.key);
     write_bin(&mut args, &request);
     // Tarantool's clock must not be used on worker threads.
@@ -233,8 +237,7 @@ impl Drop for RemoteFrames {
 /// `picodata.peer.fragment(router, number, request, seconds[, context[, replicas]])`: returns `[is over, [frame, ...]]`.
 pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
-    reader.array_len()?;
-    let key = read_key(&mut reader)?;
+    let (database, key) = (databases::read_leading(&mut reader)?, read_key(&mut reader)?);
     if EARLY_CANCELLATIONS.with_borrow(|keys| keys.contains(&key)) {
         return Err(Error::new(Code::Cancelled, "the fragment was cancelled"));
     }
@@ -251,7 +254,7 @@ pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
         tokio::time::sleep_until(until.into()).await;
         end(&ending);
     })?;
-    let cluster = ClusterAdapter::for_fragment(key.clone(), context, replicas);
+    let cluster = ClusterAdapter::for_fragment(key.clone(), database, context, replicas);
     let has_read = cluster.unreplicated_reads();
     let stop = StopFlag::default();
     let stops = stop.clone();

@@ -154,7 +154,7 @@ pub fn serve_peer_procedure_call(call: &mut Call<'_>) -> Result<()> {
 fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     let has_client = reader.array_len()? > 6;
-    let schema = schema_at_version(reader.uint()?)?;
+    let schema = schema_at_version(model::DatabaseId::MAIN, reader.uint()?)?;
     let routine = routine_of(&schema, reader.str()?)?;
     let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role id is out of range"))?;
     let bucket = if reader.take_nil() { None } else { BucketId::try_from(reader.uint()?).ok() };

@@ -13,6 +13,7 @@ mod arguments;
 pub mod call;
 pub mod channel;
 mod cluster;
+pub mod databases;
 mod descriptions;
 pub mod estimates;
 pub mod fragments;
@@ -373,7 +374,7 @@ fn deadline_of(session: &Session) -> Deadline {
 
 /// The `statement_timeout` of ALTER ROLE or ALTER DATABASE. A PostgreSQL client has got it at login instead.
 fn stored_timeout(session: &Session) -> Option<Duration> {
-    let schema = schema::current().filter(|_| session.client_session().is_none())?;
+    let schema = session.client_session().map_or_else(|| schema::of_session(session), |_| None)?;
     Some(schema::stored_variables(&schema.state, session.user())?.statement_timeout?.min(STORED_TIMEOUT_MAX))
 }
 
@@ -381,7 +382,7 @@ fn stored_timeout(session: &Session) -> Option<Duration> {
 fn replica_staleness_max(session: &Session, text: &str) -> Option<Duration> {
     let staleness_max = match session.client_session() {
         Some(client) => client.variables().current().replica_staleness_max,
-        None => schema::stored_variables(&schema::current()?.state, session.user())?.replica_staleness_max,
+        None => schema::stored_variables(&schema::of_session(session)?.state, session.user())?.replica_staleness_max,
     };
     staleness_max.filter(|_| !may_have_locks(text))
 }

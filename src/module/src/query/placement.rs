@@ -22,7 +22,7 @@ pub fn execute_statement(statement: &PlacementStatement, by: RoleId, deadline: D
     if matches!(change, PlacementChange::Relocate { .. }) {
         node.wait_for(deadline, "another schema change", |state| state.schema.pending.is_none().then_some(()))?;
     }
-    let before = node.state();
+    let before = node.state().in_database(node::propose::current_database());
     let after = placement::state_after(&before, op.clone())?;
     let mut warnings = warnings(&before, &after, change);
     match before.check_vshard_ids_after_change(change) {
@@ -30,6 +30,9 @@ pub fn execute_statement(statement: &PlacementStatement, by: RoleId, deadline: D
         checked => checked?,
     }
     if statement.is_dry_run {
+        if !before.database().is_main() {
+            return Err(Error::new(Code::Unsupported, "EXPLAIN of a change of placement needs the main database"));
+        }
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
         return Ok(Plan::preview(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());
     }

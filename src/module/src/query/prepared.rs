@@ -324,7 +324,7 @@ impl Invocation<'_> {
         if before.is_some_and(|authorization| prepared.is_authorized(authorization)) {
             return Ok(());
         }
-        let authorization = StatementAuthorization::of(access::caller(self.session)?).with_client(client.cloned());
+        let authorization = StatementAuthorization::of_session(self.session)?;
         authorization.authorize(&|_| Ok(prepared.needs.clone()))?;
         prepared.tables().chain(prepared.target()).try_for_each(|table| authorization.check(table.id, Rights::ALL))?;
         before

@@ -1,7 +1,7 @@
 //! Presents the catalog to the crate `sql`: each statement gets one immutable version, which any thread can read.
 
 use super::{queries_table, schedules_table, table_statistics};
-use crate::host::Deadline;
+use crate::host::{Deadline, Session};
 use crate::{bridge, node};
 use catalog::access::Identity;
 use catalog::op::{
@@ -17,8 +17,9 @@ use model::namespace::{Namespaces, SearchPath};
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::user_type::{StoredText, UserType};
 use model::{
-    AccessChange, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, RoleId, Routine,
-    SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName, TransactionId, View,
+    AccessChange, Code, DatabaseId, Error, Extension, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights,
+    Result, RoleId, Routine, SchemaChange, Sequence, ShuffleChoice, Table, TableId, TableState, TierName,
+    TransactionId, View,
 };
 use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, sequences};
@@ -44,8 +45,14 @@ pub struct CatalogSchema {
     path_overrides: PathOverrides,
     /// See `Schema::has_catalog_namesakes`. Each statement asks, so it is computed once.
     pub has_catalog_namesakes: bool,
-    /// The same version as the transactions with drafts see it, for those that have asked.
-    views: Arc<Mutex<BTreeMap<TransactionId, Arc<CatalogSchema>>>>,
+    /// The same version as others see it, for those that have asked.
+    views: Arc<Mutex<BTreeMap<Viewer, Arc<CatalogSchema>>>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Viewer {
+    Database(DatabaseId),
+    Draft(TransactionId),
 }
 
 impl CatalogSchema {
@@ -89,6 +96,16 @@ impl CatalogSchema {
     pub fn with_state(&self, state: State) -> Self {
         let has_catalog_namesakes = relations::namesakes(&state).next().is_some();
         Self { state: Arc::new(state), has_catalog_namesakes, ..self.clone() }
+    }
+
+    fn view_of(&self, viewer: Viewer, state: impl FnOnce() -> State) -> Arc<Self> {
+        let mut views = self.views.lock().unwrap_or_else(PoisonError::into_inner);
+        let view =
+            views.entry(viewer).or_insert_with(|| Arc::new(Self { views: Arc::default(), ..self.with_state(state()) }));
+        if !Arc::ptr_eq(&view.rows, &self.rows) {
+            Arc::make_mut(view).rows = Arc::clone(&self.rows);
+        }
+        Arc::clone(view)
     }
 
     fn with_temporary_schema(&self, mut path: SearchPath) -> SearchPath {
@@ -148,25 +165,39 @@ pub fn stored_variables(state: &State, user: RoleId) -> Option<TypedVariables> {
     (!state.access.session_defaults.is_empty()).then(|| TypedVariables::of_stored(settings()))
 }
 
-/// The newest version; None before this instance is a member.
+/// The newest version of the main database; None before this instance is a member.
 pub fn current() -> Option<Arc<CatalogSchema>> {
     CURRENT.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Like `current`, with the uncommitted schema changes of a transaction.
-pub fn of_transaction(id: impl FnOnce() -> Option<TransactionId>) -> Option<Arc<CatalogSchema>> {
+pub fn not_ready_error() -> Error {
+    Error::new(Code::NotReady, "this instance is not part of a cluster yet")
+}
+
+/// Like `current`, for any database.
+pub fn of_database(database: DatabaseId) -> Option<Arc<CatalogSchema>> {
+    of_transaction(database, || None)
+}
+
+/// Like `of_database`, with the uncommitted schema changes of a transaction.
+pub fn of_transaction(database: DatabaseId, id: impl FnOnce() -> Option<TransactionId>) -> Option<Arc<CatalogSchema>> {
     let schema = current()?;
     let all = &schema.state.transactions;
-    let Some(id) = all.drafts().next().and_then(|_| id()).filter(|id| all.draft_of(*id).is_some()) else {
-        return Some(schema);
-    };
-    let view = || Arc::new(CatalogSchema { views: Arc::default(), ..schema.with_state(schema.state.view(id)) });
-    Some(Arc::clone(schema.views.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_insert_with(view)))
+    Some(match all.drafts().next().and_then(|_| id()).filter(|id| all.draft_of(*id).is_some()) {
+        Some(id) => schema.view_of(Viewer::Draft(id), || schema.state.view(id)),
+        None if database.is_main() => schema,
+        None => schema.view_of(Viewer::Database(database), || schema.state.in_database(database)),
+    })
+}
+
+/// Like `current`, as a PostgreSQL client sees it.
+pub fn of_client(client: &ClientSession) -> Option<Arc<CatalogSchema>> {
+    of_transaction(client.identity.database_id, || *client.draft())
 }
 
 /// Like `current`, as a session sees it.
-pub fn of_client(client: Option<&Arc<ClientSession>>) -> Option<Arc<CatalogSchema>> {
-    of_transaction(|| *client?.draft())
+pub fn of_session(session: &Session) -> Option<Arc<CatalogSchema>> {
+    of_transaction(session.database(), || *session.client_session()?.draft())
 }
 
 impl Schema for CatalogSchema {
@@ -266,11 +297,20 @@ impl Schema for CatalogSchema {
         self.has_catalog_namesakes
     }
 
+    fn database(&self) -> DatabaseId {
+        self.state.database()
+    }
+
+    fn find_database(&self, name: &str) -> Option<DatabaseId> {
+        self.state.database_for_user(name, &self.user_name()).ok()
+    }
+
+    fn has_several_databases(&self) -> bool {
+        self.state.database_ids().len() > 1
+    }
+
     fn database_name(&self) -> &str {
-        match &self.client {
-            Some(client) => &client.identity.database,
-            None => self.state.cluster.as_ref().map_or("", |cluster| &cluster.name),
-        }
+        self.state.database_name(self.database())
     }
 
     fn has_extension(&self, extension: Extension) -> bool {
@@ -324,14 +364,14 @@ impl Schema for CatalogSchema {
             _ => {}
         }
         if matches!(self.system_columns(schema, name), Some(SystemColumns::Sequence)) {
-            let (name, client) = (name.to_owned(), self.client.clone());
+            let (name, client, database) = (name.to_owned(), self.client.clone(), self.database());
             return Box::pin(bridge::on_tx_fiber(move || {
                 crate::access::temporary::check_use(client.as_deref(), &name, model::Rights::NONE)?;
                 // Catch up first: another instance may have used values of a lease that is not applied here yet.
                 let node = node::get()?;
                 node.catch_up(Deadline::NEVER)?;
                 sequences::rows(
-                    &of_client(client.as_ref()).map_or_else(|| node.state(), |it| Arc::clone(&it.state)),
+                    &of_transaction(database, || *client.as_ref()?.draft()).ok_or_else(not_ready_error)?.state,
                     &by,
                     &name,
                 )

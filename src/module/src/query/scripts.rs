@@ -5,6 +5,7 @@
 //! another replicaset, the script runs again on the first instance, step by step in an open transaction.
 
 use super::SqlRuntime;
+use super::databases;
 use super::schema::{self, CatalogSchema};
 use crate::bridge;
 use crate::host::{Call, Deadline, TimeSlice};
@@ -17,8 +18,8 @@ use ::wire::message::{decode, encode};
 use crud::Layout;
 use crud::batch::StepRunner;
 use crud::wire::{self, OpResponse};
-use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_str, write_uint};
-use model::{BucketId, Code, Error, Result, Routine, TableId};
+use model::msgpack::{Reader, write_bin, write_nil, write_str, write_uint};
+use model::{BucketId, Code, DatabaseId, Error, Result, Routine, TableId};
 use sql::cluster::ScriptInput;
 use sql::front::routine::{Procedure, Script, ScriptStorage};
 use sql::result::StatementResult;
@@ -36,12 +37,13 @@ const COMPILE_MS: u64 = 10_000;
 pub fn run(
     statement: &StatementScope,
     routine: &Arc<Routine>,
+    database: DatabaseId,
     definitions: u64,
     input: &ScriptInput,
     deadline: Deadline,
 ) -> Result<StatementResult> {
     let in_transaction = || {
-        let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
+        let procedure = compiled_procedure(routine, schema_at_version(database, definitions)?)?;
         statement.open(deadline)?;
         let script = script_of(&procedure)?;
         let mut site = TransactionSite {
@@ -54,7 +56,7 @@ pub fn run(
         };
         script.run(input, &mut site).and_then(|result| statement.check_constraints(deadline).map(|()| result))
     };
-    let result = match (!statement.is_open()).then(|| run_at_rows(routine, definitions, input, deadline)) {
+    let result = match (!statement.is_open()).then(|| run_at_rows(routine, database, definitions, input, deadline)) {
         Some(Err(error)) if needs_transaction(&error) => in_transaction(),
         result => result.unwrap_or_else(in_transaction),
     };
@@ -109,16 +111,17 @@ impl ScriptStorage for TransactionSite<'_> {
 
 fn run_at_rows(
     routine: &Arc<Routine>,
+    database: DatabaseId,
     definitions: u64,
     input: &ScriptInput,
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
+    let procedure = compiled_procedure(routine, schema_at_version(database, definitions)?)?;
     let (script, mut search) = (script_of(&procedure)?, OwnerSearch::default());
     let local_result = script.run(input, &mut search);
     let Some(place) = search.found else { return local_result };
     let mut args = Vec::with_capacity(128);
-    write_array_len(&mut args, 8);
+    databases::begin_arguments(&mut args, database, 8);
     write_uint(&mut args, definitions);
     write_str(&mut args, &routine.name);
     match routine.id {
@@ -135,9 +138,8 @@ fn run_at_rows(
 /// Returns the local schema, which must have the version in which the call was authorized.
 ///
 /// Errors: `SchemaChanged` when it is older and will catch up; `Conflict` when it is newer.
-pub(super) fn schema_at_version(definitions: u64) -> Result<Arc<CatalogSchema>> {
-    let schema =
-        schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))?;
+pub(super) fn schema_at_version(database: DatabaseId, definitions: u64) -> Result<Arc<CatalogSchema>> {
+    let schema = schema::of_database(database).ok_or_else(schema::not_ready_error)?;
     let known = schema.state.schema.version;
     if known != definitions {
         let code = if known < definitions { Code::SchemaChanged } else { Code::Conflict };
@@ -156,7 +158,7 @@ pub(super) fn routine_of(schema: &CatalogSchema, name: &str) -> Result<Arc<Routi
 pub(super) fn compiled_procedure(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
     let sql = SqlRuntime::get()?;
     let is_named = routine.id != 0;
-    let known = if is_named { sql.executor.cached_procedure(&routine.name, schema.state.version) } else { None };
+    let known = if is_named { sql.executor.cached_procedure(&routine.name, &*schema) } else { None };
     if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
         return Ok(known);
     }
@@ -230,8 +232,7 @@ pub fn serve_run_script(call: &mut Call<'_>) -> Result<()> {
 
 fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
-    reader.array_len()?;
-    let schema = schema_at_version(reader.uint()?)?;
+    let schema = schema_at_version(databases::read_leading(&mut reader)?, reader.uint()?)?;
     let name = reader.str()?;
     let routine = match reader.take_nil() {
         false => Arc::new(decode::<Routine>(reader.bin()?)?),

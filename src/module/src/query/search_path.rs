@@ -5,15 +5,19 @@
 
 use super::admission::StatementAuthorization;
 use super::schema::{self, CatalogSchema};
-use crate::access;
 use crate::host::Session;
 use model::Result;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Returns what the names of a session depend on besides the definitions; None if they depend on nothing else.
+/// Returns what the names of a session depend on besides the main database; None if they depend on nothing else.
 pub fn path_key(session: &Session) -> Option<String> {
-    let schema = schema::of_client(session.client_session())?;
+    let (database, within) = (session.database(), key_within_database(session));
+    if database.is_main() { within } else { Some(format!("/{}/{}\0", database.0, within.unwrap_or_default())) }
+}
+
+fn key_within_database(session: &Session) -> Option<String> {
+    let schema = schema::of_session(session)?;
     let Some(client) = session.client_session() else {
         return schema.has_catalog_namesakes.then(|| format!("{},{},", schema.state.access.version, session.user()));
     };
@@ -34,5 +38,5 @@ pub fn text_key<'t>(path_key: Option<&str>, text: &'t str) -> Cow<'t, str> {
 ///
 /// Errors: `AccessDenied` when the session's user was dropped.
 pub fn schema_of(session: &Session) -> Result<Arc<CatalogSchema>> {
-    Ok(StatementAuthorization::of(access::caller(session)?).with_client(session.client_session().cloned()).schema())
+    Ok(StatementAuthorization::of_session(session)?.schema())
 }

@@ -127,7 +127,7 @@ pub struct RoutingSnapshot {
 }
 
 impl RoutingSnapshot {
-    /// A table by its name.
+    /// A table of the main database by its name.
     ///
     /// Errors: `NoSuchTable` with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Rc<TableRoute>> {
@@ -215,7 +215,7 @@ impl RoutingSnapshot {
             schema_version: state.schema.version,
             may_change_definitions: state.schema.pending.is_some()
                 || !state.transactions.locks.is_empty()
-                || state.schema.tables.values().any(|table| !table.constraints.is_empty()),
+                || state.all_tables().any(|table| !table.constraints.is_empty()),
             has_table_locks: !state.transactions.locks.is_empty(),
             switched: state.placement.switched,
             moved: state.placement.version.max(state.placement.switched),
@@ -242,6 +242,8 @@ impl RoutingSnapshot {
             let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers, is_checked_by_masters });
             if layout.table.is_internal() {
                 snapshot.tasks = Some(Rc::clone(&route));
+            } else if !table.location.database.is_main() {
+                // Only SQL knows its name.
             } else if !tables.is_drafted(table.id) {
                 snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::clone(&route));
             } else if let Some(layout) = tables.committed(table.id) {

@@ -23,7 +23,8 @@ tx_local! {
 /// Errors: violations by existing rows, such as `DuplicateKey` for a new unique index; any Tarantool error. The caller
 /// may repeat the call after a retryable error.
 pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
-    let all = node.state().schema.pending_table_work();
+    let state = node.state();
+    let all = state.pending_table_work();
     if all.is_empty() {
         return Ok(());
     }

@@ -15,7 +15,7 @@ pub struct GlobalRows;
 
 impl GlobalRowStore for GlobalRows {
     fn is_ready(&self, state: &State, table: TableId) -> Result<bool> {
-        match state.schema.table_by_id(table).filter(|_| !state.schema.is_building_unique_index(table)) {
+        match state.table_by_id(table).filter(|_| !state.schema.is_building_unique_index(table)) {
             Some(table) => {
                 Ok(spaces::uniqueness_matches_definition(table)? && spaces::nullability_matches_definition(table)?)
             }
@@ -40,14 +40,14 @@ impl GlobalRowStore for GlobalRows {
     }
 
     fn clear(&self, state: &State, table: TableId) -> Result<()> {
-        match state.schema.table_by_id(table).filter(|table| table.is_global()) {
+        match state.table_by_id(table).filter(|table| table.is_global()) {
             Some(table) if spaces::has_index(table.id, 0)? => global::clear(&Layout::new(table.arc())),
             _ => Ok(()),
         }
     }
 
     fn all(&self, state: &State) -> Result<Vec<(TableId, Vec<Tuple>)>> {
-        let tables = state.schema.tables.values();
+        let tables = state.all_tables();
         let filled = tables.filter(|table| table.is_global() && table.state == TableState::Operable);
         filled.map(|table| Ok((table.id, global::all_rows(table.id)?))).collect()
     }

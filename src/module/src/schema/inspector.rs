@@ -146,7 +146,7 @@ impl Findings {
     fn collect(node: &Node, state: &State) -> Result<Self> {
         let mut findings = Self::default();
         let spaces = state.spaces();
-        let tables = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
+        let tables = state.all_tables().filter(|table| table.state == TableState::Operable);
         for (done, table) in (1..).zip(tables) {
             if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
                 findings.lost += 1;

@@ -147,7 +147,8 @@ pub fn serve_build_index(call: &mut Call<'_>) -> Result<()> {
         .map_err(|error| Error { code: Code::NotReady, ..error })?;
     node.schema_work.run(deadline, || {
         drop_stale_locked(node)?;
-        let all = node.state().schema.pending_table_work();
+        let state = node.state();
+        let all = state.pending_table_work();
         let table = all.iter().map(|work| &work.table).find(|it| it.id == table).ok_or_else(ended_error)?;
         let row = spaces::defined_index_rows(table).remove(&index).ok_or_else(ended_error)?;
         let built = build_here(node, scope, table, index, &row);

@@ -108,7 +108,7 @@ fn create_services(node: &Node) -> Result<()> {
 /// instance must be writable.
 fn apply_catalog(node: &Node) -> Result<()> {
     let state = &*node.state();
-    let work = state.schema.pending_table_work();
+    let work = state.pending_table_work();
     let all = state.spaces();
     let tables = || all.values().copied().filter(|table| table.state != TableState::Preparing);
     // Drop first: a dropped object's name may now belong to another.
@@ -132,7 +132,7 @@ fn apply_catalog(node: &Node) -> Result<()> {
         }
     }
     storage.truncations.pending(state).into_iter().try_for_each(|(table, change)| {
-        match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
+        match state.table_by_id(table).is_some_and(|table| table.is_global()) {
             // A global table needs only the truncation mark, because each instance has already emptied its own copy.
             true => truncation::set_last_applied(table, change),
             false => storage.truncations.truncate(table, change),

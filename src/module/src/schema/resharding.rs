@@ -52,7 +52,7 @@ impl Layouts {
     /// Errors: `SchemaChanged` when the change is over.
     fn of(state: &State, change: SchemaChangeId, successor: TableId) -> Result<Self> {
         let is_pending = state.schema.pending.as_ref().is_some_and(|pending| pending.id == change);
-        let all = if is_pending { state.schema.pending_table_work() } else { Vec::new() };
+        let all = if is_pending { state.pending_table_work() } else { Default::default() };
         let find = |id: Option<TableId>| {
             let work = all.iter().find(|work| Some(work.table.id) == id);
             work.ok_or_else(|| Error::new(Code::SchemaChanged, "the schema change has already ended"))

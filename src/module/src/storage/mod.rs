@@ -94,7 +94,7 @@ impl TableSet {
 
     /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
     fn from_state(state: &State, before: &TableSet) -> TableSet {
-        let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
+        let operable = state.all_tables().filter(|table| table.state == TableState::Operable);
         let layouts = operable.map(|table| match before.committed(table.id) {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
             _ if table.is_internal() && table.is_relocating() => {

@@ -13,6 +13,7 @@ use crud::selection::PRIMARY_INDEX_NAME;
 use model::msgpack::{self, Reader};
 use model::{Code, Engine, Error, Index, Result, Table, TableId};
 use serde::Deserialize;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Tarantool's `_space`.
@@ -153,15 +154,19 @@ pub fn create_or_update(table: &Table) -> Result<()> {
 /// Like `create_or_update`. Calls `build` with the id and the row of each index that an existing space needs.
 pub fn create_or_update_with(table: &Table, build: impl Fn(u32, &[u8]) -> Result<()>) -> Result<()> {
     match find_space(table.id)? {
-        Some(space) if name_of(&space)? == table.name => {}
+        Some(space) if name_of(&space)? == space_name(table) => {}
         Some(space) => {
-            let message =
-                format!("Tarantool space {} is named \"{}\", not \"{}\"", table.id, name_of(&space)?, table.name);
+            let message = format!(
+                "Tarantool space {} is named \"{}\", not \"{}\"",
+                table.id,
+                name_of(&space)?,
+                space_name(table)
+            );
             return Err(Error::new(Code::AlreadyExists, message));
         }
         None => return create_all(table),
     }
-    let names = table.indexes.iter().map(|index| (vec![table.id.into(), index.id.into()], index.name.as_str()));
+    let names = table.indexes.iter().map(|index| (vec![table.id.into(), index.id.into()], Cow::from(&index.name)));
     rename(INDEX, names)?;
     let present = index_rows(table.id)?;
     for (id, row) in defined_index_rows(table) {
@@ -226,15 +231,21 @@ pub fn put_index(row: &[u8]) -> Result<()> {
     if INDEX.get(0, &key(&[table, index]))?.is_some() { Ok(()) } else { local_writes::run(INDEX, put) }
 }
 
+/// Outside the main database, the name of a space has a prefix that no table can have.
+fn space_name(table: &Table) -> Cow<'_, str> {
+    let database = table.location.database;
+    if database.is_main() { Cow::from(&table.name) } else { format!("_pico_db{}.{}", database.0, table.name).into() }
+}
+
 /// Renames existing spaces after their tables. A name that Tarantool rejects does not stop the other renames.
 ///
 /// Errors: the first that Tarantool reports.
 pub fn rename_spaces<'t>(tables: impl Iterator<Item = &'t Table>) -> Result<()> {
-    rename(SPACE, tables.map(|table| (vec![table.id.into()], table.name.as_str())))
+    rename(SPACE, tables.map(|table| (vec![table.id.into()], space_name(table))))
 }
 
 /// Sets the names in rows of `_space` or `_index`, given their keys.
-fn rename<'n>(system_space: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>) -> Result<()> {
+fn rename<'n>(system_space: Space, names: impl Iterator<Item = (Vec<u64>, Cow<'n, str>)>) -> Result<()> {
     let set_name = |ids: &[u64], name: &str| {
         let mut operations = Vec::new();
         msgpack::write_array_len(&mut operations, 1);
@@ -384,7 +395,7 @@ pub fn space_row(table: &Table) -> Vec<u8> {
     msgpack::write_array_len(&mut out, 7);
     msgpack::write_uint(&mut out, table.id.into());
     msgpack::write_uint(&mut out, ADMIN);
-    msgpack::write_str(&mut out, &table.name);
+    msgpack::write_str(&mut out, &space_name(table));
     msgpack::write_str(&mut out, table.engine.name());
     // No fixed field count: old rows may lack the columns added last. Newly written rows have all columns.
     msgpack::write_uint(&mut out, 0);

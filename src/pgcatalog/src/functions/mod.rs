@@ -9,6 +9,7 @@ use crate::definitions::Defaults;
 use crate::objects::ClassKind;
 use crate::snapshot::Catalog;
 use descriptions as describe;
+use model::DatabaseId;
 use model::{Code, Error, Result, Value};
 use postgres::types::Type;
 
@@ -128,7 +129,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_ts_config_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_type_is_visible", BY_OID, BOOL, is_type_visible),
     // Roles, databases and tablespaces cannot have comments.
-    function("shobj_description", &[&[OID, NAME]], TEXT, no_such_object),
+    function("shobj_description", &[&[OID, NAME]], TEXT, shared_description),
     function("to_regclass", BY_TEXT, CLASS, |call| find(call, CLASS)),
     function("to_regnamespace", BY_TEXT, Type::REGNAMESPACE, |call| find(call, Type::REGNAMESPACE)),
     function("to_regproc", BY_TEXT, Type::REGPROC, |call| find(call, Type::REGPROC)),
@@ -136,6 +137,13 @@ pub static FUNCTIONS: &[Function] = &[
     function("to_regrole", BY_TEXT, Type::REGROLE, |call| find(call, Type::REGROLE)),
     function("to_regtype", BY_TEXT, Type::REGTYPE, |call| find(call, Type::REGTYPE)),
 ];
+
+fn shared_description(call: &Call<'_>) -> Result<Value> {
+    let (oid, is_database) = (call.oid(0)?, call.text(1)? == "pg_database");
+    let database =
+        call.catalog.state.access.databases().find(|it| is_database && postgres::oids::of_database(it.id) == oid);
+    found(database.and_then(|it| it.comment.as_deref()))
+}
 
 impl Function {
     /// Calls the function with as many arguments as one of its signatures has.
@@ -211,17 +219,16 @@ impl Call<'_> {
         Ok(self.catalog.class(self.object(at, CLASS)?))
     }
 
-    /// Whether an argument is the OID or the name of the database.
+    /// The database whose OID or name an argument is; None for an unknown OID.
     ///
-    /// Errors: `InvalidStatement` for another name.
-    fn is_database(&self, at: usize) -> Result<bool> {
-        match self.arguments.get(at) {
-            Some(Value::Text(name)) if name == self.catalog.database() => Ok(true),
-            Some(Value::Text(name)) => {
-                Err(Error::precise(Code::InvalidStatement, "3D000", format!("database \"{name}\" does not exist")))
-            }
-            _ => Ok(self.oid(at)? == postgres::oids::DATABASE),
+    /// Errors: `InvalidStatement` for an unknown name.
+    fn database(&self, at: usize) -> Result<Option<DatabaseId>> {
+        if let Some(Value::Text(name)) = self.arguments.get(at) {
+            let found = self.catalog.state.database_named(name);
+            return found.map(Some).map_err(|error| Error { code: Code::InvalidStatement, ..error });
         }
+        let oid = self.oid(at)?;
+        Ok(self.catalog.state.database_ids().into_iter().find(|id| postgres::oids::of_database(*id) == oid))
     }
 }
 

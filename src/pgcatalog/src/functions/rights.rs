@@ -3,8 +3,9 @@
 use super::{Call, found};
 use crate::casts::no_such_object;
 use crate::objects::Class;
-use catalog::Identity;
+use crate::snapshot::Catalog;
 use catalog::access::Object;
+use catalog::{Access, Identity};
 use model::{Code, Error, Result, RoleId, Value};
 use postgres::types::Type;
 
@@ -45,8 +46,12 @@ impl<'a> Question<'a> {
     }
 
     fn answer(&self, object: Option<&Object>, known: &str) -> Result<Value> {
+        self.answer_in(&self.call.catalog.state.access, object, known)
+    }
+
+    fn answer_in(&self, access: &Access, object: Option<&Object>, known: &str) -> Result<Value> {
         let Some(role) = &self.role else { return found(false) };
-        found(self.call.catalog.has_privilege(role, object, self.privileges()?, known)?)
+        found(Catalog::has_privilege(access, role, object, self.privileges()?, known)?)
     }
 
     fn answer_for(&self, class: Option<&Class>, known: &str) -> Result<Value> {
@@ -93,10 +98,9 @@ pub fn has_column_privilege(call: &Call<'_>) -> Result<Value> {
 
 pub fn has_database_privilege(call: &Call<'_>) -> Result<Value> {
     let question = Question::of(call, 2)?;
-    match call.is_database(question.object)? {
-        true => question.answer(Some(&Object::Database), "CONNECT CREATE TEMPORARY TEMP"),
-        false => Ok(Value::Null),
-    }
+    let Some(database) = call.database(question.object)? else { return Ok(Value::Null) };
+    let access = call.catalog.state.in_database(database).access;
+    question.answer_in(&access, Some(&Object::Database), "CONNECT CREATE TEMPORARY TEMP")
 }
 
 pub fn has_schema_privilege(call: &Call<'_>) -> Result<Value> {

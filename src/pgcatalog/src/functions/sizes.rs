@@ -4,7 +4,7 @@
 use super::{Call, found};
 use crate::objects::{Class, ClassKind};
 use crate::snapshot::Catalog;
-use model::{ColumnType, Result, Value};
+use model::{ColumnType, Result, Table, Value};
 use postgres::types::Type;
 
 /// The width that PostgreSQL's planner assumes for a string without statistics.
@@ -23,13 +23,19 @@ fn width(ty: ColumnType) -> u64 {
     }
 }
 
+fn tuple_bytes(table: &Table) -> u64 {
+    TUPLE_BYTES + table.visible_positions().map(|at| width(table.columns[at].ty)).sum::<u64>()
+}
+
+/// The size of one row's entries in all indexes.
+fn index_entry_bytes(table: &Table) -> u64 {
+    INDEX_ENTRY_BYTES * (table.built_indexes().count() as u64 + 1)
+}
+
 impl Catalog {
     pub(crate) fn estimated_bytes(&self, class: &Class) -> u64 {
         match &class.kind {
-            ClassKind::Table(table) => {
-                let values: u64 = table.visible_positions().map(|at| width(table.columns[at].ty)).sum();
-                self.estimated_rows(table).saturating_mul(TUPLE_BYTES + values)
-            }
+            ClassKind::Table(table) => self.estimated_rows(table).saturating_mul(tuple_bytes(table)),
             ClassKind::Index(key) if !key.columns.is_empty() => {
                 self.estimated_rows(&key.table).saturating_mul(INDEX_ENTRY_BYTES)
             }
@@ -40,7 +46,7 @@ impl Catalog {
     /// The estimated size of a table's indexes, including those that `pg_class` does not show.
     fn estimated_index_bytes(&self, class: &Class) -> u64 {
         let ClassKind::Table(table) = &class.kind else { return 0 };
-        self.estimated_rows(table).saturating_mul(INDEX_ENTRY_BYTES * (table.built_indexes().count() as u64 + 1))
+        self.estimated_rows(table).saturating_mul(index_entry_bytes(table))
     }
 
     fn estimated_total_bytes(&self, class: &Class) -> u64 {
@@ -61,8 +67,9 @@ pub fn total_relation_size(call: &Call<'_>) -> Result<Value> {
 }
 
 pub fn database_size(call: &Call<'_>) -> Result<Value> {
-    let sizes = call.catalog.tables().map(|(class, _)| call.catalog.estimated_total_bytes(class));
-    found(call.is_database(0)?.then(|| sizes.fold(0, u64::saturating_add)))
+    let size = |table| call.catalog.estimated_rows(table).saturating_mul(tuple_bytes(table) + index_entry_bytes(table));
+    let tables = call.database(0)?.map(|id| call.catalog.state.schema_in(id).public_tables());
+    found(tables.map(|tables| tables.map(size).fold(0, u64::saturating_add)))
 }
 
 pub fn size_pretty(call: &Call<'_>) -> Result<Value> {

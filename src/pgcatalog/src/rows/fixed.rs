@@ -5,20 +5,10 @@ use crate::builtins::{self, procedure_oid};
 use crate::indexes::{NON_DEFAULT_OPERATOR_CLASSES, NON_DEFAULT_OPERATOR_FAMILIES, access_method};
 use crate::names::KEYWORDS;
 use crate::snapshot::Catalog;
-use catalog::access::Object;
 use model::index::IndexMethod;
 use model::routine::Language;
 use postgres::oids;
 use postgres::types::{TYPES, Type};
-
-pub fn fill_pg_database(catalog: &Catalog, rows: &mut Rows) {
-    // The access control list is NULL while everybody may connect and create temporary objects, as by default.
-    let grants = catalog.grants(&Object::Database);
-    let is_default = matches!(&grants[..], [owner, other]
-        if other.grantee == model::access::PUBLIC && other.held.rights.has(owner.held.rights));
-    let acl = catalog.acl(&Object::Database).unwrap_or_else(|| vec!["admin=Tc/admin".to_owned()]);
-    row!(rows, oid: oids::DATABASE, datname: catalog.database(), datacl: (!is_default).then_some(acl));
-}
 
 pub fn fill_pg_namespace(catalog: &Catalog, rows: &mut Rows) {
     for (name, oid) in catalog.schemas() {

@@ -17,6 +17,7 @@ macro_rules! set {
 mod aggregates;
 mod classes;
 mod constraints;
+mod databases;
 mod default_privileges;
 mod extensions;
 mod fixed;
@@ -63,8 +64,9 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_class" => classes::fill_pg_class,
         "pg_collation" => fixed::fill_pg_collation,
         "pg_constraint" => constraints::fill_pg_constraint,
-        "pg_database" => fixed::fill_pg_database,
-        "pg_db_role_setting" => roles::fill_pg_db_role_setting,
+        "pg_database" => databases::fill_pg_database,
+        "pg_shdescription" => databases::fill_pg_shdescription,
+        "pg_db_role_setting" => databases::fill_pg_db_role_setting,
         "pg_default_acl" => default_privileges::fill_pg_default_acl,
         "pg_depend" => constraints::fill_pg_depend,
         "pg_description" => classes::fill_pg_description,
@@ -85,7 +87,7 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
             statistics::fill_for_indexes
         }
         "pg_stat_archiver" | "pg_stat_bgwriter" | "pg_stat_wal" => statistics::fill_for_server,
-        "pg_stat_database" | "pg_stat_database_conflicts" => statistics::fill_for_database,
+        "pg_stat_database" | "pg_stat_database_conflicts" => databases::fill_statistics,
         "pg_statio_all_sequences" | "pg_statio_user_sequences" => statistics::fill_for_sequences,
         "pg_stat_all_tables" | "pg_stat_user_tables" => classes::fill_pg_stat_tables,
         "pg_statio_all_tables" | "pg_statio_user_tables" => classes::fill_pg_statio_tables,

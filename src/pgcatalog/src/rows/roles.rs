@@ -20,8 +20,8 @@ fn add_role(catalog: &Catalog, role: &Role, rows: &mut Rows) {
     let is_superuser = catalog.is_superuser(role.id);
     row!(rows,
         oid: oids::of_role(role.id), rolname: &role.name, rolcanlogin: role.can_log_in, rolsuper: is_superuser,
-        rolcreaterole: is_superuser, rolcreatedb: is_superuser, rolbypassrls: is_superuser,
-        rolvaliduntil: role.valid_until_us.map(model::Value::TimestampTz),
+        rolcreaterole: is_superuser, rolcreatedb: is_superuser || role.can_create_databases,
+        rolbypassrls: is_superuser, rolvaliduntil: role.valid_until_us.map(model::Value::TimestampTz),
     );
 }
 
@@ -30,24 +30,16 @@ fn own_parameters(catalog: &Catalog, role: &Role) -> Option<Vec<String>> {
     catalog.state.access.session_defaults.get(&scope).map(|list| assignments(list))
 }
 
-fn assignments(list: &[(String, String)]) -> Vec<String> {
+pub(super) fn assignments(list: &[(String, String)]) -> Vec<String> {
     list.iter().map(|(name, value)| format!("{name}={value}")).collect()
-}
-
-pub fn fill_pg_db_role_setting(catalog: &Catalog, rows: &mut Rows) {
-    for (scope, list) in catalog.state.access.session_defaults.iter() {
-        row!(rows,
-            setdatabase: if scope.is_in_database { oids::DATABASE } else { 0 },
-            setrole: scope.role.map_or(0, oids::of_role), setconfig: assignments(list),
-        );
-    }
 }
 
 pub fn fill_pg_user(catalog: &Catalog, rows: &mut Rows) {
     for role in catalog.roles().filter(|role| role.can_log_in) {
         let is_superuser = catalog.is_superuser(role.id);
         row!(rows,
-            usename: &role.name, usesysid: oids::of_role(role.id), usesuper: is_superuser, usecreatedb: is_superuser,
+            usename: &role.name, usesysid: oids::of_role(role.id), usesuper: is_superuser,
+            usecreatedb: is_superuser || role.can_create_databases,
             usebypassrls: is_superuser, useconfig: own_parameters(catalog, role),
             valuntil: role.valid_until_us.map(model::Value::TimestampTz),
         );

@@ -22,10 +22,6 @@ pub fn fill_for_sequences(catalog: &Catalog, rows: &mut Rows) {
     }
 }
 
-pub fn fill_for_database(catalog: &Catalog, rows: &mut Rows) {
-    row!(rows, datid: oids::DATABASE, datname: catalog.database());
-}
-
 /// Fills a view that always has one row.
 pub fn fill_for_server(_: &Catalog, rows: &mut Rows) {
     rows.add([]);

@@ -21,6 +21,7 @@ pub trait LoginBackend: Send + Sync {
     fn log_in(
         &self,
         user: String,
+        database: String,
         proven: Option<ScramVerifier>,
         peer: SocketAddr,
     ) -> BoxFuture<'static, Result<Option<RoleId>>>;

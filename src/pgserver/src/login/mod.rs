@@ -23,7 +23,7 @@ use model::access::ADMIN;
 use model::{Code, Error, Result, sqlstate};
 use pgwire::messages::startup::{Authentication, BackendKeyData, SecretKey};
 use postgres::errors::ErrorSeverity;
-use postgres::session::{DEFAULT_DATABASE, Port};
+use postgres::session::Port;
 use scram::{ScramExchange, VerifiedProof};
 use startup::{OpeningRequest, Startup};
 use std::net::SocketAddr;
@@ -38,7 +38,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct LoginContext {
     pub backend: Arc<dyn LoginBackend>,
     pub certificate: Option<Certificate>,
-    pub database: String,
     pub connections: Arc<Connections>,
 }
 
@@ -99,25 +98,23 @@ impl Login<'_> {
         check_phase(transport.phase())?;
         self.check_encryption(transport)?;
         let proof = in_time(self.deadline, self.exchange(transport, &user)).await?;
-        let role = context.backend.log_in(user.clone(), proof.as_ref().map(|it| it.verifier.clone()), peer).await?;
+        let role = context
+            .backend
+            .log_in(user.clone(), database.clone(), proof.as_ref().map(|it| it.verifier.clone()), peer)
+            .await?;
         let (role, proof) = role.zip(proof).ok_or_else(|| {
             let message = format!("password authentication failed for user \"{user}\"");
             Error::precise(Code::AccessDenied, sqlstate::INVALID_PASSWORD, message)
         })?;
         transport.send(&Authentication::SASLFinal(proof.server_final.into()));
         transport.send(&Authentication::Ok);
-        if ![context.database.as_str(), DEFAULT_DATABASE, &user].contains(&database.as_str()) {
-            let message = format!("database \"{database}\" does not exist");
-            let hint = format!("the only database is \"{}\"", context.database);
-            return Err(Error::precise(Code::Argument, sqlstate::INVALID_CATALOG_NAME, message).with_hint(hint).into());
-        }
         let slot = context.connections.add_session(role == ADMIN)?;
         let port = Port {
             address: transport.local_address().map_err(|_| ReadError::Closed)?,
             sessions_max: context.connections.counts().sessions_max,
             encryption: transport.encryption(),
         };
-        let new = NewSession { role, user, database: context.database.clone(), peer, port, parameters };
+        let new = NewSession { role, user, database, peer, port, parameters };
         let session = context.backend.open_session(new).await?;
         transport.send(&BackendKeyData::new(session.client.identity.pid, SecretKey::I32(session.secret)));
         Ok((session, slot))

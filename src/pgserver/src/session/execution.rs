@@ -7,6 +7,7 @@ use crate::backend::{Parameters, Request, Response, TransactionScope};
 use crate::error::changed_result_error;
 use model::{Code, Error, Result, sqlstate};
 use postgres::command::{Command, SqlStatement};
+use postgres::control::is_database_change;
 use postgres::tag::Tag;
 use postgres::types::Field;
 use postgres::variables;
@@ -73,6 +74,13 @@ impl Session<'_> {
     async fn run_utility(&mut self, command: &Command, invocation: ExecutionOptions) -> Result<CommandOutcome> {
         match command {
             Command::Empty => Ok(CommandOutcome::done("")),
+            Command::Sql(sql) if is_database_change(&sql.text) => {
+                if self.transaction.is_block() || self.transaction.is_open {
+                    return Err(model::database::in_transaction_error());
+                }
+                self.commit_before_schema_change(sql).await?;
+                self.call_backend(sql, TransactionScope::Alone, invocation).await
+            }
             Command::Sql(sql) => {
                 if !(invocation.is_last && self.can_autocommit())
                     && (self.is_transactional(sql, invocation.is_last) || self.keeps_transaction(sql).await?)

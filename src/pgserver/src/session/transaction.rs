@@ -11,9 +11,7 @@ use futures::FutureExt;
 use model::{Code, Error, IsolationLevel, Result, TransactionModes, sqlstate};
 use postgres::activity::SessionState;
 use postgres::command::{Command, SqlStatement};
-use postgres::control::{
-    COMMITTED_BEFORE_SCHEMA_CHANGE, Control, is_concurrent_index_change, schema_change_in_transaction_error,
-};
+use postgres::control::{Control, is_concurrent_index_change, schema_change_in_transaction_error};
 use postgres::session::Severity;
 use postgres::tag::Tag;
 use postgres::temporary::CreationMark;
@@ -325,7 +323,7 @@ impl Session<'_> {
             let message = format!("cannot execute {} in a read-only transaction", sql.tag.name);
             return Err(state_error(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
-        if !variables.commits_before_schema_change && (self.transaction.is_block() || self.transaction.is_open) {
+        if !variables.allows_early_commit && (self.transaction.is_block() || self.transaction.is_open) {
             return Err(schema_change_in_transaction_error());
         }
         if self.transaction.block == BlockState::None && !self.transaction.is_open {
@@ -343,7 +341,7 @@ impl Session<'_> {
                 self.transaction.savepoints.push(name);
             }
         }
-        self.notify(Severity::Notice, sqlstate::SUCCESSFUL_COMPLETION, COMMITTED_BEFORE_SCHEMA_CHANGE);
+        self.client.notify_of_early_commit();
         Ok(())
     }
 

@@ -137,6 +137,12 @@ pub fn is_concurrent_index_change(text: &str) -> bool {
         && words.take_all(&["index", "concurrently"])
 }
 
+/// Whether the text is CREATE DATABASE or DROP DATABASE.
+pub fn is_database_change(text: &str) -> bool {
+    let mut words = Words::new(text);
+    words.take_any(&["create", "drop"]) && words.take("database")
+}
+
 /// Whether the text is LOCK TABLE.
 pub fn is_table_lock(text: &str) -> bool {
     Words::new(text).take("lock")
@@ -146,7 +152,7 @@ pub fn is_table_lock(text: &str) -> bool {
 pub fn schema_change_in_transaction_error() -> Error {
     let message = "this schema change cannot run inside a transaction";
     Error::precise(Code::InvalidStatement, sqlstate::ACTIVE_SQL_TRANSACTION, message)
-        .with_hint("run it by itself, or set picodata.autocommit_before_ddl to on")
+        .with_hint("run it by itself, or set picodata.autocommit_before_ddl to auto")
 }
 
 /// Returns the modes of the BEGIN that a text of several statements starts with.

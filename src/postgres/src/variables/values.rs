@@ -27,6 +27,8 @@ pub struct TypedVariables {
     pub is_deferrable: bool,
     /// Whether a schema change commits the open transaction. Otherwise it is refused there.
     pub commits_before_schema_change: bool,
+    /// Whether a schema change that cannot be rolled back commits the transaction first, rather than fail.
+    pub allows_early_commit: bool,
     /// Whether `search_path` names schemas of users but not `public`, or may send new objects to `pg_temp`.
     pub path_omits_public: bool,
     pub executor: ExecutorChoice,
@@ -60,6 +62,7 @@ impl Default for TypedVariables {
             is_read_only: false,
             is_deferrable: false,
             commits_before_schema_change: true,
+            allows_early_commit: true,
             path_omits_public: false,
             executor: ExecutorChoice::Auto,
             shuffle: ShuffleChoice::Auto,
@@ -126,7 +129,9 @@ impl TypedVariables {
             }
             "default_transaction_deferrable" => self.is_deferrable = text == "on",
             "default_transaction_read_only" => self.is_read_only = text == "on",
-            "picodata.autocommit_before_ddl" => self.commits_before_schema_change = text == "on",
+            "picodata.autocommit_before_ddl" => {
+                (self.commits_before_schema_change, self.allows_early_commit) = (text == "on", text != "off")
+            }
             "picodata.executor" => self.executor = ExecutorChoice::from_name(text).unwrap_or_default(),
             "picodata.memory_max" => self.memory_bytes_max = limit.map_or(usize::MAX, |kib| kib << 10),
             "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),

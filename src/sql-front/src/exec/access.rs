@@ -1,6 +1,7 @@
 //! Executes changes of users, roles and privileges on a worker thread.
 
 use crate::ddl::routines::with_dependent_routines;
+use crate::exec::database::DatabaseResolver;
 use crate::exec::{Execution, session_defaults};
 use crate::names::NameResolver;
 use crate::parse::tokens::current_user::CURRENT_USER;
@@ -41,12 +42,10 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         let warning = match &mut change {
             AccessChange::SetSessionDefaults(defaults) => session_defaults::complete(defaults, statement, &*schema)?,
-            // Earlier releases took any name for the database, and setup scripts rely on that.
-            _ => session_defaults::unknown_database(statement, &*schema).map(|name| {
-                let only = schema.database_name();
-                format!("database \"{name}\" does not exist: the statement applies to the only database, \"{only}\"")
-            }),
+            _ => None,
         };
+        let mut databases = DatabaseResolver { lists: statement.databases.iter(), schema: &*schema, warning };
+        let mut change = databases.resolve(change)?;
         resolve_sequences(&mut change, &*schema);
         resolve_routines(
             &mut change,
@@ -60,7 +59,7 @@ impl Execution<'_> {
         }
         self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
-        Ok(self.result_of_access_change(&statement.ignored_privileges, warning))
+        Ok(self.result_of_access_change(&statement.ignored_privileges, databases.warning))
     }
 
     /// Reads the time of VALID UNTIL. Before format 17 no password expires, so `infinity` changes nothing.

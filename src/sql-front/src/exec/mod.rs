@@ -6,6 +6,7 @@
 pub(crate) mod access;
 mod calls;
 mod compound;
+mod database;
 pub(crate) mod explain;
 mod locking;
 mod no_effect;
@@ -241,23 +242,27 @@ impl Executor {
     /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
         let key = search_path::key_of_body(routine, schema);
-        let known = self.cached_procedure(&key, schema.cache_version());
+        let known = self.cached_procedure(&key, schema);
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
         let compiled = Arc::new(Procedure::compile(Arc::clone(routine), schema)?);
         // Do not cache a procedure that has been replaced in the meantime.
         if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
-            let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-            procedures.insert(&key, schema.cache_version(), Arc::clone(&compiled));
+            self.cache_procedure(&key, schema, &compiled);
         }
         Ok(compiled)
     }
 
-    /// Returns the cached procedure that was compiled at this catalog version.
-    pub fn cached_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
+    /// Returns the cached procedure that was compiled for this database and version.
+    pub fn cached_procedure(&self, key: &str, schema: &dyn Schema) -> Option<Arc<Procedure>> {
         let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-        procedures.get(name, version).cloned()
+        procedures.get(&database::cache_key(key, schema), schema.cache_version()).cloned()
+    }
+
+    fn cache_procedure(&self, key: &str, schema: &dyn Schema, procedure: &Arc<Procedure>) {
+        let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
+        procedures.insert(&database::cache_key(key, schema), schema.cache_version(), Arc::clone(procedure));
     }
 
     /// A text that uses enums, domains or shadowed built-in functions depends on the schema, and is not cached.
@@ -388,6 +393,7 @@ impl Execution<'_> {
                 Ok(StatementResult::Count(0))
             }
             Statement::Channel(action) => self.act_on_channel(action).await,
+            Statement::Database(database) => self.execute_database(database).await,
             Statement::Access(access) => self.execute_access(access).await,
             Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,

@@ -93,7 +93,7 @@ impl Execution<'_> {
     }
 
     /// Sends notices to a PostgreSQL client. Other clients get them as the result's warnings, unless it counts rows.
-    fn with_notices(&self, result: StatementResult, messages: Vec<String>) -> StatementResult {
+    pub(super) fn with_notices(&self, result: StatementResult, messages: Vec<String>) -> StatementResult {
         match self.cluster.client_session() {
             Some(client) => {
                 let notice =

@@ -1,32 +1,20 @@
-//! Checks ALTER ROLE ... SET and ALTER DATABASE ... SET before they are proposed, and the names of the database.
+//! Checks ALTER ROLE ... SET and ALTER DATABASE ... SET before they are proposed.
 
 use crate::statement::AccessStatement;
+use model::Result;
 use model::session_defaults::{Assignment, SessionDefaultsChange};
-use model::{Code, Error, Result, sqlstate};
-use postgres::session::DEFAULT_DATABASE;
 use postgres::variables::{TypedVariables, Variables};
 use sql_cluster::Schema;
-
-/// The first name in a statement under which its user could not connect to the database.
-pub(super) fn unknown_database<'s>(statement: &'s AccessStatement, schema: &dyn Schema) -> Option<&'s String> {
-    let user = schema.user_name();
-    statement.databases.iter().find(|name| ![schema.database_name(), DEFAULT_DATABASE, &user].contains(&name.as_str()))
-}
 
 /// Checks the value of a change, and spells the name as the parameter's definition does. Returns a warning for a caller
 /// whose own sessions the parameter would not reach.
 ///
-/// Errors: `Argument` for an unknown database; those of `Variables::set`.
+/// Errors: those of `Variables::set`.
 pub(super) fn complete(
     change: &mut SessionDefaultsChange,
     statement: &AccessStatement,
     schema: &dyn Schema,
 ) -> Result<Option<String>> {
-    if let Some(name) = unknown_database(statement, schema) {
-        let message = format!("database \"{name}\" does not exist");
-        let hint = format!("the only database is \"{}\"", schema.database_name());
-        return Err(Error::precise(Code::Argument, sqlstate::INVALID_CATALOG_NAME, message).with_hint(hint));
-    }
     let mut variables = Variables::new(change.role.as_deref().unwrap_or_default());
     let (name, value) = match &mut change.assignment {
         Assignment::Set { name, value } => (name, value),

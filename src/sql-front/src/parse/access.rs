@@ -43,8 +43,6 @@ pub(crate) fn access_statement(source: &mut StatementParser) -> Result<Option<Ac
         drop_owned(source)?
     } else if word(0, "ALTER") && word(1, "DEFAULT") && word(2, "PRIVILEGES") {
         default_privileges::parse(source, &mut ignored_privileges)?.into()
-    } else if word(0, "ALTER") && word(1, "DATABASE") {
-        session_defaults::alter_database(source)?
     } else if word(0, "ALTER") && gives_owner() {
         set_owner(source, &mut named.routines)?.into()
     } else {
@@ -58,7 +56,7 @@ pub(crate) fn access_statement(source: &mut StatementParser) -> Result<Option<Ac
 #[derive(Default)]
 struct NamedObjects {
     routines: Vec<RoutineName>,
-    databases: Vec<String>,
+    databases: Vec<Vec<String>>,
 }
 
 /// Joins a GRANT or REVOKE with those that follow it in the text.
@@ -215,8 +213,7 @@ fn targets(source: &mut StatementParser, named: &mut NamedObjects) -> Result<Vec
         return parse_list(source, |source| source.name().map(|schema| PrivilegeTarget::of_schema(&schema.text)));
     }
     if source.take_word("DATABASE") {
-        // A cluster is one database, whatever a tool calls it.
-        named.databases.extend(parse_list(source, |source| source.name().map(|name| name.text))?);
+        named.databases.push(parse_list(source, |source| source.name().map(|name| name.text))?);
         return Ok(vec![PrivilegeTarget::Database]);
     }
     // An aggregate is a FUNCTION here, so a table can be called `aggregate`.
@@ -346,6 +343,7 @@ fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> R
 #[derive(Default)]
 struct Options {
     can_log_in: Option<bool>,
+    can_create_databases: Option<bool>,
     /// `Some(None)`: PASSWORD NULL
     password: Option<Option<Password>>,
     valid_until: Option<String>,
@@ -353,11 +351,10 @@ struct Options {
 
 fn options(source: &mut StatementParser) -> Result<Options> {
     /// Options that hold for every role, so they are accepted and ignored.
-    const TRUE: [&str; 6] = ["INHERIT", "NOSUPERUSER", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
-    const OTHERS: [(&str, &str); 10] = [
+    const TRUE: [&str; 5] = ["INHERIT", "NOSUPERUSER", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
+    const OTHERS: [(&str, &str); 9] = [
         ("SUPERUSER", "GRANT admin TO the user"),
         ("CREATEROLE", "GRANT admin TO the user"),
-        ("CREATEDB", "a cluster is one database"),
         ("NOINHERIT", "a member always has the privileges of its roles"),
         ("REPLICATION", "picodata replicates by itself"),
         ("BYPASSRLS", "there is no row-level security"),
@@ -378,6 +375,8 @@ fn options(source: &mut StatementParser) -> Result<Options> {
             options.valid_until = Some(source.parse_with(|parser| parser.parse_literal_string())?);
         } else if let Some(word) = take_any(source, &["LOGIN", "NOLOGIN"]) {
             options.can_log_in = Some(word == "LOGIN");
+        } else if let Some(word) = take_any(source, &["CREATEDB", "NOCREATEDB"]) {
+            options.can_create_databases = Some(word == "CREATEDB");
         } else if source.is_word("PASSWORD") || source.is_word("ENCRYPTED") {
             source.take_word("ENCRYPTED");
             source.expect_word("PASSWORD")?;
@@ -432,7 +431,14 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
     let name = source.name()?.text;
     let options = options(source)?;
     let can_log_in = options.can_log_in.unwrap_or(kind == Some("USER"));
-    let change = AccessChange::CreateRole { name, can_log_in, verifier: None, if_not_exists, valid_until_us: None };
+    let change = AccessChange::CreateRole {
+        name,
+        can_log_in,
+        verifier: None,
+        if_not_exists,
+        valid_until_us: None,
+        can_create_databases: options.can_create_databases.filter(|can| *can),
+    };
     Ok(AccessStatement { password: options.password.flatten(), valid_until: options.valid_until, ..change.into() })
 }
 
@@ -456,8 +462,8 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
             session_defaults::alter_role(source, Some(name))
         };
     }
-    let Options { can_log_in, password, valid_until } = options(source)?;
-    if can_log_in.is_none() && password.is_none() && valid_until.is_none() {
+    let Options { can_log_in, can_create_databases, password, valid_until } = options(source)?;
+    if can_log_in.or(can_create_databases).is_none() && password.is_none() && valid_until.is_none() {
         return source.expected("LOGIN, NOLOGIN, PASSWORD, VALID UNTIL or RENAME TO");
     }
     let takes_away = matches!(password, Some(None));
@@ -466,6 +472,7 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
         can_log_in,
         verifier: takes_away.then(PasswordVerifier::default),
         valid_until_us: None,
+        can_create_databases,
     };
     Ok(AccessStatement { password: password.flatten(), valid_until, ..change.into() })
 }

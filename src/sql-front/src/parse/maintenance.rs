@@ -98,7 +98,7 @@ fn reindex_target(source: &mut StatementParser, statement: &mut Maintenance) -> 
         "INDEX" => statement.index = Some(source.existing_name(NameKind::Index)?),
         "TABLE" => statement.tables.push((source.object_name()?, Vec::new())),
         "SCHEMA" => statement.schema = Some(source.name()?),
-        // There is one database, which has several names.
+        // Nothing is rebuilt, so it does not matter in which database.
         _ => _ = source.name()?,
     }
     Ok(())

@@ -10,6 +10,7 @@ pub(crate) mod cast_names;
 pub(crate) mod clauses;
 mod compound;
 pub(crate) mod copy;
+mod database;
 pub(crate) mod ddl;
 mod default_privileges;
 pub(crate) mod dml;
@@ -626,6 +627,9 @@ impl<'a> StatementParser<'a> {
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
                 excluded_features::check_definition(self)?;
+                if let Some(statement) = database::parse_database_statement(self)? {
+                    return Ok(statement);
+                }
                 if let Some(change) = ddl::namespace::parse_namespace_statement(self)? {
                     return Ok(Statement::Schema(change));
                 }
@@ -714,6 +718,7 @@ impl<'a> StatementParser<'a> {
             Statement::Explain { .. }
             | Statement::Schema(_)
             | Statement::Access(_)
+            | Statement::Database(_)
             | Statement::Call(_)
             | Statement::Channel(_)
             | Statement::Copy(_)

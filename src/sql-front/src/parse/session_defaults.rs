@@ -7,18 +7,6 @@ use crate::statement::routines::SettingChange;
 use model::session_defaults::{Assignment, SessionDefaultsChange};
 use model::{AccessChange, Result};
 
-/// Parses a statement that begins with ALTER DATABASE.
-pub(super) fn alter_database(source: &mut StatementParser) -> Result<AccessStatement> {
-    let at = source.position();
-    ["ALTER", "DATABASE"].iter().try_for_each(|word| source.expect_word(word))?;
-    let database = source.name()?.text;
-    let moves = source.is_word_at(1, "TABLESPACE");
-    if moves || !source.is_word("SET") && !source.is_word("RESET") {
-        return Err(source.unsupported("ALTER DATABASE other than SET and RESET of run-time parameters", at));
-    }
-    parse_change(source, None, Some(database))
-}
-
 /// Parses what follows `ALTER ROLE name`; `role` is None for ALL.
 pub(super) fn alter_role(source: &mut StatementParser, role: Option<String>) -> Result<AccessStatement> {
     let mut database = None;
@@ -29,7 +17,7 @@ pub(super) fn alter_role(source: &mut StatementParser, role: Option<String>) -> 
     parse_change(source, role, database)
 }
 
-fn parse_change(
+pub(super) fn parse_change(
     source: &mut StatementParser,
     role: Option<String>,
     database: Option<String>,
@@ -44,5 +32,5 @@ fn parse_change(
     };
     let change = SessionDefaultsChange { role, is_in_database: database.is_some(), assignment };
     let statement = AccessStatement::from(AccessChange::SetSessionDefaults(change));
-    Ok(AccessStatement { databases: Vec::from_iter(database), takes_current_value, ..statement })
+    Ok(AccessStatement { databases: Vec::from_iter(database.map(|name| vec![name])), takes_current_value, ..statement })
 }

@@ -194,7 +194,7 @@ impl Shared {
         self.commit();
         let mut catalog = lock(&self.catalog);
         let Some(pending) = catalog.prepare(&change)? else { return Ok(()) };
-        let (before, work) = (catalog.state.schema.clone(), catalog.state.schema.pending_table_work());
+        let (before, work) = (catalog.state.schema.clone(), catalog.state.pending_table_work());
         let worked_on = |store: &Mutex<Store>| {
             let mut next = lock(store).clone();
             work.iter().try_for_each(|work| next.apply_table_work(work)).map(|()| next)

@@ -29,9 +29,9 @@ const COLUMNS_MAX: usize = 30_000;
 /// The catalog's record of a pending batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StagedBatch {
-    by: RoleId,
+    pub(crate) by: RoleId,
     /// The original definitions of the tables that use an interim definition while the DDL batch is pending.
-    before: BTreeMap<TableId, Shared<Table>>,
+    pub(crate) before: BTreeMap<TableId, Shared<Table>>,
     pub(crate) work: Vec<PendingTableWork>,
     /// Whether all of its changes concern the catalog alone.
     pub(crate) is_instant: bool,
@@ -71,7 +71,15 @@ impl State {
         let (change, table) = self.validate_change(change, version)?;
         self.set_creator_as_owner(by, &change);
         self.apply_pending_change(&change, table, version);
-        let part = PendingChange { id, change, table, index: self.index, timeout_ms: 0, staging: None };
+        let part = PendingChange {
+            id,
+            change,
+            table,
+            index: self.index,
+            timeout_ms: 0,
+            staging: None,
+            database: self.database(),
+        };
         Ok(self.apply_committed_change(part, version))
     }
 

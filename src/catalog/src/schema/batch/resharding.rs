@@ -64,7 +64,7 @@ impl State {
     /// Aborts a pending change that copies rows, because a replicaset may have lost those that it has received. Their
     /// senders would not send them again, and the commit would drop the originals. The same goes for drafts.
     pub(crate) fn abort_resharding(&mut self, cause: &str, version: u64) -> Vec<Change> {
-        let copies_rows = self.schema.pending_table_work().iter().any(|work| work.rows == ExistingRowsAction::Reshard);
+        let copies_rows = self.pending_table_work().iter().any(|work| work.rows == ExistingRowsAction::Reshard);
         let (reason, mut changes) = (format!("{cause} while rows were being copied"), Vec::new());
         if let Some(id) = self.schema.pending.as_ref().filter(|_| copies_rows).map(|pending| pending.id) {
             changes = self.schema_abort(id, &reason, version).unwrap_or_default();

@@ -65,7 +65,7 @@ proptest! {
         prop_assert_eq!(visible_schema(&aborted, |_| true), visible_schema(&before, |_| true));
 
         // Nothing is left to build after the commit.
-        let work = pending.schema.pending_table_work();
+        let work = pending.pending_table_work();
         for table in committed.schema.tables.values() {
             let built = work.iter().map(|work| &work.table).find(|built| built.id == table.id);
             let built = built.unwrap_or_else(|| before.schema.table_by_id(table.id).unwrap());

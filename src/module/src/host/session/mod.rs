@@ -13,7 +13,7 @@ pub use peer_session::PeerSession;
 use crate::host::audit::{self, Client};
 use crate::host::context;
 use model::ExecutorChoice;
-use model::{RoleId, TransactionId};
+use model::{DatabaseId, RoleId, TransactionId};
 use postgres::session::ClientSession;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ pub struct Session {
     settings: Settings,
     /// Looked up on first use, because operations by key do not need it.
     origin: OnceCell<SessionOrigin>,
+    database: DatabaseId,
     pid: Option<i32>,
     client_session: Option<Arc<ClientSession>>,
 }
@@ -82,7 +83,15 @@ impl Session {
     /// Creates a session that does not depend on Tarantool's, with the default settings.
     pub fn new(user: u32, origin: SessionOrigin) -> Self {
         let settings = Settings::default();
-        Self { user, is_acting: false, settings, origin: origin.into(), pid: None, client_session: None }
+        Self {
+            user,
+            is_acting: false,
+            settings,
+            origin: origin.into(),
+            database: DatabaseId::MAIN,
+            pid: None,
+            client_session: None,
+        }
     }
 
     /// Creates the session of a call on the running fiber: as the role of `acting_as` if there is one, otherwise as the
@@ -97,6 +106,7 @@ impl Session {
             is_acting,
             settings: Settings::default(),
             origin: OnceCell::new(),
+            database: DatabaseId::MAIN,
             pid: None,
             client_session: None,
         }
@@ -114,12 +124,22 @@ impl Session {
 
     /// Returns the same session for a client of the PostgreSQL protocol.
     pub fn with_client_session(self, client_session: Arc<ClientSession>) -> Self {
-        Self { pid: Some(client_session.identity.pid), client_session: Some(client_session), ..self }
+        let database = client_session.identity.database_id;
+        Self { database, pid: Some(client_session.identity.pid), client_session: Some(client_session), ..self }
     }
 
     /// Returns the same session for a console, which has a pid but neither PostgreSQL's dialect nor its parameters.
     pub fn with_pid(self, pid: i32) -> Self {
         Self { pid: Some(pid), ..self }
+    }
+
+    /// Returns the same session for statements in another database.
+    pub fn with_database(self, database: DatabaseId) -> Self {
+        Self { database, ..self }
+    }
+
+    pub fn database(&self) -> DatabaseId {
+        self.database
     }
 
     /// The number under which the session is listed and its statements are cancelled, if it outlasts a call.

@@ -158,7 +158,7 @@ impl StateMachine {
 
     /// Marks global tables whose spaces have not arrived as unreadable.
     fn mark_missing_unreadable(&self) -> Result<()> {
-        let tables = self.state.schema.tables.values().filter(is_operable_global).map(|table| table.id);
+        let tables = self.state.all_tables().filter(is_operable_global).map(|table| table.id);
         let transaction = Transaction::begin()?;
         for table in tables.filter(|table| !self.deferred_writes.has(*table)) {
             if !self.rows.is_ready(&self.state, table)? {
@@ -249,7 +249,7 @@ impl StateMachine {
     }
 
     fn definition(&self, table: TableId) -> Result<Arc<Table>> {
-        let found = self.state.schema.table_by_id(table).map(Shared::arc);
+        let found = self.state.table_by_id(table).map(Shared::arc);
         found.ok_or_else(|| Error::internal("received rows for a table that is not in the catalog"))
     }
 
@@ -369,7 +369,7 @@ impl StateMachine {
 
     /// Applies the effects of a schema change on the rows of a global table.
     fn follow_schema(&self, change: &SchemaChange, table: TableId) -> Result<()> {
-        let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
+        let is_global = || self.state.table_by_id(table).is_some_and(|table| table.is_global());
         match change {
             SchemaChange::CreateTable { .. } if is_global() && !self.rows.is_ready(&self.state, table)? => {
                 self.deferred_writes.set_unreadable(table)
@@ -392,7 +392,7 @@ impl StateMachine {
     fn install(&mut self, snapshot: &SnapshotContents<'_>) -> Result<()> {
         let SnapshotContents { index, state, .. } = snapshot;
         self.discard_deferred()?;
-        for table in state.schema.tables.values().filter(is_operable_global) {
+        for table in state.all_tables().filter(is_operable_global) {
             if self.rows.is_ready(state, table.id)? {
                 self.rows.clear(state, table.id)?;
                 snapshot.rows(table.id).try_for_each(|rows| self.rows.load(state, table.id, rows))?;
@@ -410,7 +410,7 @@ impl StateMachine {
     /// Whether this instance has all rows of global tables. It must not send a snapshot otherwise.
     pub fn has_all_rows(&self) -> bool {
         self.deferred_writes.is_empty()
-            && self.state.schema.tables.values().filter(is_operable_global).all(|table| self.rows.has_space(table.id))
+            && self.state.all_tables().filter(is_operable_global).all(|table| self.rows.has_space(table.id))
     }
 
     /// Takes a snapshot for another instance: the data for Raft's message, and the rows.

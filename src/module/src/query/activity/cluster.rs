@@ -5,11 +5,12 @@ use crate::host::{Call, Deadline};
 use crate::node;
 use catalog::Identity;
 use model::access::{ADMIN, OPERATOR};
-use model::{Code, Error, Result, RoleId, TransactionId};
+use model::{Code, DatabaseId, Error, Result, RoleId, TransactionId};
 use postgres::activity::terminated_error;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 use transactions::advisory::{Owner, session_owner};
 use transactions::protocol::unexpected_response;
@@ -33,8 +34,20 @@ pub enum Signal {
 enum Request {
     Sessions,
     Transactions,
-    Identify { pid: i32 },
-    Signal { pid: i32, secret: i32, signal: Signal },
+    Identify {
+        pid: i32,
+    },
+    /// Waits for the sessions of a database to end, and lists those that have not. Since format 18.
+    Remaining {
+        database: DatabaseId,
+        except: Option<i32>,
+        wait_ms: u64,
+    },
+    Signal {
+        pid: i32,
+        secret: i32,
+        signal: Signal,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,6 +75,8 @@ pub struct SessionInfo {
     pub role: RoleId,
     pub user: String,
     pub database: String,
+    #[serde(default)]
+    pub database_id: DatabaseId,
     pub application: String,
     pub peer: SocketAddr,
     /// The version of TLS, the cipher and the bits of its key.
@@ -84,6 +99,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             let ids = |entry: &Entry| Some((entry.transaction()?.current_id(), entry.client.identity.pid));
             Response::Transactions(of_open_sessions(ids))
         }
+        Request::Remaining { database, except, wait_ms } => {
+            Response::Sessions(remaining(database, except, Deadline::after_ms(wait_ms)))
+        }
         Request::Identify { pid } => Response::Identified(find(pid).map(|entry| (entry.role, entry.secret))),
         Request::Signal { pid, secret, signal } => Response::Signalled(deliver(pid, secret, signal)),
     };
@@ -94,6 +112,17 @@ fn of_open_sessions<T>(pick: impl Fn(&Entry) -> Option<T>) -> Vec<T> {
     SESSIONS.with_borrow(|all| all.values().filter(|it| !it.is_closed.get()).filter_map(|it| pick(it)).collect())
 }
 
+fn remaining(database: DatabaseId, except: Option<i32>, deadline: Deadline) -> Vec<SessionInfo> {
+    let counts = |it: &&Rc<Entry>| it.client.identity.database_id == database && Some(it.client.identity.pid) != except;
+    while let Some(entry) = SESSIONS.with_borrow(|all| all.values().find(counts).cloned()) {
+        let has_ended = || find(entry.client.identity.pid).is_none().then_some(());
+        if entry.ended.wait_until(deadline, "the end of the session", has_ended).is_err() {
+            break;
+        }
+    }
+    SESSIONS.with_borrow(|all| all.values().filter(counts).map(|entry| describe(entry)).collect())
+}
+
 fn describe(entry: &Entry) -> SessionInfo {
     let (identity, progress) = (&entry.client.identity, entry.client.activity.progress());
     SessionInfo {
@@ -101,6 +130,7 @@ fn describe(entry: &Entry) -> SessionInfo {
         role: entry.role,
         user: identity.user.clone(),
         database: identity.database.clone(),
+        database_id: identity.database_id,
         application: entry.client.variables().application_name().to_owned(),
         peer: identity.peer,
         encryption: identity.port.encryption.as_ref().map(|it| (it.version.into(), it.cipher.clone(), it.key_bits)),
@@ -136,12 +166,16 @@ fn ask_about(pid: i32, request: Request, deadline: Deadline) -> Result<Option<Re
 
 /// Sends a request to all online instances, and returns the responses of those that answer.
 fn ask_all(request: Request) -> Result<impl Iterator<Item = Response>> {
+    Ok(ask_each(request, LIST_TIMEOUT)?.flatten())
+}
+
+fn ask_each(request: Request, timeout: Duration) -> Result<impl Iterator<Item = Result<Response>>> {
     let node = node::get()?;
     let state = node.state();
     let names = state.topology.instances.values().filter(|it| it.is_online() || it.name == node.me.name);
     let names = names.map(|it| it.name.clone()).collect();
-    let answers = node.request_each(names, ACTIVITY_RPC, &encode(&(request,))?, LIST_TIMEOUT)?;
-    Ok(answers.into_iter().filter_map(|(_, answer)| decode(&answer.ok()?).ok()))
+    let answers = node.request_each(names, ACTIVITY_RPC, &encode(&(request,))?, timeout)?;
+    Ok(answers.into_iter().map(|(_, answer)| decode(&answer?)))
 }
 
 /// Handles the message CancelRequest. Its sender is not logged in, and learns nothing about the outcome.
@@ -177,6 +211,20 @@ pub fn signal(by: &Identity, pid: i32, signal: Signal, deadline: Deadline) -> Re
 pub fn sessions() -> Result<Vec<SessionInfo>> {
     let of = |response| if let Response::Sessions(all) = response { all } else { Vec::new() };
     Ok(ask_all(Request::Sessions)?.flat_map(of).collect())
+}
+
+/// Waits up to `wait_ms` for the sessions of a database to end, and returns those that have not.
+///
+/// Errors: those of an online instance that does not answer.
+pub fn remaining_sessions(database: DatabaseId, except: Option<i32>, wait_ms: u64) -> Result<Vec<SessionInfo>> {
+    let mut all = Vec::new();
+    for response in
+        ask_each(Request::Remaining { database, except, wait_ms }, Duration::from_millis(wait_ms + SIGNAL_MS))?
+    {
+        let Response::Sessions(sessions) = response? else { return Err(unexpected_response()) };
+        all.extend(sessions);
+    }
+    Ok(all)
 }
 
 /// The sessions that the cluster's transactions belong to.

@@ -47,7 +47,8 @@ impl ConsoleSession {
     /// Opens and registers a console session. No other session may have the id of `session`'s origin.
     pub fn new(session: Session, registration: Registration, block: Block) -> Self {
         let client = Arc::clone(&registration.client);
-        let state = State { session: session.with_pid(client.identity.pid), block, registration: Some(registration) };
+        let session = session.with_pid(client.identity.pid).with_database(client.identity.database_id);
+        let state = State { session, block, registration: Some(registration) };
         Self { client, state: Mutex::new(state) }
     }
 

@@ -16,6 +16,7 @@ use super::{advisory, running};
 use crate::host::{Deadline, Event, Session, fiber, inbox, random};
 use crate::node;
 use crate::router::coordinator::{StatementScope, Transaction};
+use catalog::State;
 use foldhash::HashMap;
 use model::{Code, Error, RaftId, Result, RoleId, sqlstate};
 use postgres::activity::cancelled_error;
@@ -41,6 +42,7 @@ struct Entry {
 }
 
 tx_local! {
+    static ACCESS_VERSION: Cell<u64> = const { Cell::new(0) };
     static LOGINS_VERSION: Cell<u64> = const { Cell::new(0) };
     static SESSIONS: RefCell<HashMap<i32, Rc<Entry>>> = RefCell::default();
     /// The counter from which pids are made. It starts at random, so that a restart does not repeat them at once.
@@ -55,10 +57,10 @@ pub struct Registration {
     pub secret: i32,
 }
 
-/// Creates the session of a client that has logged in.
+/// Creates the session of a client that has logged in, in the current database of `state`.
 ///
 /// Errors: `LimitExceeded` when no pid is left.
-pub fn register(role: RoleId, user: String, database: String, peer: SocketAddr, port: Port) -> Result<Registration> {
+pub fn register(role: RoleId, user: String, state: &State, peer: SocketAddr, port: Port) -> Result<Registration> {
     let first = node::get()?.me.raft_id.saturating_mul(PIDS_PER_INSTANCE);
     let mut candidates = (0..PIDS_PER_INSTANCE).map_while(|_| {
         LAST_NUMBER.set((LAST_NUMBER.get() + 1) % PIDS_PER_INSTANCE);
@@ -69,7 +71,8 @@ pub fn register(role: RoleId, user: String, database: String, peer: SocketAddr, 
     })?;
     let [a, b, c, d, ..] = random::bytes()?;
     let secret = i32::from_ne_bytes([a, b, c, d]);
-    let client = Arc::new(ClientSession::new(SessionIdentity { pid, user, database, peer, port }));
+    let (database_id, database) = (state.database(), state.database_name(state.database()).to_owned());
+    let client = Arc::new(ClientSession::new(SessionIdentity { pid, user, database, database_id, peer, port }));
     let entry = Entry {
         client: Arc::clone(&client),
         role,
@@ -114,7 +117,7 @@ fn close(pid: i32) {
 
 /// Marks the sessions of users who may not log in any more. Their connections serve cursors and notifications without
 /// asking the tx thread.
-pub fn on_catalog_change(state: &catalog::State) {
+pub fn on_catalog_change(state: &State) {
     if LOGINS_VERSION.replace(state.access.logins_version) != state.access.logins_version {
         SESSIONS.with_borrow(|sessions| {
             for entry in sessions.values() {
@@ -122,6 +125,19 @@ pub fn on_catalog_change(state: &catalog::State) {
             }
         });
     }
+    if ACCESS_VERSION.replace(state.access.version) != state.access.version {
+        end_sessions_of_lost_databases(state);
+    }
+}
+
+/// A session can begin between the check of DROP DATABASE or RENAME, and its log entry.
+fn end_sessions_of_lost_databases(state: &State) {
+    let lost: Vec<i32> = SESSIONS.with_borrow(|sessions| {
+        let all = sessions.values().map(|entry| &entry.client.identity);
+        all.filter(|it| state.database_name(it.database_id) != it.database).map(|it| it.pid).collect()
+    });
+    let message = "terminating connection because its database was dropped or renamed";
+    lost.into_iter().for_each(|pid| terminate(pid, Error::precise(Code::Cancelled, sqlstate::ADMIN_SHUTDOWN, message)));
 }
 
 fn find(pid: i32) -> Option<Rc<Entry>> {

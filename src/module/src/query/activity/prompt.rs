@@ -123,7 +123,7 @@ fn open(caller: &Session, block: Block) -> Result<Prompt> {
     let peer = session::peer_of(origin.id).unwrap_or(NO_ADDRESS);
     // Only PostgreSQL's dialect shows the server's end of a connection.
     let port = Port { address: NO_ADDRESS, sessions_max: 0, encryption: None };
-    let registration = super::register(user, name, node.config.cluster.clone(), peer, port)?;
+    let registration = super::register(user, name, &node.state(), peer, port)?;
     registration.client.variables().set("application_name", Some(APPLICATION_NAME), false)?;
     let console = Arc::new(ConsoleSession::new(Session::new(user, origin), registration, block));
     bridge::spawn(Arc::clone(&console).close_when_ended())?;

@@ -7,6 +7,7 @@ use crate::query::{advisory, transaction_tables};
 use crate::router::coordinator::table_locks::{self, Listing};
 use crate::storage::transactions::deadlocks::collect_waits;
 use catalog::{Identity, State};
+use model::DatabaseId;
 use model::access::MONITOR;
 use model::table_lock::LockTarget;
 use model::{LockMode, Result, Value};
@@ -94,7 +95,7 @@ fn activity_row(session: &SessionInfo, waiter: Option<&Waiter>, is_visible: bool
         None => [text("Client"), text("ClientRead")],
     };
     let public = [
-        integer(oids::DATABASE),
+        integer(oids::of_database(session.database_id)),
         text(&session.database),
         integer(session.pid),
         Value::Null, // leader_pid
@@ -140,20 +141,27 @@ pub async fn lock_rows(state: Arc<State>) -> Result<Vec<Vec<Value>>> {
     let collect = || Ok((transaction_tables::locks()?, TransactionOwners::collect()?, advisory::all_claims()));
     let (on_rows, owners, advisory) = bridge::on_tx_fiber(collect).await?;
     let on_rows = on_rows.into_iter().filter_map(|lock| {
-        let locked = Locked::Tuple(oids::of_table(state.schema.tables.get(&lock.table)?));
-        Some(lock_row(&locked, owners.of(lock.id), tuple_mode_name(lock.mode), lock.blockers.is_none()))
+        let locked = Locked::Tuple(oids::of_table(state.schema_in(lock.database).tables.get(&lock.table)?));
+        Some(lock_row(lock.database, &locked, owners.of(lock.id), tuple_mode_name(lock.mode), lock.blockers.is_none()))
     });
     let advisory = advisory.into_iter().map(|info| {
         let (claim, is_granted) = (info.claim, info.blockers.is_none());
-        lock_row(&Locked::Advisory(claim.key), claim.owner, advisory::mode_name(claim.is_shared), is_granted)
+        lock_row(
+            claim.key.database(),
+            &Locked::Advisory(claim.key),
+            claim.owner,
+            advisory::mode_name(claim.is_shared),
+            is_granted,
+        )
     });
     let (listing, newest) = bridge::on_tx_fiber(|| Ok((table_locks::list(true)?, crate::node::get()?.state()))).await?;
     Ok(on_rows.chain(advisory).chain(relation_rows(&state, &newest, &listing)).collect())
 }
 
 fn relation_rows(view: &State, state: &State, listing: &Listing) -> Vec<Vec<Value>> {
-    let tables = state.schema.tables.values().chain(view.schema.tables.values());
-    let table_oids: BTreeMap<_, _> = tables.map(|table| (table.id, oids::of_table(table))).collect();
+    let tables = state.all_tables().chain(view.all_tables());
+    let table_oids: BTreeMap<_, _> =
+        tables.map(|table| (table.id, (table.location.database, oids::of_table(table)))).collect();
     let in_catalog = state
         .transactions
         .locks
@@ -164,11 +172,11 @@ fn relation_rows(view: &State, state: &State, listing: &Listing) -> Vec<Vec<Valu
     let locks: BTreeMap<_, _> =
         listing.weak_locks.iter().map(|lock| (*lock, true)).chain(in_catalog).chain(awaited).collect();
     let rows = locks.into_iter().filter_map(|((owner, target, mode), is_granted)| {
-        let oid = match target {
+        let (database, oid) = match target {
             LockTarget::Table(id) => *table_oids.get(&id)?,
-            LockTarget::Sequence(id) => oids::of_sequence(id),
+            LockTarget::Sequence(id) => (state.sequences_with(id)?.0, oids::of_sequence(id)),
         };
-        Some(lock_row(&Locked::Relation(oid), owner, &format!("{mode:?}Lock"), is_granted))
+        Some(lock_row(database, &Locked::Relation(oid), owner, &format!("{mode:?}Lock"), is_granted))
     });
     rows.collect()
 }
@@ -182,12 +190,14 @@ fn tuple_mode_name(mode: LockMode) -> &'static str {
     }
 }
 
-fn lock_row(locked: &Locked, owner: Owner, mode: &str, is_granted: bool) -> Vec<Value> {
+fn lock_row(database: DatabaseId, locked: &Locked, owner: Owner, mode: &str, is_granted: bool) -> Vec<Value> {
     let (kind, relation, numbers) = match *locked {
         Locked::Relation(oid) => ("relation", integer(oid), None),
         Locked::Tuple(table) => ("tuple", integer(table), None),
-        Locked::Advisory(Key::One(key)) => ("advisory", Value::Null, Some([(key >> 32) as u32, key as u32, 1])),
-        Locked::Advisory(Key::Two(first, second)) => {
+        Locked::Advisory(Key::One(key) | Key::OneIn(_, key)) => {
+            ("advisory", Value::Null, Some([(key >> 32) as u32, key as u32, 1]))
+        }
+        Locked::Advisory(Key::Two(first, second) | Key::TwoIn(_, first, second)) => {
             ("advisory", Value::Null, Some([first.cast_unsigned(), second.cast_unsigned(), 2]))
         }
     };
@@ -195,7 +205,7 @@ fn lock_row(locked: &Locked, owner: Owner, mode: &str, is_granted: bool) -> Vec<
     let pid = pid_of(owner);
     vec![
         text(kind),
-        integer(oids::DATABASE),
+        integer(oids::of_database(database)),
         relation,
         Value::Null, // page
         Value::Null, // tuple

@@ -210,7 +210,7 @@ impl LockHolder {
     /// Changes the uses of an owner's locks, or of one of them, and releases those that have none left. Returns whether
     /// anything has changed. If the leader can be reached, the locks are free when this returns.
     pub fn release(&self, owner: Owner, only: Option<(Key, bool)>, change: impl Fn(&mut LockUses)) -> bool {
-        let every = ((Key::One(i64::MIN), false), (Key::Two(i32::MAX, i32::MAX), true));
+        let every = ((Key::MIN, false), (Key::MAX, true));
         let (first, last) = only.map_or(every, |lock| (lock, lock));
         let mut has_changed = false;
         let is_unused = |_: &ClaimName, claim: &mut LocalClaim| {

@@ -19,6 +19,7 @@ use crate::storage::transactions::draining;
 use catalog::op::FORMAT_WITH_POSTGRES;
 use holder::{Acquisition, ClaimName, LockUses};
 use messages::{ANSWER_MS, Request, Response, Term};
+use model::DatabaseId;
 use model::{Code, Error, Result, sqlstate};
 use postgres::session::{ClientSession, Notice, Severity};
 use sql::cluster::AdvisoryLock;
@@ -28,6 +29,7 @@ use transactions::advisory::{ClaimInfo, Key, Owner, session_owner};
 /// The ways in which a lock can be taken.
 #[derive(Clone, Copy)]
 pub struct LockOptions {
+    pub database: DatabaseId,
     /// Whether the lock lasts until the end of the transaction, instead of until it is released.
     pub is_for_transaction: bool,
     pub waits: bool,
@@ -40,10 +42,12 @@ pub fn start() {
     draining::set_advisory_waits(|| deadlocks::waits_of_transactions(&waiting_claims()));
 }
 
-fn key_of(lock: AdvisoryLock) -> Key {
+fn key_of(database: DatabaseId, lock: AdvisoryLock) -> Key {
     match lock.first {
-        Some(first) => Key::Two(first, lock.key as i32),
-        None => Key::One(lock.key),
+        Some(first) if database.is_main() => Key::Two(first, lock.key as i32),
+        None if database.is_main() => Key::One(lock.key),
+        Some(first) => Key::TwoIn(database, first, lock.key as i32),
+        None => Key::OneIn(database, lock.key),
     }
 }
 
@@ -55,7 +59,7 @@ pub fn lock(
     client: Option<&ClientSession>,
     statement: &StatementScope,
     lock: AdvisoryLock,
-    LockOptions { is_for_transaction, waits }: LockOptions,
+    LockOptions { database, is_for_transaction, waits }: LockOptions,
     deadline: Deadline,
 ) -> Result<bool> {
     propose::await_format(node::get()?, FORMAT_WITH_POSTGRES, deadline)?;
@@ -84,7 +88,7 @@ pub fn lock(
     };
     let until =
         transaction.lock_timeout.get().filter(|_| waits).map_or(deadline, |it| deadline.min(Deadline::after(it)));
-    let name = ClaimName { owner, key: key_of(lock), is_shared: lock.is_shared };
+    let name = ClaimName { owner, key: key_of(database, lock), is_shared: lock.is_shared };
     let call = Acquisition { name, waits, deadline: until, check: &|| statement.check(), add_use: &add_use, on_loss };
     holder.acquire(&call).map_err(|error| match error.code {
         Code::Timeout if until < deadline => {
@@ -102,7 +106,8 @@ pub fn no_session_error() -> Error {
 
 /// Gives up one use of a session-level lock. Returns false, with a warning, if the session does not hold it.
 pub fn unlock(client: &ClientSession, lock: AdvisoryLock) -> bool {
-    let (owner, only) = (session_owner(client.identity.pid), Some((key_of(lock), lock.is_shared)));
+    let (owner, only) =
+        (session_owner(client.identity.pid), Some((key_of(client.identity.database_id, lock), lock.is_shared)));
     let give_up = |uses: &mut LockUses| uses.by_session = uses.by_session.saturating_sub(1);
     let was_held = holder::existing().is_some_and(|holder| holder.release(owner, only, give_up));
     if !was_held {

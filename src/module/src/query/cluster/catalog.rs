@@ -7,6 +7,7 @@ use crate::host::Deadline;
 use crate::host::audit;
 use crate::node::cancellable_change::CancellableChange;
 use crate::node::{self, propose, schema_change};
+use crate::query::databases::Requester;
 use crate::query::placement;
 use crate::query::schema;
 use crate::query::temporary;
@@ -15,6 +16,7 @@ use crate::router::sequences;
 use async_trait::async_trait;
 use catalog::CasGuard;
 use catalog::transactions::DraftChange;
+use model::database::{self, DatabaseChange};
 use model::{AccessChange, Code, Error, RequiredRights, Result, SchemaChange, sqlstate};
 use postgres::session::{Notice, Severity};
 use sql::cluster::{CatalogWriter, PlacementStatement, Schema};
@@ -26,7 +28,8 @@ impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        let key = self.call.key();
+        let (key, database) = (self.call.key(), self.admission.database);
+        let change = move || propose::in_database(database, change);
         let holder = move || key?.failed_statement().ok()?.transaction.lock_holder().map(CasGuard::LockHolder);
         let propose = move || audit::with_client(client, || propose::with_cas_guard(guard.or_else(holder), change));
         let proposed = bridge::on_tx_fiber(propose).await?;
@@ -39,6 +42,10 @@ impl ClusterAdapter {
     pub fn change_canceller(&self) -> impl FnOnce() -> bool + use<> {
         let call = Arc::clone(&self.call);
         move || call.first_change.get().is_some_and(|change| change.cancel())
+    }
+
+    fn requester(&self) -> Requester {
+        Requester { role: self.role(), database: self.admission.database, pid: self.pid }
     }
 
     async fn add_to_draft(&self, change: DraftChange, deadline: Instant) -> Result<()> {
@@ -115,7 +122,7 @@ impl CatalogWriter for ClusterAdapter {
 
     fn has_transactional_ddl(&self) -> bool {
         let client = self.client_session.as_ref();
-        let Some((client, schema)) = client.zip(schema::of_client(client)) else { return false };
+        let Some((client, schema)) = client.zip(client.and_then(|it| schema::of_client(it))) else { return false };
         let is_in_transaction = (self.call.is_interactive || self.is_for_body) && !self.call.is_bound;
         schema.has_draft()
             || is_in_transaction
@@ -133,7 +140,25 @@ impl CatalogWriter for ClusterAdapter {
         self.admission.reauthorize()
     }
 
+    async fn change_database(&self, change: DatabaseChange, force: bool, deadline: Instant) -> Result<()> {
+        if self.call.is_interactive || self.call.is_bound || self.is_for_body {
+            return Err(database::in_transaction_error());
+        }
+        let (requester, checked) = (self.requester(), change.clone());
+        self.on_own_fiber(move |_| requester.prepare(&checked, force, Deadline::at(deadline))).await?;
+        let first = Arc::clone(self.call.first_change.get_or_init(Arc::default));
+        self.propose(move || {
+            first.run(SchemaChange::Database(change), requester.role, Deadline::at(deadline))?;
+            schema_change::await_definitions(node::get()?, Deadline::at(deadline))
+        })
+        .await
+    }
+
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
+        if let AccessChange::AlterDatabase { .. } = change {
+            let (requester, checked) = (self.requester(), change.clone());
+            self.on_own_fiber(move |_| requester.prepare_alteration(&checked, Deadline::at(deadline))).await?;
+        }
         let by = self.role();
         let propose = |change| async move {
             match self.has_transactional_ddl() {

@@ -26,6 +26,7 @@ use crate::router::coordinator::{StatementKey, StatementScope};
 use crate::storage;
 use ::catalog::CasGuard;
 use call::SharedCall;
+use model::DatabaseId;
 use model::access::ADMIN;
 use model::{Code, Error, Result, RoleId, TableId};
 use nesting::CalledRoutines;
@@ -45,6 +46,8 @@ pub struct ClusterAdapter {
     /// The client to name in audit events.
     client: Option<Client>,
     client_session: Option<Arc<ClientSession>>,
+    /// That of the session, also for a console.
+    pid: Option<i32>,
     unreplicated_reads: UnreplicatedReads,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
@@ -120,20 +123,25 @@ impl ClusterAdapter {
 
     /// Like `for_session`, for a statement that does not run.
     pub fn for_planning(session: &Session) -> Result<Self> {
-        let admission =
-            StatementAuthorization::of(access::caller(session)?).with_client(session.client_session().cloned());
+        let admission = StatementAuthorization::of_session(session)?;
         let origin = session.origin();
         Ok(Self {
             admission,
             client: origin.client.clone(),
             client_session: session.client_session().cloned(),
             caller: origin.function_caller,
+            pid: session.pid(),
             ..Self::default()
         })
     }
 
-    pub fn for_fragment(key: QueryKey, fragment_context: Option<Context>, replicas: Option<ReplicaChoice>) -> Self {
-        let admission = StatementAuthorization::of_fragment(fragment_context.map(|context| context.id));
+    pub fn for_fragment(
+        key: QueryKey,
+        database: DatabaseId,
+        fragment_context: Option<Context>,
+        replicas: Option<ReplicaChoice>,
+    ) -> Self {
+        let admission = StatementAuthorization::of_fragment(database, fragment_context.map(|context| context.id));
         Self {
             admission,
             fragment: Some(key),

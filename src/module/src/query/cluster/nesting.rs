@@ -116,9 +116,7 @@ impl NestedExecution for ClusterAdapter {
             ended?;
             if let Some(client) = client.filter(|_| is_noticeable) {
                 client.table_locks.clear();
-                let message = postgres::control::COMMITTED_BEFORE_SCHEMA_CHANGE.to_owned();
-                let sqlstate = sqlstate::SUCCESSFUL_COMPLETION;
-                client.notify(Notice { severity: Severity::Notice, sqlstate, message });
+                client.notify_of_early_commit();
             }
             Ok(())
         })
@@ -164,7 +162,7 @@ fn check_boundary(
             let is_within = transaction.has_changes()
                 || transaction.has_draft()
                 || (transaction.is_interactive && variables.is_in_block());
-            if is_within && !variables.current().commits_before_schema_change {
+            if is_within && !variables.current().allows_early_commit {
                 return Err(postgres::control::schema_change_in_transaction_error());
             }
             Ok(is_within)

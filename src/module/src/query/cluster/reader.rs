@@ -92,7 +92,9 @@ impl DataReader for ClusterAdapter {
         deadline: Instant,
     ) -> Result<Box<dyn FragmentFrames>> {
         let context = self.read_context_lookup(ReadLocation::Master(to.clone()));
-        self.explain_read_error(fragments::start(to, request, context, self.replicas.current(), deadline).await).await
+        let started =
+            fragments::start(to, self.admission.database, request, context, self.replicas.current(), deadline);
+        self.explain_read_error(started.await).await
     }
 
     async fn rows(

@@ -8,11 +8,19 @@ use crate::query::{lua, lua_calls, scripts};
 use crate::router::coordinator::StatementScope;
 use crate::storage;
 use async_trait::async_trait;
-use model::{Result, Routine, Value};
+use model::{Code, Error, Result, Routine, Value};
 use sql::cluster::{RoutineRunner, ScriptInput};
 use sql::result::StatementResult;
 use std::sync::Arc;
 use std::time::Instant;
+
+impl ClusterAdapter {
+    /// The functions that Lua calls know only the tables of the main database.
+    fn check_lua_is_available(&self) -> Result<()> {
+        let error = || Error::new(Code::Unsupported, "Lua procedures run only in the main database");
+        if self.admission.database.is_main() { Ok(()) } else { Err(error().with_hint("write it in PL/pgSQL")) }
+    }
+}
 
 #[async_trait]
 impl RoutineRunner for ClusterAdapter {
@@ -23,9 +31,9 @@ impl RoutineRunner for ClusterAdapter {
         input: ScriptInput,
         deadline: Instant,
     ) -> Result<StatementResult> {
-        let routine = Arc::clone(routine);
+        let (routine, database) = (Arc::clone(routine), self.admission.database);
         self.in_statement(move |statement| {
-            scripts::run(statement, &routine, definitions, &input, Deadline::at(deadline))
+            scripts::run(statement, &routine, database, definitions, &input, Deadline::at(deadline))
         })
         .await
     }
@@ -37,6 +45,7 @@ impl RoutineRunner for ClusterAdapter {
         arguments: Vec<Value>,
         deadline: Instant,
     ) -> Result<Vec<u8>> {
+        self.check_lua_is_available()?;
         let (routine, role) = (Arc::clone(routine), self.role());
         let client = self.client.clone();
         let run = self.work_in_statement(move |caller: &StatementScope| match caller.is_open() {
@@ -47,6 +56,7 @@ impl RoutineRunner for ClusterAdapter {
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
+        self.check_lua_is_available()?;
         let routine = Arc::clone(routine);
         bridge::on_tx_fiber(move || storage::programs::compile(&routine)).await
     }

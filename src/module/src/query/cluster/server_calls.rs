@@ -7,6 +7,7 @@ use crate::query::activity::cluster::{self, Signal, SignalOutcome};
 use crate::query::advisory::{self, LockOptions};
 use crate::router::coordinator::StatementScope;
 use catalog::Identity;
+use model::DatabaseId;
 use model::table_lock::LockTarget;
 use model::{Result, sqlstate};
 use postgres::session::{ClientSession, Notice, Severity};
@@ -16,9 +17,10 @@ use std::time::Instant;
 
 impl ClusterAdapter {
     pub(super) async fn run_server_call(&self, call: ServerCall, deadline: Instant) -> Result<bool> {
-        let client = self.client_session.clone();
+        let (client, database) = (self.client_session.clone(), self.admission.database);
         let by = self.admission.user().map_or_else(Identity::admin, |user| user.identity.clone());
-        self.on_own_fiber(move |statement| run(call, client.as_ref(), statement, &by, Deadline::at(deadline))).await
+        self.on_own_fiber(move |statement| run(call, database, client.as_ref(), statement, &by, Deadline::at(deadline)))
+            .await
     }
 
     /// Like `in_statement`, for work that may wait for long.
@@ -35,6 +37,7 @@ impl ClusterAdapter {
 
 fn run(
     call: ServerCall,
+    database: DatabaseId,
     shared_client: Option<&Arc<ClientSession>>,
     statement: &StatementScope,
     by: &Identity,
@@ -53,7 +56,7 @@ fn run(
     };
     match call {
         ServerCall::Lock { lock, is_for_transaction, waits } => {
-            advisory::lock(client, statement, lock, LockOptions { is_for_transaction, waits }, deadline)
+            advisory::lock(client, statement, lock, LockOptions { database, is_for_transaction, waits }, deadline)
         }
         ServerCall::LockTable { table, mode, waits } => {
             let client = shared_client.ok_or_else(advisory::no_session_error)?;
@@ -65,7 +68,9 @@ fn run(
             session().map(|client| advisory::unlock(client, lock))
         }
         ServerCall::UnlockAll => session().map(advisory::unlock_all).map(|()| true),
-        ServerCall::Channels(actions) => statement.act_on_channels(shared_client, actions, deadline).map(|()| true),
+        ServerCall::Channels(actions) => {
+            statement.act_on_channels(database, shared_client, actions, deadline).map(|()| true)
+        }
         ServerCall::Cancel { pid } => signal(pid, Signal::Cancel),
         ServerCall::Terminate { pid, wait_ms } => signal(pid, Signal::Terminate { wait_ms }),
     }

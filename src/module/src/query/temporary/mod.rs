@@ -5,11 +5,11 @@ pub mod orphans;
 
 use crate::bridge;
 use crate::host::Deadline;
-use crate::node::{self, schema_change};
+use crate::node::{self, propose, schema_change};
 use catalog::State;
 use model::access::ADMIN;
 use model::temporary;
-use model::{Result, SchemaChange};
+use model::{DatabaseId, Result, SchemaChange};
 use postgres::session::ClientSession;
 
 /// The time for one cleanup of a session's objects.
@@ -25,7 +25,7 @@ pub fn track(client: Option<&ClientSession>, change: impl FnOnce() -> Result<()>
     let (Some(client), Ok(node)) = (client.filter(|client| client.temporary.is_in_use()), node::get()) else {
         return (false, change());
     };
-    let objects = || node.state().temporary_objects(client.temporary.name());
+    let objects = || node.state().in_database(client.identity.database_id).temporary_objects(client.temporary.name());
     let (before, result, after) = (objects(), change(), objects());
     client.temporary.note_created(after.keys().filter(|object| !before.contains_key(object)).cloned());
     for (object, name) in before.iter().filter(|(object, _)| !after.contains_key(object)) {
@@ -35,7 +35,11 @@ pub fn track(client: Option<&ClientSession>, change: impl FnOnce() -> Result<()>
 }
 
 /// Applies the changes that `plan` computes from the catalog. It runs on a worker thread, as it tries each of them.
-fn change_as_admin(deadline: Deadline, plan: impl FnOnce(&State) -> Vec<SchemaChange> + Send + 'static) -> Result<()> {
+fn change_as_admin(
+    database: DatabaseId,
+    deadline: Deadline,
+    plan: impl FnOnce(&State) -> Vec<SchemaChange> + Send + 'static,
+) -> Result<()> {
     let node = node::get()?;
     // A table that is still being created or dropped would be missed.
     let is_settled = |state: &State| {
@@ -44,11 +48,12 @@ fn change_as_admin(deadline: Deadline, plan: impl FnOnce(&State) -> Vec<SchemaCh
     };
     node.wait_for(deadline, "another schema change to end", |state| is_settled(state).then_some(()))?;
     let state = node.state();
-    let changes = bridge::run(deadline, async move { Ok(plan(&state)) })?;
+    let changes = bridge::run(deadline, async move { Ok(plan(&state.in_database(database))) })?;
     if changes.is_empty() {
         return Ok(());
     }
-    schema_change::propose_and_wait(SchemaChange::Batch { changes, based_on: Vec::new() }, ADMIN, deadline)
+    let batch = SchemaChange::Batch { changes, based_on: Vec::new() };
+    propose::in_database(database, || schema_change::propose_and_wait(batch, ADMIN, deadline))
 }
 
 /// Drops and empties the objects that the session's transactions have left, if there are any. Yields.
@@ -58,7 +63,7 @@ fn change_as_admin(deadline: Deadline, plan: impl FnOnce(&State) -> Vec<SchemaCh
 pub fn clean(client: &ClientSession, deadline: impl FnOnce() -> Deadline) -> Result<()> {
     let Some(due) = client.temporary.due_cleanup() else { return Ok(()) };
     let (schema, work) = (client.temporary.name().to_owned(), due.clone());
-    change_as_admin(deadline(), move |state| {
+    change_as_admin(client.identity.database_id, deadline(), move |state| {
         let mut changes = state.drops_of_temporary_objects(&schema, |object| work.drops.contains(object));
         for (object, table) in state.temporary_objects(&schema) {
             if matches!(&object, temporary::TemporaryObject::Table(id) if work.truncations.contains(id))
@@ -73,9 +78,9 @@ pub fn clean(client: &ClientSession, deadline: impl FnOnce() -> Deadline) -> Res
     Ok(())
 }
 
-fn drop_schema(schema: &str, deadline: Deadline) -> Result<()> {
+fn drop_schema(database: DatabaseId, schema: &str, deadline: Deadline) -> Result<()> {
     let schema = schema.to_owned();
-    change_as_admin(deadline, move |state| match state.schema.namespaces.contains(&schema) {
+    change_as_admin(database, deadline, move |state| match state.schema.namespaces.contains(&schema) {
         true => state.drops_of_temporary_schema(&schema),
         false => Vec::new(),
     })
@@ -91,7 +96,7 @@ pub fn discard(client: &ClientSession) -> Result<()> {
     }
     // A session ends if it loses a schema that is in use.
     own.set_in_use(false);
-    drop_schema(own.name(), cleanup_deadline()).inspect_err(|_| own.set_in_use(true))?;
+    drop_schema(client.identity.database_id, own.name(), cleanup_deadline()).inspect_err(|_| own.set_in_use(true))?;
     own.clear();
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::query::activity;
 use catalog::{InstanceState, State};
 use model::temporary::session_of;
-use model::{Code, Error, RaftId, Result, sqlstate};
+use model::{Code, DatabaseId, Error, RaftId, Result, sqlstate};
 use postgres::session::ClientSession;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,10 +50,10 @@ pub fn wake() {
 /// Ends the sessions that have lost their schemas, because their names could now mean permanent tables. So this must
 /// be called before statements can see the new catalog.
 pub fn on_catalog_change(state: &State) {
-    let namespaces = &state.schema.namespaces;
-    if !KNOWN.with_borrow(|known| known.iter().map(String::as_str).eq(namespaces.temporary())) {
-        let before = KNOWN.replace(namespaces.temporary().map(str::to_owned).collect());
-        let lost = before.iter().filter(|schema| !namespaces.contains(schema));
+    let names: BTreeSet<&str> = state.temporary_schemas().map(|(_, name)| name).collect();
+    if !KNOWN.with_borrow(|known| known.iter().eq(&names)) {
+        let before = KNOWN.replace(names.iter().copied().map(str::to_owned).collect());
+        let lost = before.iter().filter(|schema| !names.contains(schema.as_str()));
         for client in lost.filter_map(|schema| owner_of(schema)).filter(|client| client.temporary.is_in_use()) {
             let message = "terminating connection because its temporary objects were dropped";
             let error = Error::precise(Code::Cancelled, sqlstate::ADMIN_SHUTDOWN, message);
@@ -89,8 +89,8 @@ impl Sweeper {
         if let Some(retry_at) = self.retry_at.filter(|at| !at.has_passed()) {
             return retry_at;
         }
-        for schema in self.find_orphans(&self.node.state()) {
-            if let Err(error) = super::drop_schema(&schema, super::cleanup_deadline()) {
+        for (database, schema) in self.find_orphans(&self.node.state()) {
+            if let Err(error) = super::drop_schema(database, &schema, super::cleanup_deadline()) {
                 log::warn!("the temporary schema {schema} of an ended session is not dropped yet: {error}");
                 return *self.retry_at.insert(Deadline::after_ms(RETRY_MS));
             }
@@ -98,13 +98,13 @@ impl Sweeper {
         self.grace_ends.values().copied().filter(|end| !end.has_passed()).fold(Deadline::NEVER, Deadline::min)
     }
 
-    fn find_orphans(&mut self, state: &State) -> Vec<String> {
+    fn find_orphans(&mut self, state: &State) -> Vec<(DatabaseId, String)> {
         let members = || state.topology.instances.values().filter(|it| it.state != InstanceState::Expelled);
         let is_online: BTreeMap<RaftId, bool> = members().map(|it| (it.raft_id, it.is_online())).collect();
         let me = self.node.me.raft_id;
         let is_first = is_online.iter().find(|(_, is_online)| **is_online).is_some_and(|(id, _)| *id == me);
         let (mut orphans, earlier) = (Vec::new(), std::mem::take(&mut self.grace_ends));
-        for schema in state.schema.namespaces.temporary() {
+        for (database, schema) in state.temporary_schemas() {
             let Some(instance) = session_of(schema).and_then(activity::instance_of) else { continue };
             let is_orphan = match is_online.get(&instance) {
                 _ if instance == me => owner_of(schema).is_none(),
@@ -117,7 +117,7 @@ impl Sweeper {
                 }
                 None => true,
             };
-            orphans.extend(is_orphan.then(|| schema.to_owned()));
+            orphans.extend(is_orphan.then(|| (database, schema.to_owned())));
         }
         if self.node.is_online(state) && has_all_masters(state) { orphans } else { Vec::new() }
     }

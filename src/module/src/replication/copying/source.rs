@@ -182,7 +182,7 @@ pub fn serve_read_file_part(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn has_vinyl(node: &Node) -> bool {
-    node.state().schema.tables.values().any(|table| table.engine == Engine::Vinyl)
+    node.state().all_tables().any(|table| table.engine == Engine::Vinyl)
 }
 
 /// Returns the joining instance's record. Errors: `NoMaster` when this is not the master of its replicaset.

@@ -45,7 +45,7 @@ impl StatementScope {
             node.wait_for(deadline, &change, |state| state.change_that_delays_backup().is_none().then_some(()))?;
         }
         let (before, routes) = (node.state(), router::get()?.routes());
-        let permanent = || before.schema.tables.values().filter(|table| !model::temporary::is_temporary(&table.name));
+        let permanent = || before.all_tables().filter(|table| !model::temporary::is_temporary(&table.name));
         let tables = || permanent().filter(|table| only.is_none_or(|only| only == table.id));
         let mut buckets: BTreeMap<InstanceName, Vec<BucketRange>> = [(node.me.name.clone(), Vec::new())].into();
         for target in routes.replicasets() {

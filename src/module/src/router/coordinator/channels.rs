@@ -4,7 +4,7 @@ use super::StatementScope;
 use crate::host::Deadline;
 use crate::node::{self, propose};
 use catalog::op::FORMAT_14;
-use model::Result;
+use model::{DatabaseId, Result};
 use postgres::notifications::ChannelAction;
 use postgres::session::ClientSession;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ impl StatementScope {
     /// Errors: `NotReady` while some instances are not upgraded; those of `PendingActions::add`.
     pub fn act_on_channels(
         &self,
+        database: DatabaseId,
         client: Option<&Arc<ClientSession>>,
         actions: Vec<ChannelAction>,
         deadline: Deadline,
@@ -22,6 +23,6 @@ impl StatementScope {
         propose::await_format(node::get()?, FORMAT_14, deadline)?;
         self.open(deadline)?;
         self.check()?;
-        self.transaction.channel_actions.add(self.transaction.next_command(), client, actions)
+        self.transaction.channel_actions.add(self.transaction.next_command(), database, client, actions)
     }
 }

@@ -65,7 +65,7 @@ impl StatementScope {
             (LockTarget::Table(table), TableLockMode::RowExclusive) => Some(table),
             _ => None,
         });
-        let request = StepRequest { change, by, written: written.collect() };
+        let request = StepRequest { change, by, database: view.database(), written: written.collect() };
         let index = loop {
             self.prepare_step(client, &request, view, deadline)?;
             failpoint::trigger("draft.locked");
@@ -94,7 +94,7 @@ impl StatementScope {
     ) -> Result<()> {
         let (node, id) = (node::get()?, self.transaction.current_id());
         loop {
-            let state = node.state();
+            let state = node.state().in_database(request.database);
             if state.schema.pending.is_some() {
                 node.wait_for(deadline, "another schema change to end", |it| {
                     it.schema.pending.is_none().then_some(())
@@ -158,7 +158,7 @@ impl StatementScope {
         let node = node::get()?;
         node.catch_up(deadline)?;
         loop {
-            let state = node.state();
+            let state = node.state().in_database(compiled_for.database());
             match &state.blockers_of_change(self.transaction.lock_holder(), by, change)[..] {
                 [] if has_same_tables(change, compiled_for, &state) => return Ok(()),
                 [] => return Err(outdated_error()),

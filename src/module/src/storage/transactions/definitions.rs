@@ -32,7 +32,7 @@ pub fn to_held_table(layout: &Layout) -> Result<HeldTable> {
 ///
 /// Errors: `Conflict` when the table's rows were moved, rewritten, renamed or removed.
 pub fn check_held_table(held: &HeldTable, state: &State) -> Result<()> {
-    held.check(state.schema.tables.get(&held.table.name).map(|now| &**now), truncation_in(state, held.table.id))
+    held.check(state.table_named_like(&held.table), truncation_in(state, held.table.id))
 }
 
 /// Waits until no other transaction has uncommitted rows in a table, and returns those that still do. Those that are
@@ -66,11 +66,7 @@ impl Transactions {
         let state = node::get()?.state();
         if state.transactions.draft_of(id).is_some() {
             let view = state.view(id);
-            self.participants
-                .borrow_mut()
-                .get(id)?
-                .intents
-                .retain(|table, _| view.schema.table_by_id(*table).is_some());
+            self.participants.borrow_mut().get(id)?.intents.retain(|table, _| view.table_by_id(*table).is_some());
         }
         Ok(())
     }
@@ -86,8 +82,8 @@ impl Transactions {
             let is_dropped = |held: &HeldTable| {
                 is_temporary(&held.table.name)
                     && !tables.is_drafted(held.table.id)
-                    && state.schema.tables.get(&held.table.name).is_none_or(|now| now.id != held.table.id)
-                    && state.schema.tables.values().all(|now| now.stable_id() != held.table.stable_id())
+                    && state.table_named_like(&held.table).is_none_or(|now| now.id != held.table.id)
+                    && state.all_tables().all(|now| now.stable_id() != held.table.stable_id())
             };
             for table in participant.held_tables.remove(is_dropped) {
                 participant.intents.remove(&table);

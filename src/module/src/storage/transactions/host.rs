@@ -164,7 +164,7 @@ impl ParticipantHost for FiberHost<&'static Transactions> {
 
     fn check_no_new_unique_index(&self, tables: &[Arc<Table>]) -> Result<()> {
         let state = node::get()?.state();
-        let pending = state.schema.pending_table_work();
+        let pending = state.pending_table_work();
         match pending.iter().find(|work| work.adds_unique && tables.iter().any(|it| it.id == work.table.id)) {
             Some(work) => Err(serialization_error(&format!("table \"{}\" is getting a unique index", work.table.name))),
             None => Ok(()),

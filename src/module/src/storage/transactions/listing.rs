@@ -32,6 +32,7 @@ impl Transactions {
                 key: key.clone(),
                 mode,
                 blockers,
+                database: layout.table.location.database,
             };
             list.extend(lock.holders.iter().map(|claim| info(*claim, None)));
             list.extend(

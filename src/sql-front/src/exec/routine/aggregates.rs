@@ -22,7 +22,7 @@ use sql_cluster::Schema;
 use sql_syntax::call::{ExprRewriteHazards, expression_of};
 use sql_syntax::printing::to_sql;
 use std::cmp::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use zones::TimeZone;
 
 /// The way in which a row changes the state.
@@ -140,13 +140,12 @@ impl Execution<'_> {
         variant: &dyn Fn() -> Result<Routine>,
     ) -> Result<Arc<Procedure>> {
         let key = format!("\0fold\0{}", key_of_body(stored, schema));
-        let known = self.executor.cached_procedure(&key, schema.cache_version());
+        let known = self.executor.cached_procedure(&key, schema);
         if let Some(known) = known.filter(|known| known.routine.version == stored.version) {
             return Ok(known);
         }
         let compiled = Arc::new(Procedure::compile(Arc::new(variant()?), schema)?);
-        let mut procedures = self.executor.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-        procedures.insert(&key, schema.cache_version(), Arc::clone(&compiled));
+        self.executor.cache_procedure(&key, schema, &compiled);
         Ok(compiled)
     }
 }

@@ -29,7 +29,7 @@ use sql_cluster::Schema;
 use sql_syntax::call::ExprRewriteHazards;
 use sql_syntax::literal;
 use sqlparser::ast::Expr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 impl Execution<'_> {
     /// Runs an interpreted function with one argument for each input parameter. `columns` are those of the result: one
@@ -115,17 +115,16 @@ impl Execution<'_> {
         is_current: &dyn Fn(&Routine) -> bool,
         compile: &dyn Fn() -> Result<Procedure>,
     ) -> Result<Arc<Procedure>> {
-        let version = self.cluster.schema().cache_version();
+        let schema = self.cluster.schema();
         let has_table = |known: &Procedure| {
             known.compiled.table.as_ref().is_some_and(|(own, _)| Arc::ptr_eq(own, table) || own == table)
         };
-        let known = self.executor.cached_procedure(key, version);
+        let known = self.executor.cached_procedure(key, &*schema);
         if let Some(known) = known.filter(|known| is_current(&known.routine) && has_table(known)) {
             return Ok(known);
         }
         let compiled = Arc::new(compile()?);
-        let mut procedures = self.executor.procedures.lock().unwrap_or_else(PoisonError::into_inner);
-        procedures.insert(key, version, Arc::clone(&compiled));
+        self.executor.cache_procedure(key, &*schema, &compiled);
         Ok(compiled)
     }
 

@@ -53,6 +53,7 @@ impl Execution<'_> {
             Statement::Schema(_) | Statement::Access(_) | Statement::Placement(_) => {
                 Box::pin(self.change_catalog_in_routine(statement)).await
             }
+            Statement::Database(_) => Err(model::database::in_transaction_error()),
             Statement::Copy(_) => Err(Error::new(Code::Unsupported, "COPY from a client cannot run in a routine")
                 .with_hint("send it as a statement of its own")),
             Statement::LockTables { .. } => {

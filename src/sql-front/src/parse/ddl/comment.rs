@@ -15,14 +15,19 @@ pub(super) fn parse_comment(source: &mut StatementParser) -> Result<SchemaStatem
     source.expect_word("COMMENT")?;
     source.expect_word("ON")?;
     let on = object(source)?;
-    source.expect_word("IS")?;
-    let comment = match source.parser.next_token().token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
-        Token::DollarQuotedString(quoted) => Some(quoted.value),
-        Token::Word(word) if word.keyword == Keyword::NULL => None,
-        _ => return source.expected("a string in quotes, or NULL"),
-    };
+    let comment = comment_text(source)?;
     finish_statement(source, SchemaAction::Comment { on, comment })
+}
+
+/// Parses `IS 'text'` or `IS NULL`.
+pub(crate) fn comment_text(source: &mut StatementParser) -> Result<Option<String>> {
+    source.expect_word("IS")?;
+    match source.parser.next_token().token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Ok(Some(text)),
+        Token::DollarQuotedString(quoted) => Ok(Some(quoted.value)),
+        Token::Word(word) if word.keyword == Keyword::NULL => Ok(None),
+        _ => source.expected("a string in quotes, or NULL"),
+    }
 }
 
 fn object(source: &mut StatementParser) -> Result<CommentDraft> {

@@ -10,7 +10,7 @@ pub(crate) mod alter;
 mod calls;
 pub(crate) mod check_text;
 pub(crate) mod column;
-mod comment;
+pub(super) mod comment;
 pub(crate) mod constraint;
 mod extension;
 pub(crate) mod index;

@@ -143,8 +143,8 @@ impl<'s> Waiting<'s> {
 
     fn describe_target(&self, state: &State) -> String {
         let name = self.lock.and_then(|(target, _)| match target {
-            LockTarget::Table(id) => state.schema.table_by_id(id).map(|table| table.name.as_str()),
-            LockTarget::Sequence(id) => state.sequences.name_of(id),
+            LockTarget::Table(id) => state.table_by_id(id).map(|table| table.name.as_str()),
+            LockTarget::Sequence(id) => state.sequences_with(id).and_then(|(_, all)| all.name_of(id)),
         });
         name.map_or_else(|| "an object of the statement".into(), |name| format!("relation \"{name}\""))
     }
